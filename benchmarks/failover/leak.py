@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.failover.contest import LEASE
@@ -50,10 +50,8 @@ def show() -> bool:
         rows: list[tuple[int, list[tuple[float, int]]]] = []
         done = 0
         while done < HANDOFFS:
-            program.ask(0, "drain")
-            _wait(lab, lambda: not _held(lab, 0))
-            program.ask(0, "undrain")
-            _wait(lab, lambda: len(_held(lab, 0)) == mine)
+            hand_over(lab, 0)
+            hand_over(lab, mine)
             done = sum(event.present for event in lab.events[begin:])
             rows.append((done, [(lab.usage()[n].rss / MEGABYTE, files(program, n)) for n in nodes]))
             text = "".join(f"{size:>10.1f}{count:>6}" for size, count in rows[-1][1])
@@ -83,13 +81,15 @@ def _held(lab: Lab, node: int) -> list[str]:
     return [address for address, nodes in lab.owners().items() if node in nodes]
 
 
-def _wait(lab: Lab, there: Callable[[], bool]) -> None:
-    """Until it is so, and every address has one owner.
+def hand_over(lab: Lab, count: int) -> None:
+    """Drain or undrain the first node, until it has so many addresses, and each has one owner.
 
     :raises NotSettled: it does not come to be so.
     """
+    assert isinstance(lab.program, Drained)
+    lab.program.ask(0, "undrain" if count else "drain")
     deadline = time.monotonic() + LIMIT
-    while not there() or any(len(nodes) != 1 for nodes in lab.owners().values()):
+    while len(_held(lab, 0)) != count or any(len(nodes) != 1 for nodes in lab.owners().values()):
         if time.monotonic() > deadline:
             raise NotSettled(lab.describe())
         time.sleep(POLL)

@@ -1,0 +1,45 @@
+"""twistd, which writes down where its processor time goes.
+
+The first argument is the file, the others are twistd's. Each line has the time (CLOCK_MONOTONIC),
+the seconds of the processor since the line before, and flip's functions that run, innermost first.
+"""
+
+from __future__ import annotations
+
+import signal
+import sys
+import time
+import traceback
+from types import FrameType
+
+from twisted.scripts.twistd import run
+
+PERIOD = 0.001  # seconds of the processor; Linux rounds it up to a tick
+
+
+def main() -> None:
+    """Run twistd."""
+    used = time.process_time()
+
+    def sample(number: int, frame: FrameType | None) -> None:
+        nonlocal used
+        spent = time.process_time() - used
+        stack = [
+            f"{one.f_globals.get('__name__')}:{one.f_code.co_name}"
+            for one, _ in traceback.walk_stack(frame)
+        ]
+        own = " ".join(name for name in stack if name.startswith("flip."))
+        file.write(f"{time.monotonic()} {spent} {own}\n".encode())
+        used = time.process_time()
+
+    with open(sys.argv.pop(1), "ab", buffering=0) as file:
+        signal.signal(signal.SIGPROF, sample)
+        signal.setitimer(signal.ITIMER_PROF, PERIOD, PERIOD)
+        try:
+            run()
+        finally:
+            signal.setitimer(signal.ITIMER_PROF, 0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,90 @@
+"""Where the time goes when addresses move: microseconds for each, on all sides."""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from benchmarks.failover.lab import Lab
+from benchmarks.failover.leak import ADDRESSES, Drained, hand_over
+
+MOVES = 16  # of all addresses
+SIDES = ("takes", "lets go", "looks on")
+REST = "the reactor, and all else"
+STAGES = {  # the innermost function that begins with one of these says which it is
+    "claims: told and heard": ("flip.wire", "flip.membership", "flip.keeper.cluster_view:learn"),
+    "decisions": ("flip.keeper", "flip.allocation"),
+    "journal": ("flip.journal",),
+    "events and log": ("flip.control", "flip.log", "flip.process"),
+    "provider": ("flip.addresses",),
+    "Linux: addresses": ("flip.kernel.exchange:_send",),
+    "Linux: connections": ("flip.kernel.connections",),
+    "announcements": (
+        "flip.kernel.announcement",
+        "flip.kernel.frames",
+        "flip.kernel.packets",
+        "flip.kernel.sockets:send",
+    ),
+    "netlink: written and read": ("flip.kernel",),
+}
+
+Sample = tuple[str, float, list[str]]  # a side, seconds, and functions
+
+
+class Sampled(Drained):
+    """flip, which writes down what it does."""
+
+    one_owner = True
+
+    def command(self, node: int) -> Sequence[str]:
+        words = list(super().command(node))
+        at = words.index("-n")
+        sampler = [sys.executable, "-m", "benchmarks.failover.sampler", str(self.samples(node))]
+        return [*words[: at - 1], *sampler, *words[at:]]
+
+    def samples(self, node: int) -> Path:
+        """Where it does."""
+        return self.directory / f"{self.name(node)}.samples"
+
+
+def show() -> None:
+    """Print the table."""
+    spent: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for side, seconds, stack in sampled():
+        for row in (stage(stack), "all"):
+            spent[row][side] += 1e6 * seconds / (MOVES * ADDRESSES)
+    print(f"{ADDRESSES} addresses move {MOVES} times; microseconds for each on the node that\n")
+    print(f"{'':28}" + "".join(f"{side:>10}" for side in SIDES))
+    for row in (*STAGES, REST, "all"):
+        print(f"{row:28}" + "".join(f"{spent[row][side]:10.0f}" for side in SIDES))
+
+
+def sampled() -> Iterator[Sample]:
+    """Drain and undrain the owner of all addresses; what the nodes do meanwhile."""
+    with (
+        tempfile.TemporaryDirectory(prefix="flip-lab-") as directory,
+        Lab(Sampled, Path(directory), ADDRESSES, sample=10, slower=40) as lab,
+    ):
+        assert isinstance(lab.program, Sampled)
+        lab.start()
+        moves = []
+        for number in range(MOVES):
+            begin, back = time.monotonic(), number % 2
+            hand_over(lab, ADDRESSES if back else 0)
+            moves.append((begin, time.monotonic(), (1 - back, back, 2)))
+        for node in range(len(SIDES)):
+            for line in lab.program.samples(node).read_text().splitlines():
+                at, seconds, *stack = line.split()
+                for begin, end, nodes in moves:
+                    if begin <= float(at) < end:
+                        yield SIDES[nodes.index(node)], float(seconds), stack
+
+
+def stage(stack: Sequence[str]) -> str:
+    """Which one functions belong to, innermost first."""
+    found = (name for one in stack for name, starts in STAGES.items() if one.startswith(starts))
+    return next(found, REST)
