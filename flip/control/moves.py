@@ -10,8 +10,6 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import compress
-from operator import is_not, not_
 from typing import TypeVar
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -23,7 +21,7 @@ from flip.journal.journal import About, Journal
 from flip.log import Logger, few
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
-from flip.wire.claims import Phase
+from flip.wire.claims import Phase, differing
 
 GATHER, PAUSE = 1.0, 0.1  # seconds for which events wait for more of the same: at most, at a time
 LATE = 5.0  # seconds without an owner after which that is an event by itself
@@ -368,12 +366,7 @@ def _turns(had: Claims, has: Claims) -> Iterator[_Turn]:
     """The data points whose phase changed, by system, old phase and new phase."""
     for system in {**had, **has}:
         old, new = had.get(system, {}), has.get(system, {})
-        if old == new:
-            continue
-        # Of a thousand data points one has changed: the others are passed over in C.
-        turned = list(compress(new, map(is_not, new.values(), map(old.get, new))))
-        if len(old) + sum(datum not in old for datum in turned) != len(new):
-            turned += compress(old, map(not_, map(new.__contains__, old)))
+        turned = differing(old, new)
         ways = list(zip(map(old.get, turned), map(new.get, turned), strict=True))
         for (before, after), data in _parts(turned, ways):
             yield system, before, after, data

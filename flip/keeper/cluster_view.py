@@ -9,14 +9,12 @@ from __future__ import annotations
 import enum
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
-from itertools import compress
-from operator import is_not
 from typing import NamedTuple
 
 from flip.config import Config
 from flip.config.vocabulary import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Claims, Roster
-from flip.wire.claims import Phase
+from flip.wire.claims import Phase, differing
 from flip.wire.messages import Record, Status
 from flip.wire.standing import Standing, standing
 
@@ -359,9 +357,7 @@ def _differing(before: Claims, after: Claims) -> Iterator[tuple[Point, Phase | N
     """The data points whose phase changed, with the new one; None where it is claimed no more."""
     for system in {**before, **after}:
         old, new = before.get(system, {}), after.get(system, {})
-        both = {**old, **new}
-        # Of a thousand data points one has changed: the others are passed over in C.
-        for datum in compress(both, map(is_not, map(old.get, both), map(new.get, both))):
+        for datum in differing(old, new):
             yield (system, datum), new.get(datum)
 
 

@@ -15,7 +15,7 @@ from flip.config import System
 from flip.config.address_words import OWN
 from flip.journal.journal import Held, Journal
 from flip.programs.call import Hook, HookCall
-from flip.wire.claims import Phase
+from flip.wire.claims import Phase, Phases
 
 CREDIBLE = 3  # failures of `down` in a row that are no accident
 PLACE = frozenset(setting.name for setting in OWN)  # what says where an address belongs
@@ -37,13 +37,14 @@ class Book:
         self._me = me
         self._config = _as_json(system.config)  # of all data points that have no other
         self._journal = journal
-        self._claims: dict[str, Phase] | None = None  # until one of them changes
+        self._down = hooks["down"].recorded
+        self._claims = Phases(system.data)
+        self._changed: dict[str, Phase | None] = {}  # since those were asked for
 
     def claims(self) -> Mapping[str, Phase]:
         """What this node claims."""
-        if self._claims is None:
-            holdings = self.holdings.items()
-            self._claims = {datum: one.phase for datum, one in holdings if one.phase is not None}
+        if self._changed:
+            self._claims, self._changed = self._claims.amended(self._changed), {}
         return self._claims
 
     def remember(self, recorded: Iterable[Held], *, complete: bool) -> None:
@@ -68,12 +69,12 @@ class Book:
             )
             named[held.datum] = held.phase
         self._suspect(self.system.data, complete=complete)
-        for datum in self.claims():
-            self._record(datum, named.get(datum, Phase.UNSURE))
+        for datum, holding in self.holdings.items():
+            if holding.phase is not None:
+                self._record(datum, named.get(datum, Phase.UNSURE))
 
     def _suspect(self, data: Iterable[str], *, complete: bool) -> None:
         """An earlier life may have left these here, though no record names them."""
-        self._claims = None
         for datum in data:
             if datum in self.holdings:
                 continue
@@ -90,11 +91,12 @@ class Book:
         a restart. The rest stays as it is.
         """
         made = {datum: self.present(datum) for datum in self.holdings}
-        before, down = self.system, self.hooks["down"].recorded
+        before, down = self.system, self._down
         alike = self.hooks == hooks and _lease(before) == _lease(system)
         # What flip has put somewhere it looks after, until it is told to take it away.
         forsakes = self.hooks["down"].provided and not hooks["down"].provided
         self.system, self.hooks, self._config = system, hooks, _as_json(system.config)
+        self._down, self._claims = hooks["down"].recorded, Phases(system.data).amended(self._claims)
         known, configured = frozenset(before.data), frozenset(system.data)
         for datum, holding in list(self.holdings.items()):
             stays = datum in configured
@@ -126,7 +128,7 @@ class Book:
     def _is_present(self, held: Held) -> bool:
         """Whether something was made as it would be made now."""
         alike = self._is_alike(held.datum, held.down, held.members, held.config)
-        return alike and held.down in ((), self.hooks["down"].recorded)
+        return alike and held.down in ((), self._down)
 
     def _is_alike(
         self, datum: str, down: tuple[str, ...], members: tuple[str, ...], config: str
@@ -173,7 +175,7 @@ class Book:
 
     def forget(self, datum: str) -> None:
         """It is claimed no more."""
-        self._claims = None
+        self._changed[datum] = None
         self._journal.forget(self.system.name, datum)
 
     def present(self, datum: str) -> tuple[tuple[str, ...], str]:
@@ -209,16 +211,17 @@ class Book:
         return HookCall(hook, event, name, datum, config, self._me, timeout, members)
 
     def _record(self, datum: str, phase: Phase) -> None:
-        self._claims = None
         holding = self.holdings[datum]
-        down = self.down(datum, holding)
+        self._changed[datum] = holding.phase
+        down, (members, config) = self._down, self.present(datum)
+        if holding.outdated is not None:
+            call = self.down(datum, holding)
+            down, members, config = call.hook.recorded, call.members, call.config
         if holding.fresh or holding.vague:
             phase = Phase.TAKING  # whatever is done about it now, it was never seen live
         elif phase is Phase.TAKING and holding.started:
             phase = Phase.UNSURE  # it is here from before
-        self._journal.hold(
-            Held(self.system.name, datum, phase, down.hook.recorded, down.config, down.members)
-        )
+        self._journal.hold(Held(self.system.name, datum, phase, down, config, members))
 
 
 def _lease(system: System) -> int:

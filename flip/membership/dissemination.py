@@ -1,8 +1,8 @@
 """Which news rides on which packet.
 
 Every change is sent at most lambda * log2(n + 1) times, newest first (SWIM,
-section 4.1). What is too large for a packet goes without its claims, which the
-receiver then fetches by TCP, or with some of its votes. A peer whose digest
+section 4.1). What is too large for a packet goes with its claims deflated; or without
+them, so that the receiver fetches them by TCP; or with some of its votes. A peer whose digest
 differs from ours gets whatever else fits, our own record first, so that small
 clusters agree after one round trip and only large ones need TCP. In large ones
 this waits until the news is told: a death among 128 is 127 votes, between which
@@ -21,6 +21,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.membership.member import OUTSIDERS
 from flip.membership.roster import Change, Roster
+from flip.wire.claims import deflated
 from flip.wire.messages import Update, encode
 
 RETRANSMISSIONS = 3  # lambda: at 20 % loss a change misses a given member in 1 of 3,000 cases
@@ -130,6 +131,9 @@ class Dissemination:
         cached = self._fitting.get(id)
         if cached is None or cached[0] is not update:
             fitting, size = update, len(encode(update))
+            if size > self._room and update.claims:
+                fitting = replace(update, claims=deflated(update.claims))
+                size = len(encode(fitting))
             if size > self._room:
                 fitting = replace(update, claims=None)
                 size = len(encode(fitting))

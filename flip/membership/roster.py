@@ -28,6 +28,7 @@ from flip.wire.claims import (
     claims_hash,
     data_digest,
     decode_claims,
+    inflated,
     list_digests,
 )
 from flip.wire.messages import Record, Status, Update, encode
@@ -278,7 +279,7 @@ class Roster:
         record = member.record
         if record is None:
             return
-        for candidate in (member.body, body, b""):
+        for candidate in (member.body, inflated(body), b""):
             if candidate is not None and claims_hash(candidate) == record.claims_hash:
                 if candidate != member.body or member.claims is None:
                     member.body = candidate
@@ -287,11 +288,11 @@ class Roster:
         member.body, member.claims, member.missing = None, None, ()
 
     def _read_claims(self, member: Member) -> None:
-        member.claims, member.missing = None, ()
+        before, member.claims, member.missing = member.claims, None, ()
         if member.body is None or member.outdated:
             return
         try:
-            member.claims = decode_claims(member.body, self.lists) if member.body else NO_CLAIMS
+            member.claims = decode_claims(member.body, self.lists, before) or NO_CLAIMS
         except UnreadableClaims as unreadable:
             member.missing = unreadable.missing
         except MalformedPacket:

@@ -125,7 +125,7 @@ class PingTests(NodeTestCase):
 
     def test_shown_record_fits(self) -> None:
         """Even when the claims beside it would not."""
-        body = bytes(5000)
+        body = random.Random(0).randbytes(5000)
         own = record(PEER, BIRTH + 9, claims_hash=claims_hash(body))
         self.node.roster.merge((Update(PEER, own, body),), PEER)
         self.member.say(Gossip(BIRTH, 0))

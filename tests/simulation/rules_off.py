@@ -174,12 +174,13 @@ def _journal_forgotten(self: Book, recorded: Iterable[Held], *, complete: bool) 
 
 def _kept_without_alive(self: Book, recorded: Iterable[Held], *, complete: bool) -> None:
     _remember(self, recorded, complete=complete)
-    for holding in self.holdings.values():
+    for datum, holding in self.holdings.items():
         if holding.phase is Phase.UNSURE and holding.recorded:
-            holding.phase = Phase.HELD
+            self.hold(datum)
 
 
 def _recorded_when_held(self: Book, datum: str, phase: Phase) -> None:
+    self._changed[datum] = self.holdings[datum].phase
     if phase is not Phase.TAKING:
         _record(self, datum, phase)
 
