@@ -25,6 +25,7 @@ LEVELS = {
 
 LISTED = 20  # what has a line each, or a place in one; more are counted
 
+_DEBUG = LogLevel.debug
 _threshold: NamedConstant = LogLevel.info
 
 
@@ -32,6 +33,11 @@ def set_level(name: str) -> None:
     """Emit only events of at least this level: one of the keys of `LEVELS`."""
     global _threshold
     _threshold = LEVELS[name]
+
+
+def debugging() -> bool:
+    """Whether events of the lowest level are emitted: to ask costs less than to make one."""
+    return _threshold is _DEBUG
 
 
 def few(items: Sequence[object], most: int = LISTED) -> str:

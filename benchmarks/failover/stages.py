@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import tempfile
 import time
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -53,14 +53,14 @@ class Sampled(Drained):
 
 def show() -> None:
     """Print the table."""
-    spent: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    spent: defaultdict[tuple[str, str], float] = defaultdict(float)
     for side, seconds, stack in sampled():
         for row in (stage(stack), "all"):
-            spent[row][side] += 1e6 * seconds / (MOVES * ADDRESSES)
+            spent[row, side] += 1e6 * seconds / (MOVES * ADDRESSES)
     print(f"{ADDRESSES} addresses move {MOVES} times; microseconds for each on the node that\n")
     print(f"{'':28}" + "".join(f"{side:>10}" for side in SIDES))
     for row in (*STAGES, REST, "all"):
-        print(f"{row:28}" + "".join(f"{spent[row][side]:10.0f}" for side in SIDES))
+        print(f"{row:28}" + "".join(f"{spent[row, side]:10.0f}" for side in SIDES))
 
 
 def sampled() -> Iterator[Sample]:

@@ -48,10 +48,6 @@ class _Outside(NamedTuple):
     orphans: Orphans
     conflicts: Conflicts
 
-    def obstacle(self, system: str, datum: str) -> str | None:
-        """Why a data point must not be taken yet although no present member claims it."""
-        return self.orphans.obstacle(system, datum) or self.conflicts.obstacle(system, datum)
-
 
 class Addresses:
     """Keeps the addresses of this node's systems with the provider "address".
@@ -181,7 +177,8 @@ class Addresses:
         self._outside = _Outside(keeper, links, orphans, conflicts)
         roster.subscribe(orphans.learn)
         roster.subscribe(conflicts.learn)
-        keeper.cluster_view.hinder(self._outside.obstacle)
+        keeper.cluster_view.hinder(orphans.obstacle, orphans.concerns)
+        keeper.cluster_view.hinder(conflicts.obstacle, conflicts.concerns)
         self._kernel.observe(self._repair)
         self._kernel.observe(links)
         self._kernel.observe(self._strangers)

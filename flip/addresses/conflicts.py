@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import islice
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
@@ -129,6 +130,10 @@ class Conflicts:
             for point in self._of(member):
                 self._forget(point)
 
+    def concerns(self, system: str) -> bool:
+        """Whether any data point of a system may have to wait."""
+        return system in self._patient
+
     def obstacle(self, system: str, datum: str) -> str | None:
         """Why a data point must not be taken yet; it is asked for, if that was not done."""
         point = system, datum
@@ -160,7 +165,7 @@ class Conflicts:
 
     def _ask_afterwards(self) -> None:
         self._asking = None
-        for point in list(self._taken)[:AT_ONCE]:
+        for point in list(islice(self._taken, AT_ONCE)):
             del self._taken[point]
             if not self._held(point):
                 continue  # whoever wants it again asks by itself

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from twisted.internet.defer import Deferred, succeed
 
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.provider import AddressProvider
+from flip.addresses.provider import AddressProvider, Results
 from flip.addresses.renewals import Renewals
 from flip.guard.interface import Condition, Deadline, LetGo, Point
 from flip.programs.call import HookCall, HookResult
@@ -28,6 +28,14 @@ class KernelGuard:
     def run(self, call: HookCall) -> Deferred[HookResult]:
         """Run a call; `alive` fails when less than a second is left until its deadline."""
         return self._provider.run(call)
+
+    def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
+        """The same for many: with `doubtful` this is a `flip.programs.runner.Provider`."""
+        return self._provider.run_all(calls)
+
+    def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
+        """Which of these may not be here."""
+        return self._provider.doubtful(system, data)
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         """The lifetimes of what is here are renewed by these from now on."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -14,9 +15,11 @@ from typing import NamedTuple
 from flip.config.address_words import DEFAULT_LABEL
 from flip.errors import HookFailed
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Put, Renewal, label_fits, room_for_label
+from flip.kernel.interface import Address, Assigned, Put, Renewal, label_fits, room_for_label
 
 REMEMBERED = 10_000  # assignments; to read one takes longer than to have it carried out
+_BYTE = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
+_PLAIN = re.compile(r"\.".join([_BYTE] * 4))  # an IPv4 address as `ipaddress` spells it
 
 
 @dataclass(slots=True, eq=False)
@@ -42,14 +45,6 @@ class Kept:
     assignment: Assignment
     term: Term = field(default_factory=Term)
     missing: frozenset[Address] = frozenset()
-
-    def puts(self, valid: int | None, by: float | None) -> list[Put]:
-        """What puts all of its addresses, or renews them; `by` when they have to end at last."""
-        label = self.assignment.label
-        return [
-            Put(address, valid, label if address.version == 4 else None, by)
-            for address in self.assignment.addresses
-        ]
 
 
 @dataclass(slots=True)
@@ -100,7 +95,8 @@ class Keeping:
 
     def keep(self, kept: Kept) -> None:
         """From now on this is kept; an earlier life of the same data point is forgotten."""
-        self.forget(kept.point)
+        if kept.point in self._points:
+            self.forget(kept.point)
         self.apart[kept.point[0]][kept.point] = None
         self._points[kept.point] = kept
         for address in kept.assignment.addresses:
@@ -159,6 +155,11 @@ class Keeping:
         point = self._owners.get(address)
         return None if point is None else self._points.get(point)
 
+    def amiss(self, there: Mapping[Address, Assigned]) -> set[Point]:
+        """The data points of which an address is not there, or does not answer."""
+        found = zip(self._owners.values(), map(there.get, self._owners), strict=True)
+        return {point for point, assigned in found if assigned is None or not assigned.serving}
+
     def lasts(self, address: Address, now: float) -> bool:
         """Whether an address is kept, and the kernel cannot have ended its lifetime by `now`.
 
@@ -183,6 +184,13 @@ class Assignment(NamedTuple):
     def interface(self) -> str:
         """Where all of them belong."""
         return self.addresses[0].interface
+
+    def puts(self, valid: int | None, by: float | None) -> list[Put]:
+        """What puts all of them, or renews them; `by` when they have to end at last."""
+        return [
+            Put(address, valid, self.label if address.version == 4 else None, by)
+            for address in self.addresses
+        ]
 
 
 class _Place(NamedTuple):
@@ -211,6 +219,8 @@ def placed(member: str, interface: str, prefix: int | None) -> Address:
     :param prefix: the length of the network's part where `member` has none.
     :raises HookFailed: it is no address.
     """
+    if _PLAIN.fullmatch(member):  # most are; `ipaddress` takes ten times as long
+        return Address(interface, member, min(prefix or 32, 32))
     try:
         ip, own = _read(member)
     except ValueError as error:

@@ -66,6 +66,10 @@ class Orphans:
                     key = member, name
                     self._calls[key] = self._clock.callLater(wait, self._over, *key)
 
+    def concerns(self, system: str) -> bool:
+        """Whether any data point of a system may have to wait."""
+        return bool(self._down) and system in self._waits
+
     def obstacle(self, system: str, datum: str) -> str | None:
         """Why a data point must not be taken yet."""
         wait = self._waits.get(system)

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from errno import ENODEV, ETIME
 
-from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
@@ -23,10 +23,28 @@ from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel, Put, Remove
 from flip.log import Logger
-from flip.programs.call import HookCall, HookResult
-from flip.programs.runner import HookProcesses, Runner
+from flip.programs.call import HookCall, HookResult, no_executable
+from flip.programs.runner import HookProcesses, Provider
+
+Results = list[HookResult | HookFailed]
 
 _log = Logger()
+
+
+class _Order:
+    """Calls that were made together, and end together."""
+
+    def __init__(self, count: int, began: float) -> None:
+        self.done: Deferred[Results] = Deferred()
+        self.began = began
+        self._results: Results = [HookResult(0.0)] * count
+        self._left = count
+
+    def end(self, place: int, result: HookResult | HookFailed) -> None:
+        self._results[place] = result
+        self._left -= 1
+        if not self._left:
+            self.done.callback(self._results)
 
 
 @dataclass(slots=True, eq=False)
@@ -34,21 +52,20 @@ class _Job:
     """A call that is under way."""
 
     call: HookCall
+    point: Point
     assignment: Assignment
-    began: float
-    done: Deferred[HookResult] = field(default_factory=Deferred)
-    valid: int | None = None
-    told: float = 0.0  # when the kernel was
-    changes: list[Put | Remove] = field(default_factory=list)
-    before: frozenset[Address] = frozenset()  # what was there already
+    order: _Order
+    place: int  # in its order
+    ends: float | None = None  # the lifetime that the kernel was told
+    changes: Sequence[Put | Remove] = ()
+    before: Sequence[Address] = ()  # what was there already
 
-    @property
-    def point(self) -> Point:
-        return self.call.system, self.call.datum
+    def fail(self, reason: str) -> None:
+        self.order.end(self.place, HookFailed(reason))
 
 
 class AddressProvider:
-    """Puts and removes the addresses of data points; a `flip.programs.runner.Runner`.
+    """Puts and removes the addresses of data points; a `flip.programs.runner.Provider`.
 
     :param recorded: the data points that an earlier life of this node held, by its journal.
     :param together: a context for many results at once: what they write becomes one write.
@@ -96,33 +113,40 @@ class AddressProvider:
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
         """Do what a call asks for; fails with `HookFailed`."""
-        try:
-            what = assignment(call.members, call.config)
-        except HookFailed as error:
-            if call.event != "down":
-                return fail(error)
-            _log.warn(
-                "{error} So flip never put this address here, and has nothing to remove.",
-                error=error,
-            )
-            return succeed(HookResult(0.0))
         if call.event == "check":
-            # In a turn of its own: thousands are looked after one after another.
-            return deferLater(self._clock, 0, self._check, what)
-        job = _Job(call, what, self._clock.seconds())
-        if call.event == "alive" and self._waits_for_interface(job):
-            return succeed(HookResult(0.0))
-        self._jobs.append(job)
+            # In a turn of its own: thousands may be looked after one after another.
+            return deferLater(self._clock, 0, self._check, call)
+        return self.run_all([call]).addCallback(_only)
+
+    def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
+        """Do what several calls ask for; fires with how each of them ended."""
+        order, links = _Order(len(calls), self._clock.seconds()), self._kernel.links()
+        for place, call in enumerate(calls):
+            try:
+                what = assignment(call.members, call.config)
+            except HookFailed as error:
+                order.end(place, _unplaced(call, error))
+                continue
+            job = _Job(call, (call.system, call.datum), what, order, place)
+            if what.interface not in links and self._waits_for_interface(job):
+                order.end(place, HookResult(0.0))
+            else:
+                self._jobs.append(job)
         if self.ready or self._refusal is not None:
             self._flush_soon()
-        return job.done
+        return order.done
+
+    def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
+        """Which of these are not kept, or not here as they should be."""
+        amiss, kept = self._keeping.amiss(self._kernel.addresses()), self._keeping.by_point
+        return [one for one in data if (system, one) not in kept or (system, one) in amiss]
 
     def cancel(self, point: Point) -> None:
         """Fail an `alive` of which the kernel has not been told yet."""
         for job in self._jobs:
             if job.point == point and job.call.event == "alive":
                 self._jobs.remove(job)
-                job.done.errback(HookFailed("address: cancelled"))
+                job.fail("address: cancelled")
                 return
 
     def _waits_for_interface(self, job: _Job) -> bool:
@@ -130,13 +154,12 @@ class AddressProvider:
 
         Until then there is nobody to be told, and nothing that has failed.
         """
-        known = self._kernel.links()
-        return self.ready and job.point in self._keeping and job.assignment.interface not in known
+        return self.ready and job.call.event == "alive" and job.point in self._keeping
 
-    def _check(self, what: Assignment) -> HookResult:
+    def _check(self, call: HookCall) -> HookResult:
         """Whether everything is here, by what the kernel tells."""
         there = self._kernel.addresses()
-        for address in what.addresses:
+        for address in assignment(call.members, call.config).addresses:
             found = there.get(address)
             if found is None:
                 raise HookFailed(f"address: {address} is not there")
@@ -155,12 +178,14 @@ class AddressProvider:
             self._refuse(jobs, self._refusal)
             return
         now, there = self._clock.seconds(), self._kernel.addresses()
+        told = []
         for job in jobs:
             try:
                 self._prepare(job, now, there)
             except HookFailed as error:
-                job.done.errback(error)
-        told = [job for job in jobs if not job.done.called]
+                job.order.end(job.place, error)
+            else:
+                told.append(job)
         changes = [change for job in told for change in job.changes]
         if told:
             self._kernel.apply(changes).addCallbacks(
@@ -174,7 +199,7 @@ class AddressProvider:
         with self._together():
             for job in over:
                 self._keeping.forget(job.point)
-                job.done.callback(HookResult(0.0))
+                job.order.end(job.place, HookResult(0.0))
         self._fail_all([job for job in jobs if job not in over], reason)
 
     def _is_gone(self, job: _Job) -> bool:
@@ -186,20 +211,21 @@ class AddressProvider:
 
     def _prepare(self, job: _Job, now: float, there: Collection[Address]) -> None:
         """What the kernel has to be told."""
-        addresses, job.told = job.assignment.addresses, now
+        addresses = job.assignment.addresses
         if job.call.event == "alive":
-            job.valid = self._lifetimes.valid(job.point, now)
-            job.before = frozenset(one for one in addresses if one in there)
-            by = self._lifetimes.by(job.point)
-            puts = Kept(job.point, job.assignment).puts(job.valid, by)
-            job.changes = [*puts, *map(Remove, self._likenesses(job))]
+            valid = self._lifetimes.valid(job.point, now)
+            job.ends = None if valid is None else now + valid
+            if job.call.undo is not None:
+                job.before = [one for one in addresses if one in there]
+            puts = job.assignment.puts(valid, self._lifetimes.by(job.point))
+            job.changes = [*puts, *self._likenesses(job)]
             self._ours.add(job.point)
             return
         # What this life has not held has its clients elsewhere by now.
         resets = job.assignment.resets and job.point in self._keeping
         self._keeping.forget(job.point)  # or what vanishes now would be put back
         ours = [Remove(one, resets) for one in addresses if self._is_ours(job, one, there)]
-        job.changes = [*ours, *map(Remove, self._likenesses(job))]
+        job.changes = [*ours, *self._likenesses(job)]
 
     def _is_ours(self, job: _Job, address: Address, there: Collection[Address]) -> bool:
         """Whether flip put an address here, and no other data point keeps it (R4)."""
@@ -222,14 +248,14 @@ class AddressProvider:
         found = self._kernel.addresses()[address]
         return found.marked or (found.label is not None and found.label == job.assignment.label)
 
-    def _likenesses(self, job: _Job) -> list[Address]:
+    def _likenesses(self, job: _Job) -> list[Remove]:
         """Where else flip has put these addresses, and no data point keeps them.
 
         An earlier configuration had another prefix length or interface, or the interface got
         another name while no flip ran.
         """
         return [
-            place
+            Remove(place)
             for address in job.assignment.addresses
             for place in self._kernel.places(address.ip)
             if place not in job.assignment.addresses
@@ -243,33 +269,34 @@ class AddressProvider:
         with self._together():
             for job in jobs:
                 own, at = errors[at : at + len(job.changes)], at + len(job.changes)
-                failed = [
-                    (change, error)
-                    for change, error in zip(job.changes, own, strict=True)
-                    if error is not None and _counts(job, change, error)
-                ]
-                reason = "; ".join(_told(change.address, error) for change, error in failed)
+                if any(own) and self._has_failed(job, own):
+                    continue
                 if job.call.event == "down":
-                    if not failed:
-                        self._ours.discard(job.point)
-                elif any(error and error.errno == ETIME for error in own):
-                    self._keeping.forget(job.point)
-                    self._remove(job.assignment.addresses)
-                elif failed:
-                    if job.call.undo is not None:
-                        gone = {change.address for change, _ in failed} | job.before
-                        self._remove(one for one in job.assignment.addresses if one not in gone)
+                    self._ours.discard(job.point)
                 else:
-                    taken.append(self._keep(job))
-                self._end(job, now, reason)
+                    taken.append(Kept(job.point, job.assignment, Term(job.ends)))
+                    self._keeping.keep(taken[-1])
+                job.order.end(job.place, HookResult(now - job.order.began))
         self._announcer.tell(taken)
         self._taken([kept.point for kept in taken])
 
-    def _keep(self, job: _Job) -> Kept:
-        ends = None if job.valid is None else job.told + job.valid
-        kept = Kept(job.point, job.assignment, Term(ends))
-        self._keeping.keep(kept)
-        return kept
+    def _has_failed(self, job: _Job, errors: Sequence[AddressError | None]) -> bool:
+        """End a job if any of these errors counts, and take back what must not stay of it."""
+        failed = {
+            change.address: error
+            for change, error in zip(job.changes, errors, strict=True)
+            if error is not None and _counts(job, change, error)
+        }
+        if not failed:
+            return False
+        if any(error.errno == ETIME for error in failed.values()):
+            self._keeping.forget(job.point)
+            self._remove(job.assignment.addresses)
+        elif job.call.undo is not None:
+            others = failed.keys() | job.before
+            self._remove(one for one in job.assignment.addresses if one not in others)
+        job.fail("address: " + "; ".join(_told(*one) for one in failed.items()))
+        return True
 
     def _remove(self, addresses: Iterable[Address]) -> None:
         """Take away what must not stay, whatever else there is to do."""
@@ -279,19 +306,30 @@ class AddressProvider:
                 lambda failure: _log.failure("addresses cannot be taken back", failure)
             )
 
-    def _end(self, job: _Job, now: float, reason: str) -> None:
-        if reason:
-            job.done.errback(HookFailed(f"address: {reason}"))
-        else:
-            job.done.callback(HookResult(now - job.began))
-
     def _broken(self, jobs: list[_Job], failure: Failure) -> None:
         self._fail_all(jobs, f"address: {failure.getErrorMessage()}")
 
     def _fail_all(self, jobs: list[_Job], reason: str) -> None:
         with self._together():
             for job in jobs:
-                job.done.errback(HookFailed(reason))
+                job.fail(reason)
+
+
+def _only(results: Results) -> HookResult:
+    (result,) = results
+    if isinstance(result, HookFailed):
+        raise result
+    return result
+
+
+def _unplaced(call: HookCall, error: HookFailed) -> HookResult | HookFailed:
+    """How a call ends for what is no address, or has no interface."""
+    if call.event != "down":
+        return error
+    _log.warn(
+        "{error} So flip never put this address here, and has nothing to remove.", error=error
+    )
+    return HookResult(0.0)
 
 
 def _counts(job: _Job, change: Put | Remove, error: AddressError) -> bool:
@@ -316,7 +354,7 @@ class Dispatch:
     :ivar provider: None while this server has nothing that it would be needed for.
     """
 
-    def __init__(self, processes: HookProcesses, provider: Runner | None = None) -> None:
+    def __init__(self, processes: HookProcesses, provider: Provider | None = None) -> None:
         self.provider = provider
         self._processes = processes
 
@@ -325,6 +363,16 @@ class Dispatch:
         if call.hook.provided and self.provider is not None:
             return self.provider.run(call)
         return self._processes.run(call)
+
+    def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
+        """Run several of the provider's."""
+        if self.provider is None:
+            return succeed([HookFailed(no_executable(call), clean=True) for call in calls])
+        return self.provider.run_all(calls)
+
+    def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
+        """Which of the provider's data points may not be here."""
+        return list(data) if self.provider is None else self.provider.doubtful(system, data)
 
     def end_former(self) -> None:
         """Kill what a former process of this node left running."""

@@ -82,7 +82,9 @@ class Upkeep:
         for kept, valid in renewed:
             self._keeping.part(kept)
             kept.term = Term(kept.term.ends, -math.inf if valid is None else now + valid)
-        puts = [kept.puts(valid, self._lifetimes.by(kept.point)) for kept, valid in renewed]
+        puts = [
+            kept.assignment.puts(valid, self._lifetimes.by(kept.point)) for kept, valid in renewed
+        ]
         if puts:
             self._kernel.apply([put for some in puts for put in some]).addCallbacks(
                 lambda errors: self._renewed(errors, renewed, now),
@@ -100,7 +102,7 @@ class Upkeep:
         if before is not None and (before[0].valid, before[0].by) == (valid, by):
             renewal = before
         else:
-            renewal = Renewal(put for one in kept.each for put in one.puts(valid, by))
+            renewal = Renewal(put for one in kept.each for put in one.assignment.puts(valid, by))
             if before is not None and before[0].valid == valid:
                 renewal.packed = before.packed
         term, kept.renewal = kept.term, renewal

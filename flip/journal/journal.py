@@ -112,15 +112,11 @@ class Journal:
 
     def hold(self, held: Held) -> None:
         """Insert, or replace what was known of the same system and datum."""
-        self._contents.held[held.system, held.datum] = held
-        self._writer.write(partial(Store.hold, held=held))
-        self._complete()
+        self._writer.hold((held.system, held.datum), held)
 
     def forget(self, system: str, datum: str) -> None:
         """It is held no more."""
-        self._contents.held.pop((system, datum), None)
-        self._writer.write(partial(Store.forget, system=system, datum=datum))
-        self._complete()
+        self._writer.hold((system, datum), None)
 
     def grants(self) -> Mapping[Point, Grant]:
         """Whom this node, as a voter, has granted what."""
@@ -216,11 +212,6 @@ class Journal:
         """Call this now and then: what could not be written is, soon after the disk is whole."""
         self._writer.flush()
         self._register.tend()
-
-    def _complete(self) -> None:
-        if not self._contents.complete:
-            self._contents.complete = True
-            self._remember("complete", 1)
 
     def _remember_drains(self) -> None:
         # The register is what counts. Should it be lost, nobody must forget that this was said.

@@ -201,8 +201,7 @@ class Store:
         """Write everything again; events that are on disk already stay."""
         for table in ("held", "facts", "downs"):
             self._database.execute(f"DELETE FROM {table}")
-        for held in contents.held.values():
-            self.hold(held)
+        self.hold(contents.held)
         self.remember("incarnation", contents.incarnation)
         self.remember("buried", contents.buried)
         self.remember("complete", contents.complete)
@@ -212,14 +211,12 @@ class Store:
         for system, trust in contents.trust.items():
             self.remember_trust(system, trust)
 
-    def hold(self, held: Held) -> None:
-        # One that is its only member is the rule, and need not be written twice.
-        members = None if held.members == (held.datum,) else json.dumps(held.members)
-        row = (held.system, held.datum, held.phase, _as_json(held.down), held.config, members)
-        self._database.execute("INSERT OR REPLACE INTO held VALUES (?, ?, ?, ?, ?, ?)", row)
-
-    def forget(self, system: str, datum: str) -> None:
-        self._database.execute("DELETE FROM held WHERE system = ? AND datum = ?", (system, datum))
+    def hold(self, held: Mapping[tuple[str, str], Held | None]) -> None:
+        """Write what is known of these data points; None: it is held no more."""
+        rows = [_row(one) for one in held.values() if one is not None]
+        gone = [point for point, one in held.items() if one is None]
+        self._database.executemany("INSERT OR REPLACE INTO held VALUES (?, ?, ?, ?, ?, ?)", rows)
+        self._database.executemany("DELETE FROM held WHERE system = ? AND datum = ?", gone)
 
     def remember(self, name: str, value: int) -> None:
         self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
@@ -290,6 +287,12 @@ class Store:
 
 
 Change = Callable[[Store], None]
+
+
+def _row(held: Held) -> tuple[str, str, int, str, str, str | None]:
+    # One that is its only member is the rule, and need not be written twice.
+    members = None if held.members == (held.datum,) else json.dumps(held.members)
+    return held.system, held.datum, int(held.phase), _as_json(held.down), held.config, members
 
 
 @lru_cache(maxsize=256)

@@ -11,7 +11,7 @@ from functools import partial
 
 from flip.errors import JournalUnreadable, StateDirectoryInUse
 from flip.journal.disk import Disk
-from flip.journal.store import EVENTS_KEPT, NOTHING, About, Change, Contents, Event, Store
+from flip.journal.store import EVENTS_KEPT, NOTHING, About, Change, Contents, Event, Held, Store
 from flip.log import Logger
 
 RETRY = 5.0  # seconds between attempts to write again
@@ -42,6 +42,7 @@ class Writer:
         self._now = now
         self._store: Store | None = None
         self._changes: list[Change] = []
+        self._held: dict[tuple[str, str], Held | None] = {}  # not on disk yet
         self._news: deque[Event] = deque(maxlen=EVENTS_KEPT)  # events not on disk yet
         self.newest = self.inherited = 0
         self.observers: list[Callable[[], None]] = []
@@ -85,6 +86,19 @@ class Writer:
         if not self._batching:
             self.flush()
 
+    def hold(self, point: tuple[str, str], held: Held | None) -> None:
+        """Change what is held of a data point, and write that; None: nothing is."""
+        self._held[point] = held
+        if held is None:
+            self.contents.held.pop(point, None)
+        else:
+            self.contents.held[point] = held
+        if not self.contents.complete:
+            self.contents.complete = True
+            self._changes.append(partial(Store.remember, name="complete", value=1))
+        if not self._batching:
+            self.flush()
+
     @contextmanager
     def batch(self) -> Iterator[None]:
         """Everything written inside reaches the disk as one."""
@@ -97,7 +111,7 @@ class Writer:
 
     def flush(self) -> None:
         """Write what has not reached the disk, if anything."""
-        if not self._opened or not (self._changes or self._news or self.error):
+        if not self._opened or not (self._changes or self._held or self._news or self.error):
             return
         if self.error is not None and abs(self._now() - self._tried) < RETRY:
             return
@@ -155,9 +169,10 @@ class Writer:
 
     def _apply(self, store: Store, *changes: Change) -> None:
         news = [partial(Store.note_event, event=event) for event in self._news]
-        store.apply([*changes, *news])
+        store.apply([*changes, partial(Store.hold, held=self._held), *news])
         self._disk.clear_stale()
         self._changes.clear()
+        self._held.clear()
         self._news.clear()
 
     def _fail(self, error: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections import Counter, defaultdict
+from collections.abc import Sequence
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
@@ -16,14 +17,16 @@ from flip.journal.journal import About, Journal
 from flip.keeper.holdings import Book, Holding
 from flip.keeper.hook_queue import HookQueue
 from flip.keeper.quarantine import Quarantine
-from flip.log import LISTED, Logger
+from flip.log import LISTED, Logger, debugging
 from flip.programs.call import HookCall, HookResult
 from flip.programs.hooks import is_own
-from flip.programs.runner import Runner
+from flip.programs.runner import Provider, Runner
 from flip.wire.claims import Phase
 
 VAIN = 5  # failures of `down`, in 7.5 s, after which nothing can be here that never was
 CLEANING_ATTEMPTS = 3  # of what was never claimed; a claim is never dropped by giving up
+
+Job = tuple[str, str, Holding]  # an event, and a data point to run its hook for
 
 _log = Logger()
 
@@ -33,15 +36,15 @@ def attempt(runner: Runner, call: HookCall) -> Deferred[HookResult | HookFailed]
 
     Anything but `HookFailed` is a bug, goes to the log as one, and nobody knows how far it came.
     """
+    return maybeDeferred(runner.run, call).addErrback(_failed)
 
-    def failed(failure: Failure) -> HookFailed:
-        if isinstance(failure.value, HookFailed):
-            return failure.value
-        if not failure.check(CancelledError):  # whoever cancelled it knows
-            _log.failure("a hook could not be run", failure)
-        return HookFailed(failure.getErrorMessage())
 
-    return maybeDeferred(runner.run, call).addErrback(failed)
+def _failed(failure: Failure) -> HookFailed:
+    if isinstance(failure.value, HookFailed):
+        return failure.value
+    if not failure.check(CancelledError):  # whoever cancelled it knows
+        _log.failure("a hook could not be run", failure)
+    return HookFailed(failure.getErrorMessage())
 
 
 class End(enum.Enum):
@@ -76,6 +79,7 @@ class Attempts:
         self._book = book
         self._clock = clock
         self._runner = runner
+        self._provider = runner if isinstance(runner, Provider) else None
         self._permit = permit
         self._hook_queue = hook_queue
         self._quarantine = quarantine
@@ -86,9 +90,39 @@ class Attempts:
         """Draw no conclusions from failures any more; hooks that run are left to end."""
         self._stopped = True
 
+    @property
+    def provided(self) -> bool:
+        """Whether the system's present hooks can be run `together`."""
+        return self._provider is not None and self._book.hooks["down"].provided
+
+    async def together(self, jobs: Sequence[Job]) -> list[End]:
+        """`alive` and `down` for many data points, of which none is outdated or has failed before."""
+        assert self._provider is not None
+        began, calls = self._clock.seconds(), []
+        untouched = [(holding.started, holding.begun) for _, _, holding in jobs]
+        for event, datum, holding in jobs:
+            calls.append((self._begin if event == "alive" else self._book.down)(datum, holding))
+            holding.running, holding.overtaken = event, False
+        running = maybeDeferred(self._provider.run_all, calls)
+        results = await running.addErrback(lambda failure: [_failed(failure)] * len(calls))
+        seconds, ends = self._clock.seconds() - began, []
+        for call, job, before, result in zip(calls, jobs, untouched, results, strict=True):
+            event, datum, holding = job
+            error = self._note(call, holding, result, seconds)
+            if event == "alive":
+                ends.append(self._after_alive(datum, holding, error, before))
+            else:
+                ends.append(self._after_down(holding, error))
+        return ends
+
     async def alive(self, datum: str, holding: Holding) -> End:
-        """Run `alive`; what undoes it is told to whoever watches over the right to it."""
+        """Run `alive`."""
         untouched = holding.started, holding.begun
+        error = await self._run(self._begin(datum, holding), holding)
+        return self._after_alive(datum, holding, error, untouched)
+
+    def _begin(self, datum: str, holding: Holding) -> HookCall:
+        """`alive` is next; what undoes it is told to whoever watches over the right to it."""
         holding.started, holding.begun, holding.again = True, True, False
         holding.cleaning = False
         call, down = self._book.alive(datum), self._book.down(datum, holding)
@@ -96,7 +130,11 @@ class Attempts:
         if holding.phase is Phase.TAKING and len(call.members) > 1:
             # What is held stays, when to run `alive` once more fails for one member of a group.
             call = call._replace(undo=down.hook)
-        error = await self._run(call, holding)
+        return call
+
+    def _after_alive(
+        self, datum: str, holding: Holding, error: HookFailed | None, untouched: tuple[bool, bool]
+    ) -> End:
         if error is None:
             return End.HELD
         if self._stopped:
@@ -116,6 +154,14 @@ class Attempts:
         """Run `down`."""
         call = self._book.down(datum, holding)
         error = await self._run(call, holding)
+        end = self._after_down(holding, error)
+        never_live = end is End.FAILED and holding.phase is not None and holding.fresh
+        # One of flip's own fails only for what is there.
+        if never_live and error is not None and self._is_vain(error) and not is_own(call.hook):
+            return await self._doubt(datum, holding)
+        return end
+
+    def _after_down(self, holding: Holding, error: HookFailed | None) -> End:
         if error is None:
             return End.GONE
         if self._stopped:
@@ -123,18 +169,21 @@ class Attempts:
         if holding.phase is None:
             cleans = holding.cleaning and holding.failures < CLEANING_ATTEMPTS
             return End.FAILED if cleans else End.GONE
-        # One of flip's own fails only for what is there.
-        if holding.fresh and self._is_vain(error) and not is_own(call.hook):
-            return await self._doubt(datum, holding)
         return End.FAILED
 
     async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
-        """Run a hook, and write down how it ended; returns why it failed."""
+        """Run a hook; returns why it failed."""
         holding.running, holding.overtaken, began = call.event, False, self._clock.seconds()
         ended = await attempt(self._runner, call)
+        return self._note(call, holding, ended, self._clock.seconds() - began)
+
+    def _note(
+        self, call: HookCall, holding: Holding, ended: HookResult | HookFailed, seconds: float
+    ) -> HookFailed | None:
+        """Write down how a hook ended; returns why it failed."""
         holding.running = None
         well = isinstance(ended, HookResult)
-        self.durations[call.event, well].add(self._clock.seconds() - began)
+        self.durations[call.event, well].add(seconds)
         due = self._hook_queue.outstanding
         if isinstance(ended, HookResult):
             holding.failures, holding.error = 0, None
@@ -205,6 +254,8 @@ class HookLog:
         """
         self._gather(due, duration)
         self._done[event] += 1
+        if self._began is not None and not debugging():
+            return
         log = _log.info if self._began is None else _log.debug
         log(
             "{system}: {event} {datum} done in {milliseconds:.0f} ms",

@@ -60,7 +60,7 @@ class ClusterView:
         # A member not yet heard of in this life may hold anything (R2).
         self._unknown = set(roster.others)
         self._newcomers: set[str] = set()  # but of these, which a change has added, it is known
-        self._obstacles: list[tuple[Obstacle, bool]] = []
+        self._obstacles: list[tuple[Obstacle, Callable[[str], bool], bool]] = []
         self._go_by(config)
 
     def _go_by(self, config: Config) -> None:
@@ -78,6 +78,7 @@ class ClusterView:
             for (name, id), rest in self._members.items()
             for member in rest
         }
+        self._grouped = {name for name, _ in self._group}
         self._standings: dict[str, Mapping[str, Standing]] = {}  # until one of them changes
         self._candidates: dict[str, Candidates] = {}  # of the same standings
         self._followers: dict[str, frozenset[str]] = {}  # until a member's configuration changes
@@ -113,17 +114,25 @@ class ClusterView:
                     del self._claimants[point]
         return left
 
-    def hinder(self, obstacle: Obstacle, *, always: bool = False) -> None:
+    def hinder(
+        self, obstacle: Obstacle, concerns: Callable[[str], bool], *, always: bool = False
+    ) -> None:
         """Ask `obstacle`, too, why a data point, given its system, must not be taken yet.
 
+        :param concerns: whether it may have anything to say of a system just now.
         :param always: also where every server has every data point, so that what others have
             is in nobody's way.
         """
-        self._obstacles.append((obstacle, always))
+        self._obstacles.append((obstacle, concerns, always))
+
+    def uniform(self, system: str) -> bool:
+        """Whether its data points have the same `rivals` where they have the same `claimants`."""
+        hindered = any(concerns(system) for _, concerns, _ in self._obstacles)
+        return not hindered and system not in self._grouped
 
     def obstacle(self, system: str, datum: str) -> str | None:
         """Why a data point that no present member claims must not be taken yet."""
-        for obstacle, always in self._obstacles:
+        for obstacle, _, always in self._obstacles:
             if always or self._config.systems[system].type in ONE_OWNER:
                 why = obstacle(system, datum)
                 if why is not None:

@@ -6,7 +6,7 @@ wait for their heir, while it could serve them still.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
@@ -31,11 +31,12 @@ class Handover:
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def begin(self, datum: str) -> None:
-        """It was let go of for an heir."""
-        self._waiting.pop(datum, None)
-        self._waiting[datum] = self._clock.seconds() + PATIENCE
-        if self._call is None:
+    def begin(self, data: Collection[str]) -> None:
+        """These were let go of for their heirs."""
+        for datum in self._waiting.keys() & data:
+            del self._waiting[datum]
+        self._waiting.update(dict.fromkeys(data, self._clock.seconds() + PATIENCE))
+        if data and self._call is None:
             self._call = self._clock.callLater(PATIENCE, self._look)
 
     def heed(self, data: Iterable[str]) -> None:

@@ -39,6 +39,7 @@ class Hearing:
         self._plans: defaultdict[str, list[Mapping[str, str]]] = defaultdict(list)
         self._silent: dict[Point, set[str]] = {}  # of each claim that is asked about
         self._new: dict[Point, None] = {}
+        self._contenders: dict[str, list[str]] = {}  # in this turn
         self._switched = -math.inf
 
     def switch(self, lately: float) -> None:
@@ -70,7 +71,9 @@ class Hearing:
     def open(self, system: str, datum: str) -> bool:
         """Ask about a claim, unless that is done; returns whether there is anybody to ask."""
         if (system, datum) not in self._silent:
-            others = set(self._cluster_view.contenders(system))
+            if system not in self._contenders:
+                self._contenders[system] = self._cluster_view.contenders(system)
+            others = set(self._contenders[system])
             if len(others) > MANY:
                 others &= {plan.get(datum) for plan in self._plans[system]}
             self._silent[system, datum] = others
@@ -90,6 +93,7 @@ class Hearing:
             for member in sorted(silent):
                 questions[member].append((point, silent))
         self._new.clear()
+        self._contenders.clear()
         return questions
 
     def answered(self, member: str, question: Question) -> list[Point]:
@@ -103,6 +107,5 @@ class Hearing:
 
     def _disputed(self, system: str) -> bool:
         since = self._clock.seconds() - self._lately
-        return (
-            self._switched >= since or len([at for at in self._changes[system] if at >= since]) > 1
-        )
+        changes = self._changes[system]
+        return self._switched >= since or (len(changes) > 1 and changes[0] >= since)

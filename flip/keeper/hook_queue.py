@@ -113,7 +113,7 @@ class HookQueue:
         self._patience = patience
         self._under_way = under_way
         self._taken: dict[int, IDelayedCall | None] = {}  # by slot, when it is given to others
-        self._count = 0
+        self._count = self._running = 0
         self._heap: list[tuple[Urgency, int, str]] = []
         self._queued: dict[str, Urgency] = {}
 
@@ -124,20 +124,27 @@ class HookQueue:
     @property
     def outstanding(self) -> int:
         """How many run or wait."""
-        return len(self._taken) + len(self._queued)
+        return self._running + len(self._queued)
 
     def add(self, datum: str, urgency: Urgency) -> None:
         """Queue a data point; one that is queued already only becomes more urgent."""
-        if self._queued.get(datum, Urgency.CLEANING + 1) <= urgency:
+        if datum in self._queued and self._queued[datum] <= urgency:
             return
         self._queued[datum] = urgency
         self._count += 1
         heapq.heappush(self._heap, (urgency, self._count, datum))
 
-    def ready(self) -> Iterator[str]:
-        """What may begin now, one after the other: say `begun` before the next, if it does."""
-        since = self._clock.seconds()
-        while self._heap and self._has_room(self._heap[0][0]):
+    def ready(self, gathered: Sized = ()) -> Iterator[str]:
+        """What may begin now, one after the other: say `begun` before the next, if it does.
+
+        :param gathered: where those are put instead that begin together afterwards.
+        """
+        since, under_way = self._clock.seconds(), len(self._under_way)
+        while self._heap:
+            urgency = self._heap[0][0]
+            taken = self._running + len(gathered) + (under_way if urgency >= Urgency.DOWN else 0)
+            if taken >= self._limit and urgency is not Urgency.LAPSED:
+                return
             if self._clock.seconds() - since > TURN:
                 self._turn.ask()
                 return
@@ -146,18 +153,15 @@ class HookQueue:
                 del self._queued[datum]
                 yield datum
 
-    def _has_room(self, urgency: Urgency) -> bool:
-        taken = len(self._taken) + (len(self._under_way) if urgency >= Urgency.DOWN else 0)
-        return taken < self._limit or urgency is Urgency.LAPSED
-
-    def begun(self, ended: Deferred[None]) -> None:
-        """A hook takes a slot until this fires, which must not fail."""
+    def begun(self, ended: Deferred[None], count: int = 1) -> None:
+        """So many hooks take their slots until this fires, which must not fail."""
+        self._running += count
         self._count += 1
         slot, limit = self._count, None
         if self._patience is not None and not ended.called:
-            limit = self._clock.callLater(self._patience, self._free, slot)
+            limit = self._clock.callLater(self._patience, self._free, slot, count)
         self._taken[slot] = limit
-        ended.addCallback(lambda _: self._free(slot))
+        ended.addCallback(lambda _: self._free(slot, count))
 
     def clear(self) -> None:
         """Nothing of what waits begins; what runs goes on."""
@@ -168,12 +172,13 @@ class HookQueue:
                 limit.cancel()
                 self._taken[slot] = None
 
-    def _free(self, slot: int) -> None:
+    def _free(self, slot: int, count: int) -> None:
         if slot in self._taken:  # else it was stuck, and has ended after all
+            self._running -= count
             limit = self._taken.pop(slot)
             if limit is not None and limit.active():
                 limit.cancel()
-            self._turn.ask()
+        self._turn.ask()
 
 
 def patience(system: System) -> float | None:

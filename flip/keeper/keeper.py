@@ -90,7 +90,7 @@ class Keeper:
         self.systems = {system.name: self._keep(system, hooks[system.name]) for system in listed}
         self.leftovers = Leftovers(config.id, clock, self._turn, journal, runner)
         self._overlap = Overlap(self.systems, self.leftovers, hooks)
-        self.cluster_view.hinder(self._overlap.obstacle, always=True)
+        self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.difference = Difference(config, clock, self.cluster_view, journal)
         self.distress = Distress(self.systems, self.cluster_view, journal)
         self._last_word = LastWord(
@@ -383,9 +383,8 @@ class Keeper:
             self._membership.consult(member).addCallback(self._answered, member, question)
 
     def _answered(self, verdict: object, member: str, question: Question) -> None:
-        for name, datum in self._hearing.answered(member, question):
-            if name in self.systems:
-                self.systems[name].mark((datum,))
+        if heard := self._hearing.answered(member, question):
+            self._heed(heard)
 
 
 def _nothing() -> None:

@@ -213,6 +213,10 @@ class Overlap:
         )
         self._remember([*self._leftovers.left(), *(one for one in outdated if one is not None)])
 
+    def concerns(self, system: str) -> bool:
+        """Whether any data point of a system may have to wait."""
+        return any(name == system for name, _ in self._waiting)
+
     def obstacle(self, system: str, datum: str) -> str | None:
         """What a data point waits for, in words; None when it need not wait."""
         for former in self._waiting.get((system, datum), ()):

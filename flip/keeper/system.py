@@ -7,7 +7,8 @@ takes the next step of `flip.keeper.decision`, one hook at a time per point.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Coroutine, Iterable, Mapping, Sequence
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -17,9 +18,9 @@ from flip.config import Config, System
 from flip.durations import Durations
 from flip.exclusive.permit import Permit
 from flip.journal.journal import About, Held, Journal
-from flip.keeper.attempts import Attempts, End
+from flip.keeper.attempts import Attempts, End, Job
 from flip.keeper.cluster_view import ClusterView, Way
-from flip.keeper.decision import Situation, Step, decide
+from flip.keeper.decision import Step
 from flip.keeper.division import Division
 from flip.keeper.handover import Handover
 from flip.keeper.hearing import Hearing
@@ -27,6 +28,7 @@ from flip.keeper.holdings import Book, Holding
 from flip.keeper.hook_queue import Due, HookQueue, NextTurn, Urgency, patience
 from flip.keeper.quarantine import Quarantine
 from flip.keeper.readiness import Readiness
+from flip.keeper.situations import Situations, has_hearings
 from flip.keeper.verification import CHECK, Verification
 from flip.log import Logger
 from flip.programs.call import Hook, pause
@@ -91,8 +93,6 @@ class SystemKeeper:
         self.system = system
         self._points = frozenset(system.data)
         self._topology = TOPOLOGIES[system.type]
-        # Where voters decide, or everybody has everything, there is nothing to say to a claim.
-        self._voted = system.exclusive or not self._topology.single_owner
         # What flip provides itself costs no process for each data point, but a thousand at once
         # would be ready at the same moment, the last one.
         provided = max(AT_ONCE, len(system.data) // ROUNDS)
@@ -171,7 +171,7 @@ class SystemKeeper:
 
         :param standing: how well it can serve this system.
         """
-        self.mark(self.division.update())
+        self._mark_own(self.division.update())
         self._hearing.look(self.system.name, self.division)
         before = self.acting, self.ending, self._releases
         # Its health has to be known, and to the plan.
@@ -195,6 +195,9 @@ class SystemKeeper:
     def heed(self, data: Iterable[str]) -> None:
         """What others claim of these has changed."""
         self._handover.heed(data)
+        self._mark_own(data)
+
+    def _mark_own(self, data: Iterable[str]) -> None:
         wanted, deputed, holdings = self.wanted, self.division.deputed, self.holdings
         self.mark([one for one in data if one in wanted or one in deputed or one in holdings])
 
@@ -264,6 +267,7 @@ class SystemKeeper:
         holding.stop_waiting()
         if holding.running is None:
             self._drop(datum, holding)
+            self.mark((datum,))
             return
         # Hooks of one data point never overlap: it stays here until this one ends.
         holding.phase, holding.outdated = None, None
@@ -272,38 +276,38 @@ class SystemKeeper:
 
     def consider(self) -> None:
         """Decide about the next data points that are due; hooks start with `run_hooks`."""
-        holdings = self.holdings
+        holdings, now, division = self.holdings, self._situations(), self.division
         for datum in self._due.take():
             holding = holdings.get(datum)
             if holding is None:
                 # Of what is neither wanted nor here there is no question, so `heed` and `mark_all`
                 # leave it out: in a large cluster that is most of it.
-                if datum in self.wanted or datum in self.division.deputed:
-                    self._consider(datum, Holding())
+                if datum in division.wanted or datum in division.deputed:
+                    self._consider(datum, Holding(), now)
             elif holding.running is None:
-                self._consider(datum, holding)
+                self._consider(datum, holding, now)
             elif holding.running == CHECK:
-                self._interrupt(datum, holding)
+                self._interrupt(datum, holding, now)
             else:
                 holding.overtaken = True  # its end brings the data point back here
                 if holding.running == "alive" and self._permit.lapsed(datum):
                     self._permit.kill(datum)
 
-    def _interrupt(self, datum: str, holding: Holding) -> None:
+    def _interrupt(self, datum: str, holding: Holding, now: Situations) -> None:
         """End a look, if there is something to do."""
         meanwhile = Step.TAKE if holding.phase is Phase.TAKING else Step.REST
-        if self._decide(datum, holding) is not meanwhile:
+        if now.step(datum, holding) is not meanwhile:
             self._looks.end(datum)  # which brings the data point back here
 
-    def _consider(self, datum: str, holding: Holding) -> None:
-        step = self._decide(datum, holding)
+    def _consider(self, datum: str, holding: Holding, now: Situations) -> None:
+        step = now.step(datum, holding)
         if step in (Step.CLAIM, Step.ASK, Step.TAKE):
             if holding.phase is not Phase.TAKING:
                 self._book.claim(datum, holding, Phase.TAKING)
                 holding.taken = self._clock.seconds()
             if step is Step.ASK:
                 self._permit.pursue(datum)
-                if not (self._voted or self._hearing.open(self.system.name, datum)):
+                if has_hearings(self.system) and not self._hearing.open(self.system.name, datum):
                     self.mark((datum,))  # nobody has anything to say to it once it is published
             if step is Step.TAKE and holding.retry is None:
                 self._hook_queue.add(datum, Urgency.ALIVE)
@@ -311,53 +315,24 @@ class SystemKeeper:
             self._release(datum, holding)
         elif step is Step.WITHDRAW:
             self._drop(datum, holding)
+            self.mark((datum,))
         elif self._announcing(datum, holding) and holding.retry is None:
             self._hook_queue.add(datum, Urgency.ALIVE)
         elif self._cleanable(datum, holding) and holding.retry is None:
             self._hook_queue.add(datum, Urgency.CLEANING)
 
-    def _decide(self, datum: str, holding: Holding) -> Step:
-        cluster_view, division, name = self._cluster_view, self.division, self.system.name
-        rivals = (cluster_view.rivals if self.single_owner else cluster_view.hindrance)(name, datum)
-        owner = division.owners.get(datum)
-        idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
-        begins = idle and not self._voted
-        return decide(
-            Situation(
-                phase=holding.phase,
-                started=holding.started,
-                begun=holding.begun,
-                failed=holding.error is not None,
-                outdated=holding.outdated is not None,
-                wanted=datum in division.wanted or (datum in division.deputed and rivals.vacant),
-                acting=self.acting or (rivals.served and self._unfounded(holding)),
-                planning=cluster_view.planning(),
-                ending=self.ending or (self._releases and self.acting),
-                contested=rivals.contested,
-                blocked=rivals.blocked or (begins and rivals.contested),
-                served_elsewhere=rivals.served,
-                outranked=rivals.outranked or (begins and not (rivals.blocked or rivals.first)),
-                outranking=rivals.outranking,
-                heir_ready=not self.single_owner
-                or (owner is not None and cluster_view.ready(owner, name, datum)),
-                permitted=self._permit.permitted(datum)
-                and not (begins and not self._hearing.over(name, datum)),
-            )
-        )
-
-    def _unfounded(self, holding: Holding) -> bool:
-        """Whether nothing but the lack of a journal speaks for what this node may have.
-
-        That goes to whoever wants it, also where nobody listens to this node (R4).
-        """
-        return holding.phase in (Phase.UNSURE, Phase.RELEASING) and not holding.recorded
+    def _situations(self) -> Situations:
+        ending = self.ending or (self._releases and self.acting)
+        parts = self._cluster_view, self.division, self._hearing, self._permit
+        return Situations(self.system, *parts, self.acting, ending)
 
     def _announcing(self, datum: str, holding: Holding) -> bool:
+        if not holding.again or holding.phase is not Phase.HELD:
+            return False
         # Neither a retry nor the last word on what is held and kept is a change (R1).
         # Waiting with it until this node has settled would leave the neighbours dark.
         keeps = self.in_touch and datum in self.wanted
-        may = self.acting or keeps or holding.error is not None
-        return holding.phase is Phase.HELD and holding.again and may
+        return self.acting or keeps or holding.error is not None
 
     def _cleanable(self, datum: str, holding: Holding) -> bool:
         return holding.cleaning and datum not in self.wanted and self.acting
@@ -375,61 +350,77 @@ class SystemKeeper:
         self._permit.relinquish(datum)
         self._hearing.close(self.system.name, datum)
         self.dropped.append(datum)
-        self.mark((datum,))
 
     def run_hooks(self) -> None:
         """Start the hooks that may begin now; their claims must have been published."""
-        for datum in self._hook_queue.ready():
-            ended = self._begin(datum)
-            if ended is not None:
-                self._hook_queue.begun(ended)
+        together: list[Job] = []
+        now, holdings, provided = self._situations(), self.holdings, self._attempts.provided
+        for datum in self._hook_queue.ready(together):
+            holding = holdings.get(datum)
+            if holding is None or holding.running is not None or holding.retry is not None:
+                continue
+            event = self._event(datum, holding, now.step(datum, holding))
+            if event is None:
+                self.mark((datum,))
+            elif provided and holding.outdated is None and holding.error is None:
+                together.append((event, datum, holding))
+            else:
+                self._begin([(event, datum, holding)], self._run(event, datum, holding))
+        if together:
+            self._begin(together, self._attempts.together(together))
         if not self._hook_queue.outstanding:
             self._attempts.hook_log.idle()
         self._looks.go_on()
 
-    def _begin(self, datum: str) -> Deferred[None] | None:
-        """Run the hook that the present situation asks for, whatever it was queued for."""
-        holding = self.holdings.get(datum)
-        if holding is None or holding.running is not None or holding.retry is not None:
-            return None
-        step = self._decide(datum, holding)
+    def _event(self, datum: str, holding: Holding, step: Step) -> str | None:
+        """Which hook the present situation asks for, whatever it was queued for."""
         if (step is Step.TAKE and holding.phase is Phase.TAKING) or (
             step is Step.REST and self._announcing(datum, holding)
         ):
-            hook = self._looks.keep if self._looks.may_be_kept(holding) else self._attempts.alive
-        elif (step is Step.RELEASE and holding.phase is Phase.RELEASING) or (
+            return "alive"
+        if (step is Step.RELEASE and holding.phase is Phase.RELEASING) or (
             holding.phase is None and self._cleanable(datum, holding)
         ):
-            hook = self._attempts.down
-        else:
-            self.mark((datum,))
-            return None
-        ended = Deferred.fromCoroutine(hook(datum, holding))
-        return ended.addCallback(self._ended, datum, holding).addErrback(
-            lambda failure: _log.failure("the keeper failed over a hook's result", failure)
-        )
+            return "down"
+        return None
 
-    def _ended(self, end: End, datum: str, holding: Holding) -> None:
-        """Write down what came of a hook, and have its data point decided about anew."""
-        if end is End.HELD and holding.phase is Phase.TAKING:
-            self._book.hold(datum)
-            self.quarantine.given_up.pop(datum, None)
-        elif end is End.GONE:
-            in_step = self.system.provider is not None and len(self.system.data) <= IN_STEP
-            if in_step and self._has_heir(datum):
-                self._handover.begin(datum)
-            self._drop(datum, holding)
-        elif end is End.FAILED:
-            holding.retry = self._clock.callLater(
-                pause(holding.failures), self._resume, datum, holding
-            )
-        # Where `alive` did what was wanted, and still is, nothing is left to decide.
-        if end is not End.HELD or holding.overtaken or holding.again:
-            self.mark((datum,))
+    async def _run(self, event: str, datum: str, holding: Holding) -> list[End]:
+        take = self._looks.keep if self._looks.may_be_kept(holding) else self._attempts.alive
+        return [await (take if event == "alive" else self._attempts.down)(datum, holding)]
 
-    def _has_heir(self, datum: str) -> bool:
-        owner = self.owners.get(datum)
-        return owner is not None and self._cluster_view.ready(owner, self.system.name, datum)
+    def _begin(self, jobs: Sequence[Job], hooks: Coroutine[Any, Any, list[End]]) -> None:
+        ended = Deferred.fromCoroutine(hooks).addCallback(self._ended, jobs)
+        ended.addErrback(lambda why: _log.failure("the keeper failed over a hook's result", why))
+        self._hook_queue.begun(ended, len(jobs))
+
+    def _ended(self, ends: Sequence[End], jobs: Sequence[Job]) -> None:
+        """Write down what came of hooks, and have their data points decided about anew."""
+        gone, due = [], []
+        for end, (_, datum, holding) in zip(ends, jobs, strict=True):
+            if end is End.HELD and holding.phase is Phase.TAKING:
+                self._book.hold(datum)
+                self.quarantine.given_up.pop(datum, None)
+            elif end is End.GONE:
+                gone.append(datum)
+                self._drop(datum, holding)
+            elif end is End.FAILED:
+                holding.retry = self._clock.callLater(
+                    pause(holding.failures), self._resume, datum, holding
+                )
+            # Where `alive` did what was wanted, and still is, nothing is left to decide.
+            if end is not End.HELD or holding.overtaken or holding.again:
+                due.append(datum)
+        if self.system.provider is not None and len(self.system.data) <= IN_STEP:
+            self._handover.begin(self._awaited(gone))
+        self._mark_own(due)
+
+    def _awaited(self, data: Sequence[str]) -> list[str]:
+        """Those that their heir is going to take now."""
+        owners, name = self.owners, self.system.name
+        data = [datum for datum in data if datum in owners and not self._is_served(datum)]
+        heirs = {owners[datum]: datum for datum in data}
+        ready = {id for id, datum in heirs.items() if self._cluster_view.ready(id, name, datum)}
+        return [datum for datum in data if owners[datum] in ready]
 
     def _is_served(self, datum: str) -> bool:
         return Phase.HELD in self._cluster_view.claimants(self.system.name, datum).values()

@@ -18,7 +18,7 @@ from flip.keeper.quarantine import Quarantine
 from flip.log import LISTED, Logger
 from flip.membership.repeat import repeating
 from flip.programs.call import HookResult
-from flip.programs.runner import Runner
+from flip.programs.runner import Provider, Runner
 from flip.wire.claims import Phase
 
 CHECK = "check"  # the event; what a holding says that it runs meanwhile
@@ -111,9 +111,11 @@ class Verification:
         if self._in_round:
             return  # the last one has not ended
         self._in_round = True
-        for datum, holding in self._book.holdings.items():
-            if holding.phase is Phase.HELD:
-                self._hook_queue.add(datum, Urgency.CLEANING)
+        held = [datum for datum, phase in self._book.claims().items() if phase is Phase.HELD]
+        if self._book.hooks["verify"].provided and isinstance(self._runner, Provider):
+            held = self._runner.doubtful(self._book.system.name, held)
+        for datum in held:
+            self._hook_queue.add(datum, Urgency.CLEANING)
         self._turn.ask()
 
     def go_on(self) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Protocol, runtime_checkable
 
 from twisted.internet.defer import Deferred, fail, succeed
 
@@ -29,7 +29,7 @@ from flip.programs.groups import GroupCall
 from flip.programs.output import HookOutput
 from flip.programs.running_hooks import RunningHooks
 
-__all__ = ["HookCall", "HookProcesses", "HookResult", "HookRunner", "Runner"]
+__all__ = ["HookCall", "HookProcesses", "HookResult", "HookRunner", "Provider", "Runner"]
 
 _log = Logger()
 
@@ -38,6 +38,17 @@ class Runner(Protocol):
     """Runs one hook; the Deferred fails with `HookFailed`."""
 
     def run(self, call: HookCall) -> Deferred[HookResult]: ...
+
+
+@runtime_checkable
+class Provider(Runner, Protocol):
+    """Does by itself what hooks would do (`Hook.provided`), and so for many at the cost of few."""
+
+    def run_all(self, calls: Sequence[HookCall]) -> Deferred[list[HookResult | HookFailed]]:
+        """Run `alive` and `down` for several data points; fires with how each of them ended."""
+
+    def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
+        """Of which of these it is not known without a `check` that they are here."""
 
 
 class HookProcesses(Runner, Protocol):

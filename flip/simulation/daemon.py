@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from flip.addresses.provider import AddressProvider
+from flip.addresses.provider import AddressProvider, Results
 from flip.agreement.loaded import Loaded
 from flip.config import Config
 from flip.config.values import System
@@ -143,17 +143,17 @@ def _hooks(system: System) -> dict[str, Hook]:
 
 
 def _overhear(machine: Machine, provider: AddressProvider) -> None:
-    run = provider.run
+    run_all = provider.run_all
 
-    def overheard(call: HookCall) -> Deferred[HookResult]:
-        if call.event == "check":
-            return run(call)
-        machine.hook_started(call)
+    def overheard(calls: Sequence[HookCall]) -> Deferred[Results]:
+        for call in calls:
+            machine.hook_started(call)
 
-        def ended(result: HookResult | Failure) -> HookResult | Failure:
-            machine.hook_ended(call, isinstance(result, HookResult))
-            return result
+        def ended(results: Results) -> Results:
+            for call, result in zip(calls, results, strict=True):
+                machine.hook_ended(call, isinstance(result, HookResult))
+            return results
 
-        return run(call).addBoth(ended)
+        return run_all(calls).addCallback(ended)
 
-    provider.run = overheard  # type: ignore[method-assign]
+    provider.run_all = overheard  # type: ignore[method-assign]

@@ -318,9 +318,11 @@ class ObstacleTests(ClusterViewTestCase):
         self.build()
         for other in ("flip1", "flip2"):
             self.others.say(other)
-        self.cluster_view.hinder(lambda system, datum: None, always=True)
+        self.cluster_view.hinder(lambda system, datum: None, lambda system: False, always=True)
         self.cluster_view.hinder(
-            lambda system, datum: f"{system} {datum} is not free", always=always
+            lambda system, datum: f"{system} {datum} is not free",
+            lambda system: True,
+            always=always,
         )
         rivals = self.cluster_view.hindrance("ip", "a")
         return [self.cluster_view.obstacle("ip", "a"), rivals.contested, rivals.blocked]

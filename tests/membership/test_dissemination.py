@@ -180,7 +180,7 @@ class SizeTests(SynchronousTestCase):
 
     def test_claims_left_out(self) -> None:
         """A body that is too large stays at home; the head says that there is one."""
-        body = bytes(ROOM)
+        body = random.Random(0).randbytes(ROOM)
         known = roster()
         known.merge((Update("b", own := record("b", claims_hash=claims_hash(body)), body),), "b")
         told = dissemination(known).about("b")

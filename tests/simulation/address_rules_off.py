@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from flip.addresses.announcer import Announcer
-from flip.addresses.kept import Kept
+from flip.addresses.kept import Assignment
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.links import Links
 from flip.addresses.orphans import Orphans
@@ -65,10 +65,10 @@ def _outlives_the_lease(self: Lifetimes, point: Point, now: float) -> int | None
     return None if valid is None else valid + LONGER
 
 
-_puts = Kept.puts
+_puts = Assignment.puts
 
 
-def _puts_in_its_own_time(self: Kept, valid: int | None, by: float | None) -> list[Put]:
+def _puts_in_its_own_time(self: Assignment, valid: int | None, by: float | None) -> list[Put]:
     return _puts(self, valid, None)
 
 
@@ -142,7 +142,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
         "An exclusive address does not outlive its grants.",
         [
             (Lifetimes, "valid", _outlives_the_lease),
-            (Kept, "puts", _puts_in_its_own_time),
+            (Assignment, "puts", _puts_in_its_own_time),
         ],
         _exclusive,
     ),
@@ -154,7 +154,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "AE-by": Rule(
         "An order that was late on its way to the kernel ends no later for that.",
-        [(Kept, "puts", _puts_in_its_own_time)],
+        [(Assignment, "puts", _puts_in_its_own_time)],
         _exclusive,
     ),
     "H-check": Rule(

@@ -43,7 +43,7 @@ from flip.keeper.last_word import LastWord
 from flip.keeper.leftovers import Leftovers
 from flip.keeper.quarantine import Quarantine
 from flip.keeper.readiness import Readiness
-from flip.keeper.system import SystemKeeper
+from flip.keeper.situations import Situations
 from flip.membership.contact import Contact
 from flip.membership.datagram import GossipProtocol
 from flip.membership.detector import Detector
@@ -153,11 +153,11 @@ def _hooks_before_claims(self: Keeper) -> None:
 _take_turn = Keeper._take_turn
 
 
-_down = Attempts.down
+_after_down = Attempts._after_down
 
 
-async def _failed_down_is_done(self: Attempts, datum: str, holding: Holding) -> End:
-    end = await _down(self, datum, holding)
+def _failed_down_is_done(self: Attempts, holding: Holding, error: Any) -> End:
+    end = _after_down(self, holding, error)
     return End.GONE if end is End.FAILED else end
 
 
@@ -404,7 +404,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R3-down": Rule(
         "A claim ends when `down` has ended well.",
-        [(Attempts, "down", _failed_down_is_done)],
+        [(Attempts, "_after_down", _failed_down_is_done)],
     ),
     "R4-unclean": Rule(
         "Without a whole journal everything may be there.",
@@ -438,7 +438,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R4-newcomer": Rule(
         "What only a missing journal speaks for goes to whoever wants it.",
-        [(SystemKeeper, "_unfounded", nothing)],
+        [(Situations, "_unfounded", nothing)],
     ),
     "K5": Rule(
         "What an older configuration left is let go of.", [(Leftovers, "remember", nothing)]

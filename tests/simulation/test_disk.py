@@ -94,9 +94,9 @@ class MemoryDiskTests(SynchronousTestCase):
         for seed in range(20):
             self.disk = MemoryDisk("flip1")
             store = Store(self.disk.database())
-            store.apply([partial(Store.hold, held=HELD)])
+            store.apply([partial(Store.hold, held={("ip", HELD.datum): HELD})])
             self.disk.save(b"")
-            store.apply([partial(Store.forget, system="ip", datum=HELD.datum)])
+            store.apply([partial(Store.hold, held={("ip", HELD.datum): None})])
             self.disk.lose_power(random.Random(seed))
             found = Store(self.disk.database()).found
             assert found is not None
@@ -106,7 +106,7 @@ class MemoryDiskTests(SynchronousTestCase):
     def test_power_cut_of_what_waited(self) -> None:
         """What waited for the disk is there after any number of power cuts."""
         store = Store(self.disk.database())
-        store.apply([partial(Store.hold, held=HELD)])
+        store.apply([partial(Store.hold, held={("ip", HELD.datum): HELD})])
         self.disk.save(b"")
         for seed in range(20):
             self.disk.lose_power(random.Random(seed))
