@@ -57,6 +57,8 @@ class Links:
         self._recovered = recovered
         self._note = note
         self._ended = ended
+        self._known: dict[str, Link] = {}
+        self._looked = False
         self._causes: dict[tuple[str, str], str] = {}  # by system and interface
         self._troubles: dict[str, tuple[str, float]] = {}  # by interface, and since when
 
@@ -68,9 +70,14 @@ class Links:
                 self._judge((system, name), None)
 
     def look(self) -> None:
-        """Judge all interfaces by what the kernel tells now."""
+        """Judge all interfaces by what was there at first, and what was told since.
+
+        Not by what is there now: of a link that is back a moment later observers are told nothing.
+        """
+        if not self._looked:
+            self._known, self._looked = dict(self._kernel.links()), True
         for name in sorted({one for some in self._interfaces.values() for one in some}):
-            self.link_changed(name, self._kernel.links().get(name))
+            self.link_changed(name, self._known.get(name))
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """It says nothing about links."""
@@ -80,6 +87,10 @@ class Links:
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """An interface appeared, went, came up or went down."""
+        if link is None:
+            self._known.pop(name, None)
+        else:
+            self._known[name] = link
         cause = None
         if link is None:
             cause = f"there is no interface {name}"
@@ -117,5 +128,7 @@ class Links:
 
 def interfaces(system: System) -> frozenset[str]:
     """The interfaces that a system's data points belong on."""
-    configs = [system.config, *(point.config for point in system.special.values())]
+    configs = [point.config for point in system.special.values()]
+    if len(configs) < len(system.data) or not configs:
+        configs.append(system.config)
     return frozenset(config["interface"] for config in configs if "interface" in config)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import pairwise
 from typing import Any
+from unittest.mock import patch
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length, is_in, none
 from twisted.internet.task import Clock
@@ -97,6 +98,18 @@ class LinksTests(SynchronousTestCase):
         own = Point("10.0.0.1", ("10.0.0.1",), None, {"interface": "eth7"})
         system = addresses(special={"10.0.0.1": own})
         assert_that(interfaces(system), equal_to(frozenset(("eth0", "eth7"))))
+
+    def test_unused_interface(self) -> None:
+        """The system's own does not where every data point has another."""
+        own = Point("10.0.0.1", ("10.0.0.1",), None, {"interface": "eth7"})
+        system = addresses(("10.0.0.1",), special={"10.0.0.1": own})
+        assert_that(interfaces(system), equal_to({"eth7"}))
+
+    def test_never_told(self) -> None:
+        """A link that is back before observers hear that it was down is no news: so no reason."""
+        with patch.object(self.kernel, "links", lambda: {"eth0": ETH0._replace(up=False)}):
+            self.links.look()  # the configuration changes in that moment
+        assert_that(self.fitness.reasons("ip"), none())
 
 
 class RosterCase(SynchronousTestCase):
