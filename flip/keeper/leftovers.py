@@ -76,6 +76,11 @@ class Leftovers:
                 count=len(self._left),
             )
 
+    @property
+    def busy(self) -> bool:
+        """Whether a hook runs, or waits for another try."""
+        return self._running or self._retry is not None
+
     def left(self) -> Iterable[Held]:
         """All of it."""
         return self._left.values()

@@ -162,5 +162,7 @@ def _pending(machine: Machine) -> Iterator[str]:
         for datum, holding in keeper.holdings.items():
             if holding.running is not None:
                 yield f"{machine.id} runs {holding.running} for {datum}"
+    if parts.keeper.leftovers.busy:
+        yield f"{machine.id} lets go of what an older configuration left"
     if parts.silence.alarm:
         yield f"{machine.id}: {parts.silence.alarm}"
