@@ -30,6 +30,8 @@ from flip.wire.messages import (
     GrantRequest,
 )
 
+SAMPLE = 50  # data points that a mute voter is asked for by name, until it answers
+
 
 class Asking:
     """The rights of this server's exclusive systems.
@@ -60,7 +62,7 @@ class Asking:
         self._numbers = numbers
         self._observers: list[Callable[[str, Sequence[str]], None]] = []
         self._hashes: dict[str, bytes] = {}
-        self._sums: dict[str, tuple[dict[str, ClaimNumber], bytes]] = {}  # of what was renewed last
+        self._sums: dict[str, tuple[Mapping[str, ClaimNumber], bytes]] = {}  # renewed last
         self._timers = Timers(clock)
         self._steps = Steps(clock.seconds, wall)
         self._guards: list[Guard] = []  # whose word is heard
@@ -140,30 +142,53 @@ class Asking:
 
     def _renew(self, name: str, right: Right, voter: str, now: float) -> None:
         """Ask a voter for what is due: what it has granted already all at once."""
-        due, claimant = right.claimant.due(voter, now), right.claimant
-        granted = claimant.granted_by(voter, now) if due and self._post.renews(voter) else {}
+        claimant, renews = right.claimant, self._post.renews(voter)
+        if claimant.whole and renews:
+            if claimant.is_due(voter, now):
+                self._ask_for_all(name, claimant, voter, claimant.whole, now)
+            return
+        due = claimant.due(voter, now)
+        granted = claimant.granted_by(voter, now) if due and renews else {}
+        named = [one for one in due if one[0] not in granted]
+        if renews and claimant.is_mute(voter, now):
+            del named[SAMPLE:]
         if granted:
-            known, digest = self._sums.get(name, ({}, b""))
-            if granted != known:
-                digest = claims_hash(granted)
-                self._sums[name] = granted, digest
-            nonce, lease = self._rng.getrandbits(63), claimant.terms.asked_for()
-            claimant.asked(nonce, voter, granted.items(), now)
-            voters = self._hashes[name]
-            self._post.send(voter, GrantRenewal(0, 0, nonce, name, voters, lease, digest))
-        self._ask(name, right, voter, [one for one in due if one[0] not in granted], now)
+            self._ask_for_all(name, claimant, voter, granted, now)
+        self._ask(name, right, voter, named, now)
+
+    def _ask_for_all(
+        self,
+        name: str,
+        claimant: Claimant,
+        voter: str,
+        claims: Mapping[str, ClaimNumber],
+        now: float,
+    ) -> None:
+        known, digest = self._sums.get(name, ({}, b""))
+        if claims is not known and claims != known:
+            digest = claims_hash(claims)
+        self._sums[name] = claims, digest
+        nonce, lease = self._rng.getrandbits(63), claimant.terms.asked_for()
+        claimant.asked(nonce, voter, None if claims is claimant.whole else claims.items(), now)
+        self._post.send(voter, GrantRenewal(0, 0, nonce, name, self._hashes[name], lease, digest))
 
     def _all_granted(self, sender: str, answer: AllGranted) -> None:
         right = self.rights.get(answer.system)
         if right is None:
             return
-        points = right.claimant.all_of(sender, answer.nonce)
-        if answer.same:
-            whole = GrantAnswer(0, 0, answer.nonce, answer.system, tuple(points))
-            self._answered(sender, whole)
+        claims = right.claimant.all_of(sender, answer.nonce)
+        right.claimant.heard(sender, answer.nonce)
+        if answer.same and claims is right.claimant.whole:
+            permitted = right.claimant.answered(sender, answer.nonce, None, self._now())
+            right.arm_whole()
+            self._changed(answer.system, permitted)
+            self._wait()
+        elif answer.same:
+            each = GrantAnswer(0, 0, answer.nonce, answer.system, tuple(claims.items()))
+            self._answered(sender, each)
         else:
             number = right.claimant.number  # a claim may have ended meanwhile
-            points = [(datum, asked) for datum, asked in points if number(datum) == asked]
+            points = [(datum, asked) for datum, asked in claims.items() if number(datum) == asked]
             self._ask(answer.system, right, sender, points, self._now())
 
     def _ask(

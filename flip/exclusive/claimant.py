@@ -9,6 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import islice
 
 from flip.exclusive.lease import NOTICE, Terms
 from flip.exclusive.numbers import Numbers
@@ -21,31 +22,44 @@ MOST_DOUBLINGS = 4  # of the pause after a claim that got no quorum
 
 
 @dataclass(slots=True)
-class _Claim:
-    """A claim that is pursued.
+class _Answers:
+    """What the voters have said to a claim.
 
     :ivar granted: by voter, when the newest question that it answered with yes was sent.
     :ivar due: by voter, when it is asked next; at once where it is missing.
+    :ivar deadline: when what they permit has to be let go of.
+    """
+
+    granted: dict[str, float] = field(default_factory=dict)
+    due: dict[str, float] = field(default_factory=dict)
+    deadline: float = NEVER
+
+    def since(self, oldest: float) -> tuple[float, dict[str, float]]:
+        """All that counts yet."""
+        return self.deadline, {voter: at for voter, at in self.granted.items() if at > oldest}
+
+
+@dataclass(slots=True)
+class _Claim:
+    """A claim that is pursued.
+
     :ivar split: since when some have granted it and no quorum has.
     :ivar rival: when it showed last that another member wants the data point.
     :ivar begun: `alive` was started: only `down` ends it.
-    :ivar deadline: when what it permits has to be let go of.
     """
 
     number: ClaimNumber
-    granted: dict[str, float] = field(default_factory=dict)
-    due: dict[str, float] = field(default_factory=dict)
+    answers: _Answers = field(default_factory=_Answers)
     split: float | None = None
     rival: float = NEVER
     begun: bool = False
-    deadline: float = NEVER
 
 
 @dataclass(frozen=True, slots=True)
 class _Question:
     voter: str
     sent: float
-    numbers: dict[str, ClaimNumber]
+    numbers: Mapping[str, ClaimNumber]
 
 
 class Claimant:
@@ -54,6 +68,8 @@ class Claimant:
     :param data: of the system.
     :param patience: seconds after which a claim without its quorum is withdrawn (E6), if
         somebody else wants the data point. If not, a voter is slow, and will answer.
+    :ivar whole: all claims, while all are served and the voters have said the same to each; else
+        empty. Then they have their answers in common, and to renew thousands costs what one does.
     """
 
     def __init__(
@@ -66,6 +82,7 @@ class Claimant:
         patience: float,
     ) -> None:
         self.terms = terms
+        self.whole: Mapping[str, ClaimNumber] = {}
         self._numbers = numbers
         self._rng = rng
         self._patience = patience
@@ -91,13 +108,14 @@ class Claimant:
         self._data = frozenset(data)
         if terms == self.terms:
             return
+        self._part()
         # Whatever was asked for under another lease is granted for that one: as if a question for
         # this one had been sent so much earlier, or later.
         earlier, self.terms = terms.lease - self.terms.lease, terms
         for claim in self._claims.values():
-            answers = claim.granted.items()
-            claim.granted = {id: at - earlier for id, at in answers if id in terms.voters}
-            claim.due.clear()
+            answers = claim.answers.granted.items()
+            claim.answers.granted = {id: at - earlier for id, at in answers if id in terms.voters}
+            claim.answers.due.clear()
         self._questions = {
             nonce: replace(question, sent=question.sent - earlier)
             for nonce, question in self._questions.items()
@@ -112,8 +130,8 @@ class Claimant:
         overlaps with none of theirs.
         """
         for claim in self._claims.values():
-            claim.granted.clear()
-            claim.due.clear()
+            claim.answers.granted.clear()
+            claim.answers.due.clear()
         self._rests.clear()
         self._questions.clear()
 
@@ -137,6 +155,7 @@ class Claimant:
         self._failures.pop(datum, None)
         claim = self._claims.pop(datum, None)
         if claim is not None:
+            self._part()
             self._left.discard(datum)
             return claim.number
         if datum in self._left:
@@ -149,9 +168,10 @@ class Claimant:
         for datum in [datum for datum, until in self._paused.items() if until <= now]:
             del self._paused[datum]
             self.pursue(datum)
+        self._join(now)
         over = []
-        for datum, claim in list(self._claims.items()):
-            if claim.begun or not claim.granted or self.permitted(datum, now):
+        for datum, claim in [] if self.whole else list(self._claims.items()):
+            if claim.begun or not claim.answers.granted or self.permitted(datum, now):
                 claim.split = None
             elif claim.split is None:
                 claim.split = now
@@ -173,7 +193,7 @@ class Claimant:
         """
         if now < self._rests.get(voter, now):
             return []  # there may be thousands, and this is asked every moment
-        times = [claim.due.get(voter, now) for claim in self._claims.values()]
+        times = [claim.answers.due.get(voter, now) for claim in self._claims.values()]
         if not times or min(times) > now:
             self._rests[voter] = min(times, default=now)
             return []
@@ -181,15 +201,25 @@ class Claimant:
         claims = zip(self._claims.items(), times, strict=True)
         return [(datum, claim.number) for (datum, claim), time in claims if time <= soon]
 
+    def is_due(self, voter: str, now: float) -> bool:
+        """Whether to ask a voter for the `whole` now."""
+        return next(iter(self._claims.values())).answers.due.get(voter, now) <= now
+
     def asked(
-        self, nonce: int, voter: str, points: Iterable[tuple[str, ClaimNumber]], now: float
+        self, nonce: int, voter: str, points: Iterable[tuple[str, ClaimNumber]] | None, now: float
     ) -> None:
-        """A question with these claims leaves now; it has a nonce of its own (E2)."""
-        question, again = _Question(voter, now, dict(points)), now + self._patience / FEWEST_TRIES
-        self._questions[nonce] = question
+        """A question with these claims leaves now; it has a nonce of its own (E2).
+
+        :param points: None: the `whole`.
+        """
+        numbers, again = (
+            self.whole if points is None else dict(points),
+            now + self._patience / FEWEST_TRIES,
+        )
+        self._questions[nonce] = _Question(voter, now, numbers)
         self._unanswered.setdefault(voter, now)
-        for datum in question.numbers:
-            self._claims[datum].due[voter] = again
+        for datum, _ in self._each(numbers):
+            self._claims[datum].answers.due[voter] = again
         self._rests[voter] = min(again, self._rests.get(voter, again))
 
     def granted_by(self, voter: str, now: float) -> dict[str, ClaimNumber]:
@@ -198,19 +228,23 @@ class Claimant:
         return {
             datum: claim.number
             for datum, claim in self._claims.items()
-            if claim.granted.get(voter, NEVER) > oldest
+            if claim.answers.granted.get(voter, NEVER) > oldest
         }
 
-    def all_of(self, voter: str, nonce: int) -> list[tuple[str, ClaimNumber]]:
+    def all_of(self, voter: str, nonce: int) -> Mapping[str, ClaimNumber]:
         """What a voter was asked for with this nonce."""
         question = self._questions.get(nonce)
-        return [] if question is None or question.voter != voter else [*question.numbers.items()]
+        return {} if question is None or question.voter != voter else question.numbers
 
     def heard(self, voter: str, nonce: int) -> None:
         """A voter has answered, be it yes or no."""
         question = self._questions.get(nonce)
         if question is not None and question.voter == voter:
             self._unanswered.pop(voter, None)
+
+    def is_mute(self, voter: str, now: float) -> bool:
+        """Whether a voter has answered none of several questions."""
+        return now - self._unanswered.get(voter, now) > self._patience / 2
 
     def silent(self, now: float) -> dict[str, float]:
         """Which voters have not answered anything for a whole lease, and for how many seconds."""
@@ -221,24 +255,29 @@ class Claimant:
         }
 
     def answered(
-        self, voter: str, nonce: int, granted: Iterable[tuple[str, ClaimNumber]], now: float
+        self, voter: str, nonce: int, granted: Iterable[tuple[str, ClaimNumber]] | None, now: float
     ) -> list[str]:
-        """A voter says yes; returns the data points that are permitted now and were not before."""
+        """A voter says yes; returns the data points that are permitted now and were not before.
+
+        :param granted: None: all that it was asked for.
+        """
         question = self._questions.get(nonce)
         if question is None or question.voter != voter:
             return []
         permitted, quorum, permit = [], self.terms.quorum, self.terms.permit
         wait = self.terms.renewal * self._rng.uniform(1.0 - EARLIER, 1.0)
-        for datum, number in granted:
+        for datum, number in self._each(question.numbers if granted is None else dict(granted)):
             claim = self._claims.get(datum)
             if claim is None or not claim.number == number == question.numbers.get(datum):
                 continue
             before = self.permitted(datum, now)
-            claim.granted[voter] = max(question.sent, claim.granted.get(voter, question.sent))
-            if len(claim.granted) >= quorum:
-                newest = sorted(claim.granted.values())[-quorum]
-                claim.deadline = max(claim.deadline, newest + permit)
-            claim.due[voter] = max(claim.due.get(voter, 0.0), question.sent + wait)
+            claim.answers.granted[voter] = max(
+                question.sent, claim.answers.granted.get(voter, question.sent)
+            )
+            if len(claim.answers.granted) >= quorum:
+                newest = sorted(claim.answers.granted.values())[-quorum]
+                claim.answers.deadline = max(claim.answers.deadline, newest + permit)
+            claim.answers.due[voter] = max(claim.answers.due.get(voter, 0.0), question.sent + wait)
             if self.permitted(datum, now):
                 claim.split = None
                 self._failures.pop(datum, None)
@@ -246,7 +285,7 @@ class Claimant:
                     permitted.append(datum)
             elif claim.split is None:
                 claim.split = now
-        return permitted
+        return list(self.whole) if permitted and self.whole else permitted
 
     def refused(
         self, refused: Iterable[tuple[str, ClaimNumber]], now: float
@@ -287,39 +326,69 @@ class Claimant:
     def permitted(self, datum: str, now: float) -> bool:
         """Whether `alive` may run, and what it made live may stay (E5)."""
         claim = self._claims.get(datum)
-        return claim is not None and now < claim.deadline - NOTICE
+        return claim is not None and now < claim.answers.deadline - NOTICE
 
     def deadline(self, datum: str) -> float | None:
         """When `down` has to start at the latest, None without a quorum of answers."""
         claim = self._claims.get(datum)
-        return None if claim is None or claim.deadline == NEVER else claim.deadline
+        return None if claim is None or claim.answers.deadline == NEVER else claim.answers.deadline
 
     def forfeit(self, data: Iterable[str] | None = None) -> None:
         """No answer counts any more that was asked for before this moment."""
+        self._part()
         for datum, claim in self._claims.items():
             if data is None or datum in data:
-                claim.granted.clear()
-                claim.due.clear()
-                claim.deadline = NEVER
+                claim.answers.granted.clear()
+                claim.answers.due.clear()
+                claim.answers.deadline = NEVER
         self._rests.clear()
         if data is None:
             self._questions.clear()
         else:
-            for question in self._questions.values():
+            for nonce, question in self._questions.items():
+                numbers = dict(question.numbers)
                 for datum in data:
-                    question.numbers.pop(datum, None)
+                    numbers.pop(datum, None)
+                self._questions[nonce] = replace(question, numbers=numbers)
 
     def grants(self, datum: str) -> Mapping[str, float]:
         """Which voters have granted the present claim, and when they were asked."""
         claim = self._claims.get(datum)
-        return claim.granted if claim is not None else {}
+        return claim.answers.granted if claim is not None else {}
 
     def number(self, datum: str) -> ClaimNumber | None:
         """Of the present claim, None without one."""
         claim = self._claims.get(datum)
         return claim.number if claim is not None else None
 
+    def _each(self, numbers: Mapping[str, ClaimNumber]) -> Iterable[tuple[str, ClaimNumber]]:
+        """The claims whose answers change when those of these do: of the `whole` any one."""
+        if numbers is self.whole:
+            return islice(numbers.items(), 1)
+        self._part()
+        return numbers.items()
+
+    def _join(self, now: float) -> None:
+        """Make all claims a `whole`, if nothing tells them apart."""
+        claims, oldest = self._claims.values(), now - self.terms.permit
+        if self.whole or not claims or not all(claim.begun for claim in claims):
+            return
+        common = next(iter(claims)).answers
+        counting = common.since(oldest)
+        if all(claim.answers.since(oldest) == counting for claim in claims):
+            for claim in claims:
+                claim.answers = common
+            self.whole = {datum: claim.number for datum, claim in self._claims.items()}
+
+    def _part(self) -> None:
+        """Something concerns some claims only: each has its own answers again."""
+        for claim in self._claims.values() if self.whole else ():
+            common = claim.answers
+            claim.answers = _Answers(dict(common.granted), dict(common.due), common.deadline)
+        self.whole = {}
+
     def _begin(self, datum: str) -> None:
+        self._part()
         self._claims[datum] = _Claim(self._numbers.next())
         self._rests.clear()
         self._fresh[datum] = None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -64,7 +64,7 @@ class Granting:
         self._answer(sender, request.nonce, request.system, reply.granted, reply.refused)
         for owner, points in reply.queries.items():
             self._post.query(owner, request.system, points)
-        self._wait()
+        self._wait((request.system, datum) for datum, _ in request.points)
 
     def _renewed(self, sender: str, renewal: GrantRenewal) -> None:
         if self._refuses(sender, renewal):
@@ -87,9 +87,9 @@ class Granting:
         self._award(self.voter.expire(self._clock.seconds()))
         self._wait()
 
-    def _wait(self) -> None:
-        """Somebody may wait for a grant to run out."""
-        expiry = self.voter.next_expiry()
+    def _wait(self, points: Iterable[Point] | None = None) -> None:
+        """Somebody may wait for the grant of one of these to run out; None: of any."""
+        expiry = self.voter.next_expiry(points)
         if expiry is not None:
             self._timers.at("expiry", expiry, self._expire)
 
@@ -106,7 +106,7 @@ class Granting:
             answers.setdefault((grant.node, nonce, system), []).append((datum, grant.number))
         for (node, nonce, system), granted in answers.items():
             self._answer(node, nonce, system, granted)
-        self._wait()  # others may wait for what is granted only now
+        self._wait(award.point for award in awards)  # others may wait for what is granted only now
 
     def _answer(
         self,

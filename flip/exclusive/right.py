@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from itertools import islice
 
 from flip.exclusive.claimant import Claimant
 from flip.exclusive.lease import NOTICE
-from flip.guard.interface import Deadline, Guard
+from flip.guard.interface import CommonDeadline, Deadline, Guard
 from flip.log import few
 from flip.programs.call import HookCall
 from flip.wire.messages import ClaimNumber
@@ -82,9 +83,21 @@ class Right:
         if deadlines:
             self.guard.arm(deadlines)
 
+    def arm_whole(self) -> None:
+        """The same for all, while they are the claimant's `whole`."""
+        at = self.claimant.deadline(next(iter(self._downs)))
+        if at is not None:
+            self.guard.arm(CommonDeadline(self._system, self._downs, at))
+
+    def _telling(self) -> Iterable[str]:
+        """What was begun, and has to be looked at to know how all of it is."""
+        return islice(self._downs, 1 if self.claimant.whole else None)
+
     def lapses(self) -> tuple[list[str], list[str]]:
         """What was begun and has no right any more; and sentences about what is new of it."""
-        lapsed = [datum for datum in self._downs if self.lapsed(datum)]
+        lapsed = [datum for datum in self._telling() if self.lapsed(datum)]
+        if lapsed and self.claimant.whole:
+            lapsed = list(self._downs)
         fresh = [datum for datum in lapsed if datum not in self._told]
         self._told = set(lapsed)
         reasons: dict[str, list[str]] = {}
@@ -110,6 +123,6 @@ class Right:
     def ends(self) -> float | None:
         """When the first right to what was begun ends, unless it is renewed."""
         deadlines = [
-            self.claimant.deadline(datum) for datum in self._downs if self.permitted(datum)
+            self.claimant.deadline(datum) for datum in self._telling() if self.permitted(datum)
         ]
         return min((at - NOTICE for at in deadlines if at is not None), default=None)

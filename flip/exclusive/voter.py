@@ -240,10 +240,11 @@ class Voter:
         """Grants may have run out: who waited for them gets them."""
         return self._serve_waiting(list(self._waiting), now)
 
-    def next_expiry(self) -> float | None:
-        """When `expire` may have something to do, None if never."""
+    def next_expiry(self, points: Iterable[Point] | None = None) -> float | None:
+        """When `expire` may have something to do about these, or about any; None if never."""
         grants = self._store.grants()
-        awaited = (one for one in self._waiting if one in grants and one not in self._awarded)
+        wanted = self._waiting if points is None else filter(self._waiting.__contains__, points)
+        awaited = (one for one in wanted if one in grants and one not in self._awarded)
         return min((self._until(point, grants[point]) for point in awaited), default=None)
 
     def settle(self, awards: Iterable[Award], now: float) -> list[Award]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
@@ -30,6 +30,29 @@ class Deadline(NamedTuple):
 
     at: float
     down: HookCall
+
+
+class CommonDeadline(Mapping[Point, Deadline]):
+    """One deadline for many data points of a system, which a guard may take as one.
+
+    :param downs: their `down` hooks, by data point.
+    """
+
+    def __init__(self, system: str, downs: Mapping[str, HookCall], at: float) -> None:
+        self.system = system
+        self.downs = downs
+        self.at = at
+
+    def __getitem__(self, point: Point) -> Deadline:
+        if point[0] != self.system:
+            raise KeyError(point)
+        return Deadline(self.at, self.downs[point[1]])
+
+    def __iter__(self) -> Iterator[Point]:
+        return ((self.system, datum) for datum in self.downs)
+
+    def __len__(self) -> int:
+        return len(self.downs)
 
 
 class Stage(enum.Enum):

@@ -188,7 +188,7 @@ class RequestTests(AskingTestCase):
         """All that a voter has granted is renewed by a hash; its yes is one to each."""
         renewals = self.renewals()
         claims = claims_hash({"a": FIRST, "b": SECOND})
-        expected = [("flip1", claims), ("flip2", claims)]
+        expected = [(voter, claims) for voter in self.voters]
         assert_that([(to, one.points) for to, one in renewals], equal_to(expected))
         before = self.right.claimant.deadline("a")
         assert before is not None
@@ -204,6 +204,36 @@ class RequestTests(AskingTestCase):
         ((asked, request),) = self.sent(GrantRequest)
         assert_that(asked, equal_to(to))
         assert_that(request.points, equal_to((("a", FIRST), ("b", SECOND))))
+
+    def test_guard_of_all(self) -> None:
+        """The guard hears of what is renewed as a whole, but only by a quorum."""
+        first, second, _ = self.renewals()
+        before = dict(self.guard.deadlines)
+        self.wire.hear(first[0], AllGranted(0, 0, first[1].nonce, "ip", True))
+        assert_that(self.guard.deadlines, equal_to(before))
+        self.wire.hear(second[0], AllGranted(0, 0, second[1].nonce, "ip", True))
+        for point in (("ip", "a"), ("ip", "b")):
+            later = before[point] + self.terms.permit / 4
+            assert_that(self.guard.deadlines[point], close_to(later, 0.01))
+
+    def test_yes_to_a_part(self) -> None:
+        """Of what was renewed as a whole so far, only that goes on which voters name."""
+        for to, renewal in self.renewals():
+            self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", False))
+        for to, request in self.sent(GrantRequest):
+            self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", (("a", FIRST),)))
+        self.clock.advance(0.8 * self.terms.permit)
+        assert_that([self.right.permitted(one) for one in "ab"], equal_to([True, False]))
+
+    def test_yes_to_an_earlier_whole(self) -> None:
+        """A yes to all says nothing of a claim that was made after the question."""
+        renewals = self.renewals()
+        self.right.relinquish("b")
+        self.right.pursue("b")
+        for to, renewal in renewals:
+            self.wire.hear(to, AllGranted(0, 0, renewal.nonce, "ip", True))
+        self.clock.advance(0.8 * self.terms.permit)
+        assert_that([self.right.permitted(one) for one in "ab"], equal_to([True, False]))
 
     def test_nothing_to_ask(self) -> None:
         """Without a claim nothing is said, and no timer runs."""

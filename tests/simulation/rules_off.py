@@ -360,9 +360,9 @@ def _one_voter_is_enough(voters: int) -> int:
 
 def _no_age(self: Claimant, datum: str) -> float | None:
     claim = self._claims.get(datum)
-    if claim is None or len(claim.granted) < self.terms.quorum:
+    if claim is None or len(claim.answers.granted) < self.terms.quorum:
         return None
-    return max(claim.granted.values()) + self.terms.permit
+    return max(claim.answers.granted.values()) + self.terms.permit
 
 
 RULES: Mapping[str, Rule] = {
