@@ -317,6 +317,7 @@ class Node(MultiService):
             self._kernel(),
             systems,
             {(one.system, one.datum) for one in held},
+            rng=self._rng,
             together=self.journal.batch,
             note=chronicle.warn,
             ended=chronicle.note,

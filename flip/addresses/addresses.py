@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
@@ -69,6 +70,7 @@ class Addresses:
         systems: Mapping[str, System],
         recorded: Collection[Point],
         *,
+        rng: random.Random,
         together: Callable[[], AbstractContextManager[None]],
         note: Callable[[str, str], None],
         ended: Callable[[str, str], None],
@@ -86,7 +88,7 @@ class Addresses:
         self._ended = ended
         self._outside: _Outside | None = None
         self._keeping = Keeping()
-        self._lifetimes = Lifetimes(systems)
+        self._lifetimes = Lifetimes(systems, rng)
         self._announcer = Announcer(
             clock,
             kernel,

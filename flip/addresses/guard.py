@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.provider import AddressProvider, Results
 from flip.addresses.renewals import Renewals
-from flip.guard.interface import Condition, Deadline, LetGo, Point
+from flip.guard.interface import CommonDeadline, Condition, Deadline, LetGo, Point
 from flip.programs.call import HookCall, HookResult
 
 
@@ -39,14 +39,17 @@ class KernelGuard:
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         """The lifetimes of what is here are renewed by these from now on."""
-        for point, deadline in deadlines.items():
-            self._lifetimes.deadlines[point] = deadline.at
+        if isinstance(deadlines, CommonDeadline):
+            self._lifetimes.arm(deadlines.system, deadlines.downs, deadlines.at)
+        else:
+            for (system, datum), deadline in deadlines.items():
+                self._lifetimes.arm(system, (datum,), deadline.at)
         self._renewals.extend(deadlines)
 
     def disarm(self, points: Iterable[Point]) -> None:
         """Nothing of these is here any more."""
         for point in points:
-            self._lifetimes.deadlines.pop(point, None)
+            self._lifetimes.disarm(point)
 
     def kill(self, point: Point) -> None:
         """Fail an `alive` that waits; what the kernel has been told cannot be stopped."""
@@ -64,8 +67,7 @@ class KernelGuard:
     @property
     def condition(self) -> Condition:
         """How it is."""
-        armed = len(self._lifetimes.deadlines)
-        return Condition(None, self._provider.ready, armed, 0, None)
+        return Condition(None, self._provider.ready, self._lifetimes.armed, 0, None)
 
     def start(self) -> None:
         """It is there already."""

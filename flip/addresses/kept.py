@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
+from itertools import chain
 from typing import NamedTuple
 
 from flip.config.address_words import DEFAULT_LABEL
@@ -133,6 +134,20 @@ class Keeping:
         self.together[system].append(joined)
         return joined
 
+    def merge(self, system: str) -> None:
+        """Give all that have lifetimes in common a single one: the one that ends first."""
+        parts = self.together[system]
+        ends = [part.term.ends for part in parts if part.term.ends is not None]
+        merged = Together(
+            tuple(chain(*(part.each for part in parts))), Term(min(ends, default=None))
+        )
+        for one in merged.each:
+            one.term = merged.term
+        puts = [part.renewal.puts for part in parts if part.renewal is not None]
+        if len(puts) == len(parts):
+            merged.renewal = Renewal(chain(*puts))
+        self.together[system] = [merged]
+
     def rest(self, joined: Together) -> Together | None:
         """What is left of it, with the same lifetime."""
         apart = self.apart[joined.each[0].point[0]]
@@ -185,10 +200,10 @@ class Assignment(NamedTuple):
         """Where all of them belong."""
         return self.addresses[0].interface
 
-    def puts(self, valid: int | None, by: float | None) -> list[Put]:
+    def puts(self, valid: int | None, by: float | None, anchor: str | None) -> list[Put]:
         """What puts all of them, or renews them; `by` when they have to end at last."""
         return [
-            Put(address, valid, self.label if address.version == 4 else None, by)
+            Put(address, valid, self.label if address.version == 4 else None, by, True, anchor)
             for address in self.addresses
         ]
 

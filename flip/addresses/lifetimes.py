@@ -6,10 +6,13 @@ docs/addresses.md has the arithmetic, docs/exclusive-proof.md the argument for e
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+import random
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from ipaddress import IPv4Network
 
 from flip.config import System
-from flip.config.address_words import KERNEL_DELAY
+from flip.config.address_words import KERNEL_DELAY, sweep
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 
@@ -22,18 +25,22 @@ SHORTEST = 1  # second; 0 would be invalid
 RENEWALS = 3  # within a kernel lease
 GRANTED = 4  # renewals within the time for which a grant permits to serve, as of the grants
 SPREAD = 0.25  # seconds between the deadlines of data points that are renewed as one
+ANCHORS = IPv4Network("127.128.0.0/10")
 
 
 class Lifetimes:
     """The lifetimes of all data points' addresses.
 
     :param systems: by name, those with this provider.
-    :ivar deadlines: of the data points of exclusive systems: when the right to serve them has
-        to be given up. `LATENESS` later others may be granted it.
+    :param rng: picks anchors. What an earlier process has left must not be renewed by this one,
+        nor what is another cluster's.
     """
 
-    def __init__(self, systems: Mapping[str, System]) -> None:
-        self.deadlines: dict[Point, float] = {}
+    def __init__(self, systems: Mapping[str, System], rng: random.Random) -> None:
+        self._rng = rng
+        self._anchors: dict[str, str] = {}
+        self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
+        self._distinct: dict[str, list[float]] = {}  # in order, until one of them changes
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
@@ -48,6 +55,48 @@ class Lifetimes:
             if system.exclusive:
                 self._pauses[name] = (system.lease - LATENESS) / GRANTED
         self._exclusive = {name for name, system in systems.items() if system.exclusive}
+        self._anchors = {
+            name: self._anchors.get(name)
+            or str(ANCHORS[self._rng.randrange(ANCHORS.num_addresses)])
+            for name, system in systems.items()
+            if system.addressing is not None and system.addressing.shared_lease
+        }
+
+    def arm(self, system: str, data: Iterable[str], deadline: float) -> None:
+        """When the right to these has to be given up; `LATENESS` later others may be granted it."""
+        self._deadlines[system].update(dict.fromkeys(data, deadline))
+        self._distinct.pop(system, None)
+
+    def disarm(self, point: Point) -> None:
+        """Nothing of it is here any more."""
+        self._deadlines[point[0]].pop(point[1], None)
+        self._distinct.pop(point[0], None)
+
+    @property
+    def armed(self) -> int:
+        """How many data points have a deadline."""
+        return sum(map(len, self._deadlines.values()))
+
+    def ends(self, system: str) -> set[float]:
+        """When the addresses of an exclusive system have to end."""
+        return {deadline - self._sweep(system) for deadline in self._in_order(system)}
+
+    def _in_order(self, system: str) -> list[float]:
+        if system not in self._distinct:
+            self._distinct[system] = sorted(set(self._deadlines[system].values()))
+        return self._distinct[system]
+
+    def _end(self, point: Point) -> float:
+        """Where they have one lifetime, that is the shortest of all that may be here."""
+        system, datum = point
+        deadline = self._deadlines[system].get(datum)
+        if deadline is None:
+            return -math.inf
+        shared = system in self._anchors
+        return (self._in_order(system)[0] if shared else deadline) - self._sweep(system)
+
+    def _sweep(self, system: str) -> float:
+        return sweep(len(self._deadlines[system]))
 
     def pause(self, system: str) -> float:
         """Seconds from one renewal of a system's lifetimes to the next; 0: they never end."""
@@ -64,7 +113,7 @@ class Lifetimes:
         """
         if point[0] not in self._exclusive:
             return self._leases.get(point[0]) or None
-        left = self.deadlines.get(point, -math.inf) - now
+        left = self._end(point) - now
         if left < SHORTEST:
             raise HookFailed(
                 "address: its grants end within a second" if left > 0 else "address: not granted"
@@ -73,15 +122,18 @@ class Lifetimes:
 
     def by(self, point: Point) -> float | None:
         """When its addresses have to end, however late the kernel is told; None: whenever."""
-        return self.deadlines.get(point, -math.inf) if point[0] in self._exclusive else None
+        return self._end(point) if point[0] in self._exclusive else None
 
-    def first(self, points: Sequence[Point]) -> Point | None:
-        """Of data points of one system the one that speaks for all; None: they differ too much."""
-        if points[0][0] not in self._exclusive:
-            return points[0]
-        deadlines = [self.deadlines.get(point, -math.inf) for point in points]
-        first = min(deadlines)
-        return points[deadlines.index(first)] if max(deadlines) - first <= SPREAD else None
+    def bounds(self, point: Point) -> tuple[float | None, str | None]:
+        """`by` and `anchor` of what puts its addresses."""
+        return self.by(point), self._anchors.get(point[0])
+
+    def first(self, system: str, points: Iterator[Point]) -> Point | None:
+        """Of data points of a system the one that speaks for all; None: they differ too much."""
+        if system in self._anchors or len(self._in_order(system)) <= 1:
+            return next(points)
+        ends = {self._end(point): point for point in points}
+        return ends[min(ends)] if max(ends) - min(ends) <= SPREAD else None
 
     def exact(self, deadline: float, now: float) -> float | None:
         """When to renew what ends at a deadline so that no part of a second is lost.

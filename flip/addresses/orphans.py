@@ -12,6 +12,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.addresses.lifetimes import LATENESS
 from flip.config import Config, System
+from flip.config.address_words import sweep
 from flip.membership.roster import Change, Roster, State
 
 
@@ -33,7 +34,7 @@ class Orphans:
         self._clock = clock
         self._roster = roster
         self._mark = mark
-        self._down: dict[str, float] = {}  # since when this node knows it
+        self._down: dict[str, float] = {}  # from when its lease counts
         self._calls: dict[tuple[str, str], IDelayedCall] = {}
         self.switch(config, systems)
 
@@ -60,11 +61,12 @@ class Orphans:
         if change.state is not State.DOWN:
             self._forget(member)
         elif member not in self._down and member != self._roster.me:
-            self._down[member] = self._clock.seconds()
+            removing = sweep(sum(len((change.claims or {}).get(name, ())) for name in self._waits))
+            self._down[member] = self._clock.seconds() + removing
             for name, wait in self._waits.items():
                 if member in self._servers[name]:
                     key = member, name
-                    self._calls[key] = self._clock.callLater(wait, self._over, *key)
+                    self._calls[key] = self._clock.callLater(removing + wait, self._over, *key)
 
     def concerns(self, system: str) -> bool:
         """Whether any data point of a system may have to wait."""

@@ -217,7 +217,7 @@ class AddressProvider:
             job.ends = None if valid is None else now + valid
             if job.call.undo is not None:
                 job.before = [one for one in addresses if one in there]
-            puts = job.assignment.puts(valid, self._lifetimes.by(job.point))
+            puts = job.assignment.puts(valid, *self._lifetimes.bounds(job.point))
             job.changes = [*puts, *self._likenesses(job)]
             self._ours.add(job.point)
             return

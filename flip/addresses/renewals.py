@@ -42,7 +42,7 @@ class Renewals:
         self._upkeep = upkeep
         self._loops: dict[str, LoopingCall] = {}
         self._exact: dict[str, IDelayedCall] = {}  # one more look, by system
-        self._deadlines: defaultdict[str, set[float | None]] = defaultdict(set)  # at the last look
+        self._deadlines: defaultdict[str, set[float]] = defaultdict(set)  # at the last look
         self._started = False
         self.switch(systems)
 
@@ -81,7 +81,9 @@ class Renewals:
     def extend(self, points: Collection[Point]) -> None:
         """The right to these goes on: what the kernel has ended meanwhile is put back."""
         if self._keeping.incomplete:
-            self._upkeep.renew([point for point in points if point in self._keeping.incomplete])
+            self._upkeep.renew(
+                sorted(point for point in self._keeping.incomplete if point in points)
+            )
 
     def _renewing(self, system: str) -> Callable[[], None]:
         return lambda: self._renew(system, WORTH)
@@ -90,7 +92,7 @@ class Renewals:
         now, keeping = self._clock.seconds(), self._keeping
         self._gather(system, now)
         for kept in list(keeping.together[system]):
-            first = self._lifetimes.first([one.point for one in kept.each])
+            first = self._lifetimes.first(system, (one.point for one in kept.each))
             if first is None or self._upkeep.has_run_out(kept, now):
                 self._break_up(kept)
             elif self._gains(kept, first, now, worth):
@@ -115,8 +117,7 @@ class Renewals:
         if well:
             keeping.join(system, well)
         elif len(together) > 1 and all(self._upkeep.is_well(one.each[0], now) for one in together):
-            keeping.together[system] = []
-            keeping.join(system, tuple(one for kept in together for one in kept.each))
+            keeping.merge(system)
 
     def _break_up(self, kept: Together) -> None:
         rest = self._keeping.rest(kept)
@@ -145,10 +146,9 @@ class Renewals:
 
         The kernel counts those only, so its lifetimes end up to one before the deadline.
         """
-        each = [one.point for one in self._keeping if one.point[0] == system]
-        deadlines = set(map(self._lifetimes.by, each))
+        deadlines = self._lifetimes.ends(system)
         silent, self._deadlines[system] = deadlines & self._deadlines[system], deadlines
-        times = [self._lifetimes.exact(end, now) for end in silent if end is not None]
+        times = [self._lifetimes.exact(end, now) for end in silent]
         first = min((time for time in times if time is not None), default=None)
         if first is not None and system not in self._exact:
             self._exact[system] = self._clock.callLater(first - now, self._look_again, system)

@@ -83,7 +83,8 @@ class Upkeep:
             self._keeping.part(kept)
             kept.term = Term(kept.term.ends, -math.inf if valid is None else now + valid)
         puts = [
-            kept.assignment.puts(valid, self._lifetimes.by(kept.point)) for kept, valid in renewed
+            kept.assignment.puts(valid, *self._lifetimes.bounds(kept.point))
+            for kept, valid in renewed
         ]
         if puts:
             self._kernel.apply([put for some in puts for put in some]).addCallbacks(
@@ -97,15 +98,12 @@ class Upkeep:
         :param first: the data point whose right ends first.
         """
         now = self._clock.seconds()
-        valid, by = self._lifetimes.valid(first, now), self._lifetimes.by(first)
-        ends, before = None if valid is None else now + valid, kept.renewal
-        if before is not None and (before[0].valid, before[0].by) == (valid, by):
-            renewal = before
-        else:
-            renewal = Renewal(put for one in kept.each for put in one.assignment.puts(valid, by))
-            if before is not None and before[0].valid == valid:
-                renewal.packed = before.packed
-        term, kept.renewal = kept.term, renewal
+        valid, (by, anchor) = self._lifetimes.valid(first, now), self._lifetimes.bounds(first)
+        ends, term = None if valid is None else now + valid, kept.term
+        renewal = kept.renewal = kept.renewal or Renewal(
+            put for one in kept.each for put in one.assignment.puts(valid, by, anchor)
+        )
+        renewal.valid, renewal.by = valid, by
         term.asked = -math.inf if ends is None else ends
 
         def renewed(errors: Sequence[AddressError | None]) -> None:

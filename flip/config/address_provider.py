@@ -50,6 +50,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
         announcements=(0.0, *accumulate(pauses)),
         repeat=repeat / 1000,
         companions=routes.companions(system, config),
+        shared_lease=bool(config.get("shared_lease")),
     )
 
 
@@ -118,6 +119,9 @@ def _lease(system: Section, config: Section, path: JsonPath) -> Iterator[Misfit]
         yield Misfit(
             where, f"the kernel counts whole seconds: expected a multiple of 1000, not {lease}"
         )
+    if config.get("shared_lease") and not (lease or system.get("exclusive")):
+        message = "the addresses have no lease that they could share: set kernel_lease too"
+        yield Misfit((*path, "config", "shared_lease"), message)
     if config.get("wait_for_lease"):
         where = (*path, "config", "wait_for_lease")
         if system.get("exclusive"):
@@ -193,6 +197,10 @@ def _member(
     if found.prefix is None and isinstance(prefix, int) and prefix > longest:
         message = f"the prefix {prefix} is longer than an address of IPv{6 if ':' in text else 4}"
         yield Misfit(path, f'{message}: write "{text}/{longest}"')
+    length = found.prefix or prefix
+    if config.get("shared_lease") and longest == 32 and isinstance(length, int) and length < 32:
+        message = "with a prefix length needs promote_secondaries, and shared_lease needs that off"
+        yield Misfit(path, f"{shown(text)} {message}: do without one of them")
     before = first.setdefault(found.packed, path)
     if before is not path:
         yield Misfit(path, f"{shown(text)} is in {place(before)} already")

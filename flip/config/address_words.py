@@ -91,6 +91,14 @@ SHARED = (
         " removed it.",
     ),
     Setting(
+        "shared_lease",
+        FLAG,
+        False,
+        "Whether the IPv4 addresses without a prefix length have one lifetime in the kernel, so"
+        " that to renew thousands costs what one does. For `kernel_lease` and `exclusive`; needs"
+        " `promote_secondaries` to be off.",
+    ),
+    Setting(
         "announce",
         structure("an object with count, interval and repeat", ANNOUNCE),
         None,
@@ -132,3 +140,9 @@ SHARED = (
 )
 CONFIG = (*OWN, *SHARED)
 NEEDLESS = ("alive", "down", "hook_timeout", "hook_concurrency")  # what nobody asks about then
+SWEEP = 15e-9  # seconds in which the kernel looks at one address when it removes another
+
+
+def sweep(count: int) -> float:
+    """Seconds that the kernel takes to remove so many addresses of one interface."""
+    return round(SWEEP * count**2, 2)

@@ -15,9 +15,10 @@ from pathlib import Path
 from typing import Any
 
 from flip.config import data_doubts
+from flip.config.address_words import sweep
 from flip.config.known_keys import everybody_knows
 from flip.config.places import JsonPath, Misfit, shown
-from flip.config.values import Config, Problem
+from flip.config.values import Config, Problem, System
 from flip.config.vocabulary import ONE_OWNER
 
 MOST_TOLD = 50  # warnings of one kind
@@ -26,6 +27,7 @@ RECORD_SIZE = 200  # bytes of a packet with one record, without the five ids and
 SHORT_HOOK = 0.1  # seconds; Python alone takes 0.02
 SEARCH = 5e-9  # seconds that the kernel needs for an address, for each other one on its interface
 RENEWALS, BUSY = 3, 0.1  # within a lease, and how much of it they may take
+SWEEPING = 0.15  # of the lease of an exclusive system, for the removal of its addresses
 SHORT_PING = 0.01  # seconds; a probe is six pings
 IN_MEMORY = {"tmpfs", "ramfs"}  # kinds of file systems
 FIRST_FINAL = 200  # the least status of HTTP with which an answer ends
@@ -42,12 +44,14 @@ class Host:
     :ivar mode: the permission bits of the configuration file.
     :ivar encoding: of the names of files and the arguments of programs, by this process's locale.
     :ivar mounts: the kind of file system by where it is mounted.
+    :ivar promoting: the interfaces with `promote_secondaries`; "all" stands for each.
     """
 
     interfaces: Collection[str]
     mode: int
     encoding: str
     mounts: Mapping[str, str]
+    promoting: Collection[str] = ()
 
 
 Doubt = Callable[[Config, Host], Iterator[Misfit]]
@@ -279,13 +283,32 @@ def leases(config: Config, host: Host) -> Iterator[Misfit]:
             continue
         word = "lease" if system.exclusive else "kernel_lease"
         lease = system.lease if system.exclusive else system.addressing.kernel_lease
-        taken = SEARCH * len(system.data) ** 2
+        place = ("cluster", "system", name, *((word,) if system.exclusive else ("config", word)))
+        count, shared = len(system.data), system.addressing.shared_lease
+        if shared and (hindrance := _against_sharing(system, host)):
+            message = f"each address has a lifetime of its own here, for {hindrance}"
+            yield Misfit(("cluster", "system", name, "config", "shared_lease"), message)
+        elif shared:
+            count = sum(":" in datum for datum in system.data)
+        taken, removing = SEARCH * count**2, sweep(len(system.data))
+        if system.exclusive and removing > SWEEPING * lease:
+            message = f"to remove {len(system.data)} addresses takes the kernel {removing:.1f} s"
+            least = math.ceil(removing / SWEEPING)
+            yield Misfit(place, f"{message}, which is taken off: take {1000 * least} or more")
         if lease and RENEWALS * taken > BUSY * lease:
             least = math.ceil(RENEWALS * taken / BUSY)
-            message = f"to renew {len(system.data)} addresses takes the kernel {taken:.1f} s each"
+            message = f"to renew {count} addresses takes the kernel {taken:.1f} s each"
             cure = f"time, and they may end while this node lives: take {1000 * least} or more"
-            place = (word,) if system.exclusive else ("config", word)
-            yield Misfit(("cluster", "system", name, *place), f"{message} {cure}")
+            yield Misfit(place, f"{message} {cure}" + ("" if shared else ", or set shared_lease"))
+
+
+def _against_sharing(system: System, host: Host) -> str | None:
+    for config in (system.config, *(point.config for point in system.special.values())):
+        for name in ("all", config.get("interface")):
+            if name in host.promoting:
+                setting = f"net/ipv4/conf/{name}/promote_secondaries"
+                return f"Linux would keep it without its anchor: sysctl -w {setting}=0"
+    return None
 
 
 def heads(config: Config, host: Host) -> Iterator[Misfit]:

@@ -8,6 +8,7 @@ import os
 import socket
 import sys
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +32,7 @@ from flip.config.places import JsonPath, Misfit, meant, shown
 from flip.config.values import Config, Problem
 from flip.errors import ConfigError
 
+INTERFACES = "/proc/sys/net/ipv4/conf"
 MOUNTS = "/proc/self/mounts"
 OWNERS_ONLY = 0o600  # the mode of what is no file of its own
 MIB = 1024 * 1024
@@ -141,8 +143,19 @@ def _config(
         raise ConfigError(str(path), _problems(value, faults))
     config = build.config(parts, me, file, paths)
     interfaces = [name for _, name in socket.if_nameindex()]
-    host = Host(interfaces, document.mode, sys.getfilesystemencoding(), _mounts())
+    host = Host(
+        interfaces, document.mode, sys.getfilesystemencoding(), _mounts(), _promoting(interfaces)
+    )
     return dataclasses.replace(config, warnings=warnings(config, host))
+
+
+def _promoting(interfaces: Iterable[str]) -> list[str]:
+    found = []
+    for name in ("all", *interfaces):
+        with suppress(OSError):
+            if Path(INTERFACES, name, "promote_secondaries").read_bytes().strip() != b"0":
+                found.append(name)
+    return found
 
 
 def _mounts() -> dict[str, str]:

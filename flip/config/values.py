@@ -128,6 +128,7 @@ class Addressing:
     :ivar announcements: when they are announced, counted from when they were put.
     :ivar repeat: the time between further announcements; 0: there are none.
     :ivar companions: the routes and rules that move with the addresses.
+    :ivar shared_lease: whether they have one lifetime, where the kernel can do that.
     """
 
     kernel_lease: int
@@ -136,6 +137,7 @@ class Addressing:
     announcements: tuple[float, ...]
     repeat: float
     companions: tuple[Companion, ...] = ()
+    shared_lease: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -96,7 +96,7 @@ class Attempts:
         return self._provider is not None and self._book.hooks["down"].provided
 
     async def together(self, jobs: Sequence[Job]) -> list[End]:
-        """`alive` and `down` for many data points, of which none is outdated or has failed before."""
+        """`alive` and `down` for many, of which none is outdated or has failed before."""
         assert self._provider is not None
         began, calls = self._clock.seconds(), []
         untouched = [(holding.started, holding.begun) for _, _, holding in jobs]

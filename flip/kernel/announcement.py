@@ -11,8 +11,7 @@ from __future__ import annotations
 import math
 import socket
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import islice
-from typing import NamedTuple
+from itertools import islice, repeat
 
 from flip.kernel import frames
 from flip.kernel.interface import Address, Link, Notice
@@ -23,20 +22,6 @@ ROUTES = 1000  # of a routing table that are looked at: a router may have a mill
 ROUTE_GATEWAY = 0x2  # RTF_GATEWAY
 
 Frame = tuple[str, bytes]  # an interface, and what to send there
-
-
-class _Told(NamedTuple):
-    """An address that has neighbours.
-
-    :ivar gateways: those of its interface.
-    :ivar routing: whether this host is an IPv6 router there.
-    """
-
-    version: int
-    own: bytes
-    link: Link
-    gateways: list[bytes]
-    routing: bool
 
 
 class Gateways:
@@ -74,38 +59,35 @@ def announcement(
 
     :raises AddressError: there is no such address.
     """
-    told: Iterable[_Told] = _with_neighbours(addresses, links, known)
-    for notice in notices:
-        again: list[_Told] = []
-        for one in told:
-            again.append(one)
-            for frame in _frames(notice, one):
-                yield one.link.name, frame
-        told = again
-
-
-def _with_neighbours(
-    addresses: Iterable[Address], links: Mapping[str, Link], known: Gateways
-) -> Iterator[_Told]:
+    places: dict[tuple[str, int], list[bytes]] = {}
     for address in addresses:
-        link, version = links.get(address.interface), address.version
-        if link is None or not link.up or not link.announces:
-            continue
-        yield _Told(version, pack(address.ip), link, *known.of(link.name, version))
+        places.setdefault((address.interface, address.version), []).append(pack(address.ip))
+    for notice in notices:
+        for (interface, version), packed in places.items():
+            link = links.get(interface)
+            if link is not None and link.up and link.announces:
+                told = _frames(notice, version, packed, link, *known.of(interface, version))
+                yield from zip(repeat(interface), told)
 
 
-def _frames(notice: Notice, told: _Told) -> Sequence[bytes]:
-    version, own, link, gateways, routing = told
+def _frames(
+    notice: Notice,
+    version: int,
+    packed: Sequence[bytes],
+    link: Link,
+    gateways: Sequence[bytes],
+    routing: bool,
+) -> Iterable[bytes]:
     mac, everybody = link.mac, link.broadcast
     if notice is Notice.QUESTION:
         ask = frames.request_to if version == 4 else frames.solicitation_to
-        return [ask(mac, own, gateway, everybody) for gateway in gateways]
+        return (ask(mac, own, gateway, everybody) for own in packed for gateway in gateways)
     if version == 6:
         if notice is Notice.REPLY:
             return ()
-        return (frames.unsolicited_advertisement(mac, own, routing, everybody),)
+        return (frames.unsolicited_advertisement(mac, own, routing, everybody) for own in packed)
     tell = frames.gratuitous_request if notice is Notice.REQUEST else frames.gratuitous_reply
-    return (tell(mac, own, everybody),)
+    return frames.for_each(tell(mac, packed[0], everybody), mac, packed)
 
 
 def gateways4(interface: str) -> list[bytes]:

@@ -7,43 +7,28 @@ import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import cache, partial
-from typing import NamedTuple
+from functools import partial
 
 from twisted.internet.defer import Deferred
 
 from flip.errors import AddressError
+from flip.kernel.bulk import FEWEST, Bulk, alike, bulk
 from flip.kernel.capabilities import refusal, too_late
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.farewell import Farewell
 from flip.kernel.interface import Address, Assigned, Put, Remove, Renewal
-from flip.kernel.plans import Plan, plan
+from flip.kernel.plans import Plan, planner
 from flip.kernel.readers import Turns
-from flip.kernel.rtnetlink import DELETE_ADDRESS, Request, RequestResult, repeated
-from flip.kernel.scope import answers_for_host
+from flip.kernel.renewing import TOLD_WITHIN, Renewing
+from flip.kernel.rtnetlink import Request, RequestResult
 from flip.kernel.table import Table
 from flip.kernel.watch import KernelWatch
 from flip.log import Logger
-
-TOLD_WITHIN = 0.1  # seconds from reading the clock until the kernel has been told
 
 _log = Logger()
 
 
 _Results = list[AddressError | None]
-
-
-class _Packed(NamedTuple):
-    """The messages of a renewal, as long as the table has this revision and these addresses."""
-
-    revision: int
-    addresses: frozenset[Address]
-    messages: list[bytes]
-
-    def holds(self, table: Table) -> bool:
-        """Whether nothing has changed that another plan would follow from."""
-        there = self.addresses <= table.addresses.keys()
-        return there and self.revision == table.revision and self.addresses.isdisjoint(table.deaf)
 
 
 class Changes:
@@ -65,11 +50,11 @@ class Changes:
         farewell: Farewell,
     ) -> None:
         self._now = now
-        self._pace = pace
         self._table = table
         self._watch = watch
         self._exchange = exchange
         self._farewell = farewell
+        self._renewing = Renewing(now, pace, table, watch, exchange)
         self._waiting: deque[tuple[Sequence[Put | Remove], Deferred[_Results]]] = deque()
         self._working = False
 
@@ -91,51 +76,50 @@ class Changes:
                 results: _Results = []
                 with suppress(AddressError):  # whoever cannot be asked will not remove it either
                     await self._farewell.bid(changes)
-                if isinstance(changes, Renewal) and await self._renewed(changes):
+                if isinstance(changes, Renewal) and await self._renewing.renewed(changes):
                     results = [None] * len(changes)
                 while len(results) < len(changes):
-                    at = len(results)
-                    results += await self._attempt(changes[at : at + self._exchange.batch])
+                    results += await self._next(changes, len(results))
+                if any(results):
+                    await self._take_back(changes, results)
                 done.callback(results)
         finally:
             self._working = False
 
-    async def _renewed(self, renewal: Renewal) -> bool:
-        """Renew what is there as it should be; False: each address has to be looked at."""
-        try:
-            self._watch.drain()  # the numbers of interfaces may have changed
-            packed = renewal.packed
-            if not isinstance(packed, _Packed) or not packed.holds(self._table):
-                packed = renewal.packed = await self._packed(renewal)
-            return packed is not None and await self._repeated(packed.messages, _latest(renewal))
-        except AddressError:
-            return False
+    async def _next(self, changes: Sequence[Put | Remove], at: int) -> _Results:
+        """Make some of them, from this one on."""
+        some = changes[at : at + max(FEWEST, self._exchange.repetition)]
+        count = alike(some)
+        if count < FEWEST:
+            return await self._attempt(changes[at : at + self._exchange.batch])
+        results: _Results = []
+        with suppress(AddressError):  # each of them is going to say why
+            results = await self._in_bulk(some[:count])
+        while len(results) < count:
+            results += await self._attempt(some[len(results) : count][: self._exchange.batch])
+        return results
 
-    async def _repeated(self, messages: Sequence[bytes], latest: float) -> bool:
-        """Ask again for what was packed; False: the kernel refuses some, or it was told too late.
+    async def _in_bulk(self, changes: Sequence[Put | Remove]) -> _Results:
+        """Make changes that are alike; no results: they have to be made one by one, maybe again."""
+        made: Bulk | None = None
+        heard = 0
 
-        :param latest: when it has to be, in seconds.
-        """
-        at = 0
-        while at < len(messages) and self._now() <= latest:
-            some = messages[at : at + self._exchange.repetition]
-            if not await self._exchange.repeat(some) or self._now() > latest + TOLD_WITHIN:
-                return False
-            at += len(some)
-        return at == len(messages)
+        def ask() -> Sequence[bytes]:
+            nonlocal made, heard
+            planned = self._planner()
+            made, heard = bulk(changes, self._table, planned), self._watch.heard
+            return made.messages if made else ()
 
-    async def _packed(self, renewal: Renewal) -> _Packed | None:
-        """What renews addresses; None where something else has to be done about one."""
-        messages: list[bytes] = []
-        revision, answers = self._table.revision, cache(answers_for_host)
-        for put in renewal:
-            await self._pace.turn()
-            requests = plan(put, self._table, answers).requests
-            removes = any(request.kind == DELETE_ADDRESS for request in requests)
-            if removes or put.address not in self._table.addresses:
-                return None
-            messages += map(repeated, requests)
-        return _Packed(revision, frozenset(put.address for put in renewal), messages)
+        well = await self._exchange.repeat(ask)
+        if made is None:
+            return []
+        self._watch.drain()
+        if well and heard == self._watch.heard:  # else nobody knows what came first
+            return self._made(made.plan, made.addresses)
+        if made.plan.anchor is not None:  # without it they could not be removed
+            for address in made.addresses:
+                self._table.ties.note(made.plan.number, address.ip, (made.plan.anchor,))
+        return []
 
     async def _attempt(self, changes: Sequence[Put | Remove]) -> _Results:
         try:
@@ -145,53 +129,82 @@ class Changes:
 
     async def _make(self, changes: Sequence[Put | Remove]) -> _Results:
         plans: list[Plan | AddressError] = []
+        anchorings: dict[tuple[int, str | None], Request] = {}
 
         def ask() -> list[Request]:
-            self._watch.drain()  # the numbers of interfaces may have changed
-            now, answers = self._now(), cache(answers_for_host)
-            plans.extend(self._plan(_in_time(change, now), answers) for change in changes)
-            return [one for made in plans if isinstance(made, Plan) for one in made.requests]
+            planned, requests = self._planner(), []
+            for change in changes:
+                try:
+                    plans.append(made := planned(change))
+                except AddressError as error:
+                    plans.append(error)
+                else:
+                    requests += made.requests
+                    if made.anchoring:
+                        (anchorings[made.number, made.anchor],) = made.anchoring
+            return [*anchorings.values(), *requests]
 
         verdicts = iter(await self._exchange.carry_out(ask))
+        anchored = {anchor: next(verdicts) for anchor in anchorings}
         results: _Results = []
         for made in plans:
             if isinstance(made, AddressError):
                 results.append(made)
             else:
                 ended = made.ended([next(verdicts) for _ in made.requests])
-                results.append(self._result(made.change, made.number, ended))
+                first = anchored.get((made.number, made.anchor), ended)
+                results.append(self._result(made, first if first.errno else ended))
         # The kernel told the news of these changes before it answered: those that came before
         # the changes, too, which must not be taken for later ones.
         self._watch.drain()
         return results
 
-    def _plan(self, change: Put | Remove, answers: Callable[[str], bool]) -> Plan | AddressError:
-        try:
-            return plan(change, self._table, answers)
-        except AddressError as error:
-            return error
+    def _planner(self) -> Callable[[Put | Remove], Plan]:
+        """What plans the changes that are sent now."""
+        self._watch.drain()  # the numbers of interfaces may have changed
+        now, planned = self._now(), planner(self._table)
+        return lambda change: planned(_in_time(change, now))
 
-    def _result(
-        self, change: Put | Remove, number: int, verdict: RequestResult
-    ) -> AddressError | None:
-        address = change.address
-        place = number, address.ip, address.prefix
-        if isinstance(change, Remove):
-            if verdict.errno == 0 or self._is_gone(place, verdict):
-                self._watch.change(partial(self._table.remove, *place))
-                return None
-        elif verdict.errno == 0:
-            until = None if change.valid is None else self._now() + change.valid
-            old = self._table.addresses.get(address)
-            label = old.label if old else change.label if address.version == 4 else None
-            assigned = Assigned(until, label, marked=True)
-            self._watch.change(partial(self._table.put, *place, assigned))
-            if until is not None and change.by is not None and until > change.by + TOLD_WITHIN:
-                return too_late(address)  # this process stood still with the order in its hand
-            return None
-        elif verdict.errno == errno.EEXIST and address in self._table.addresses:
+    def _result(self, plan: Plan, verdict: RequestResult) -> AddressError | None:
+        address, removes = plan.change.address, isinstance(plan.change, Remove)
+        place = plan.number, address.ip, address.prefix
+        if verdict.errno == 0 or (removes and self._is_gone(place, verdict)):
+            return self._made(plan, [address])[0]
+        if not removes and verdict.errno == errno.EEXIST and address in self._table.addresses:
             return None
         return refusal(address, verdict)
+
+    def _made(self, plan: Plan, addresses: Sequence[Address]) -> _Results:
+        """The kernel has carried out a plan for these: have the table show it."""
+        change, table = plan.change, self._table
+        if isinstance(change, Remove):
+            self._watch.change(partial(table.remove_all, plan.number, addresses))
+            return [None] * len(addresses)
+        until = None if change.valid is None else self._now() + change.valid
+        label = change.label if change.address.version == 4 else None
+        assigned = Assigned(until, label, marked=True)
+        self._watch.change(partial(table.put_all, plan.number, addresses, assigned, plan.anchor))
+        if until is not None and change.by is not None and until > change.by + TOLD_WITHIN:
+            return [
+                *map(too_late, addresses)
+            ]  # this process stood still with the order in its hand
+        return [None] * len(addresses)
+
+    async def _take_back(self, changes: Sequence[Put | Remove], results: _Results) -> None:
+        """Remove what could outlive its time because of an anchor.
+
+        One that was told too late keeps others, too; an address without its anchor has no end.
+        """
+        undone: dict[Remove, None] = {}
+        for change, error in zip(changes, results, strict=True):
+            if error is None or isinstance(change, Remove) or change.anchor is None:
+                continue
+            if error.errno == errno.ETIME and change.address in self._table.addresses:
+                undone[Remove(change.address._replace(ip=change.anchor, prefix=32))] = None
+            elif change.anchor in self._table.ties.broken:
+                undone[Remove(change.address)] = None
+        for change in undone:
+            await self._attempt([change])
 
     def _is_gone(self, place: tuple[int, str, int], verdict: RequestResult) -> bool:
         """Whether what the kernel did not remove is not there.

@@ -83,18 +83,20 @@ class KernelRequests:
             self.batch = _suited(self.batch, BATCH, len(requests), seconds)
         return verdicts
 
-    async def repeat(self, packed: Sequence[bytes]) -> bool:
+    async def repeat(self, ask: Callable[[], Sequence[bytes]]) -> bool:
         """Have requests carried out that were packed by `flip.kernel.rtnetlink.repeated`.
 
         Returns whether all of them were.
 
+        :param ask: is called when it is their turn, just before they are sent.
         :raises AddressError: the kernel cannot be asked, or this is closed.
         """
         task = Repetition()
         async with self._lock:
             await self._pace.turn()
             began = self._reactor.seconds()
-            await self._finish(task, b"".join(packed))
+            if packed := ask():
+                await self._finish(task, b"".join(packed))
             seconds = self._reactor.seconds() - began
         self.repetition = _suited(self.repetition, LARGEST_REPETITION, len(packed), seconds)
         return not (task.refused or task.lost)

@@ -57,6 +57,8 @@ class Farewell:
     def _leaving(self, changes: Sequence[Put | Remove]) -> list[Address]:
         """What is here, and will be nowhere on this host."""
         removed = {change.address for change in changes if isinstance(change, Remove)}
+        if not removed:
+            return []
         put = {change.address.ip for change in changes if isinstance(change, Put)}
         return [
             change.address
@@ -75,4 +77,7 @@ class Farewell:
         family = socket.AF_INET6 if address.version == 6 else socket.AF_INET
         header = (family, 8 * len(packed), 0, 0, LOCAL_TABLE, 0, ANY_SCOPE, LOCAL, 0)
         route = ROUTE_HEADER.pack(*header) + attribute(DESTINATION, packed)
-        return new_address(address, number, LAST, None), Request(DELETE_ROUTE, ACK, route)
+        anchor = self._table.anchors(number, address.ip, address.prefix)[0]
+        return new_address(address, number, LAST, None, anchor=anchor), Request(
+            DELETE_ROUTE, ACK, route
+        )

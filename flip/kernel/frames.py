@@ -8,6 +8,7 @@ Ethernet, 20 for InfiniBand, whose own header only the kernel can make: see `Hea
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterable, Iterator
 
 ETHERTYPE_ARP = 0x0806
 ETHERTYPE_IPV6 = 0x86DD
@@ -64,6 +65,12 @@ def gratuitous_request(mac: bytes, address: bytes, broadcast: bytes = BROADCAST)
 def gratuitous_reply(mac: bytes, address: bytes, broadcast: bytes = BROADCAST) -> bytes:
     """ "My address is here", to everybody: some devices learn from replies only."""
     return arp(REPLY, mac, address, mac, address, broadcast)
+
+
+def for_each(gratuitous: bytes, mac: bytes, addresses: Iterable[bytes]) -> Iterator[bytes]:
+    """The same gratuitous packet for other addresses: they stand around its last MAC."""
+    around = gratuitous[: -8 - len(mac)], gratuitous[-4 - len(mac) : -4], b""
+    return map(type(gratuitous), (address.join(around) for address in addresses))
 
 
 def request_to(mac: bytes, address: bytes, neighbour: bytes, broadcast: bytes = BROADCAST) -> bytes:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol, overload
 
 from flip.errors import AddressError
 from flip.kernel.frames import BROADCAST
@@ -77,6 +77,8 @@ class Put(NamedTuple):
         second is left, the change is refused with ``ETIME``; so it is when this process stood
         still while the kernel was told, and then the address may be there, and has to go.
     :ivar marked: whether with flip's `PROTOCOL`: what a hook puts is the hook's to remove.
+    :ivar anchor: an address of the loopback's network. Where the kernel can do that, it is the
+        anchor that gets the lifetime, and all that were put on the interface with it end with it.
     """
 
     address: Address
@@ -84,6 +86,7 @@ class Put(NamedTuple):
     label: str | None = None
     by: float | None = None
     marked: bool = True
+    anchor: str | None = None
 
 
 class Remove(NamedTuple):
@@ -98,16 +101,37 @@ class Remove(NamedTuple):
     resets: bool = False
 
 
-class Renewal(tuple[Put, ...]):
+class Renewal(Sequence[Put]):
     """One lifetime that many addresses get anew together, time and again.
 
     `Kernel.apply` takes it like any other changes; when it is given the same object again, and
     nothing else has changed, most of the work is done already.
 
-    :ivar packed: what the kernel's side has made of it.
+    :ivar valid: of all of them, whatever `puts` say, as `by`; both may change between two times.
+    :ivar packed: what the kernel's side has made of it, by lifetime.
     """
 
-    packed: object = None
+    def __init__(self, puts: Iterable[Put]) -> None:
+        self.puts = tuple(puts)
+        self.valid, self.by = self.puts[0].valid, self.puts[0].by
+        self.packed: dict[int | None, object] = {}
+
+    def __len__(self) -> int:
+        return len(self.puts)
+
+    @overload
+    def __getitem__(self, at: int) -> Put: ...
+    @overload
+    def __getitem__(self, at: slice) -> list[Put]: ...
+    def __getitem__(self, at: int | slice) -> Put | list[Put]:
+        if isinstance(at, slice):
+            return list(map(self._renewed, self.puts[at]))
+        return self._renewed(self.puts[at])
+
+    def _renewed(self, put: Put) -> Put:
+        if put.valid == self.valid and put.by == self.by:
+            return put
+        return Put(put.address, self.valid, put.label, self.by, put.marked, put.anchor)
 
 
 class Link(NamedTuple):

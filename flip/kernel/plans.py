@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import cache, partial
 from typing import NamedTuple
 
 from flip.kernel.capabilities import no_interface, other_prefix, too_late
@@ -17,6 +18,7 @@ from flip.kernel.rtnetlink import (
     promote_secondaries,
     twin,
 )
+from flip.kernel.scope import answers_for_host, promotes
 from flip.kernel.table import Table
 
 SUCCESS = RequestResult(0)
@@ -26,19 +28,34 @@ class Plan(NamedTuple):
     """What to ask for one change, on the interface of this number; maybe nothing.
 
     :ivar after: how many of the requests follow that for the change itself.
+    :ivar anchor: what the address is tied to afterwards.
+    :ivar anchoring: what gives that its lifetime. It goes first, in the same call to the kernel,
+        once for all who have it.
     """
 
     change: Put | Remove
     number: int
     requests: list[Request]
     after: int = 0
+    anchor: str | None = None
+    anchoring: tuple[Request, ...] = ()
 
     def ended(self, results: Sequence[RequestResult]) -> RequestResult:
         """How the change ended; what prepares it has failed when the change itself fails."""
         return [SUCCESS, *results][-1 - self.after]
 
 
-def plan(change: Put | Remove, table: Table, answers: Callable[[str], bool]) -> Plan:
+def planner(table: Table) -> Callable[[Put | Remove], Plan]:
+    """`plan` for the changes of one moment: the settings of an interface are read once."""
+    return partial(plan, table=table, answers=cache(answers_for_host), promoting=cache(promotes))
+
+
+def plan(
+    change: Put | Remove,
+    table: Table,
+    answers: Callable[[str], bool],
+    promoting: Callable[[str], bool] = promotes,
+) -> Plan:
     """Plan a change.
 
     :param answers: `flip.kernel.scope.answers_for_host`.
@@ -48,11 +65,11 @@ def plan(change: Put | Remove, table: Table, answers: Callable[[str], bool]) -> 
     if isinstance(change, Put):
         if not numbers:
             raise no_interface(change.address, table.links)
-        return _putting(change, numbers[-1], table, answers)
+        return _putting(change, numbers[-1], table, answers, promoting)
     requests: list[Request] = []
     for number in numbers:
         requests += _promoting(change.address, number, table)
-        requests.append(delete_address(change.address, number))
+        requests += _deleting(change.address, number, table)
     return Plan(change, numbers[-1] if numbers else 0, requests)
 
 
@@ -64,7 +81,13 @@ def _numbers(change: Put | Remove, table: Table) -> list[int]:
     return [number for number in dict.fromkeys((moved, here)) if number is not None]
 
 
-def _putting(change: Put, number: int, table: Table, answers: Callable[[str], bool]) -> Plan:
+def _putting(
+    change: Put,
+    number: int,
+    table: Table,
+    answers: Callable[[str], bool],
+    promoting: Callable[[str], bool],
+) -> Plan:
     address = change.address
     there = table.other_prefix(address)
     if there and not table.addresses[there].marked:
@@ -72,20 +95,42 @@ def _putting(change: Put, number: int, table: Table, answers: Callable[[str], bo
     if change.valid == 0 and change.by is not None:
         raise too_late(address)
     hidden = address.version == 4 and address.prefix == 32 and answers(address.interface)
-    scope = HOST if hidden else UNIVERSE
-    add = new_address(address, number, change.valid, change.label, scope, change.marked)
-    if there:  # what an earlier configuration had; IPv6 has an address once on an interface
-        return Plan(change, number, [delete_address(there, number), add])
+    anchor = change.anchor if hidden and change.valid is not None else None
+    if anchor is None or anchor in table.ties.broken or promoting(address.interface):
+        scope = HOST if hidden else UNIVERSE
+        add = new_address(address, number, change.valid, change.label, scope, change.marked)
+        if there:  # what an earlier configuration had; IPv6 has an address once on an interface
+            return Plan(change, number, [delete_address(there, number), add])
+        return Plan(change, number, *_replacing(change, number, table, add, None, hidden))
+    add = new_address(address, number, None, change.label, HOST, change.marked, anchor)
+    anchoring = new_address(address._replace(ip=anchor), number, change.valid, None, HOST)
+    requests, after = _replacing(change, number, table, add, anchor, hidden)
+    return Plan(change, number, requests, after, anchor, (anchoring,))
+
+
+def _replacing(
+    change: Put, number: int, table: Table, add: Request, anchor: str | None, hidden: bool
+) -> tuple[list[Request], int]:
+    """`add` with what makes it take the place of what is there; and how many follow it."""
+    address = change.address
     assigned = table.addresses.get(address)
     if assigned and (not assigned.serving or address in table.deaf):
         # Its detection of duplicates has failed or runs, or it was to be removed, and the kernel
         # refused: only a new one answers.
-        return Plan(change, number, [delete_address(address, number), add])
-    if hidden and address in table.exposed:
+        return [*_deleting(address, number, table), add], 0
+    others = [one for one in table.anchors(number, address.ip, address.prefix) if one != anchor]
+    if others and (assigned or any(others)):
+        return [add, *(delete_address(address, number, one) for one in others)], len(others)
+    if hidden and anchor is None and address in table.exposed:
         # Somebody else put it, or an earlier flip; the scope of what is there cannot change.
         begin, end = twin(address, number, change.marked)
-        return Plan(change, number, [begin, delete_address(address, number), add, end], 1)
-    return Plan(change, number, [*_promoting(address, number, table), add])
+        return [begin, delete_address(address, number), add, end], 1
+    return [*_promoting(address, number, table), add], 0
+
+
+def _deleting(address: Address, number: int, table: Table) -> list[Request]:
+    anchors = table.anchors(number, address.ip, address.prefix)
+    return [delete_address(address, number, anchor) for anchor in anchors]
 
 
 def _promoting(address: Address, number: int, table: Table) -> list[Request]:

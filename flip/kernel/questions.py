@@ -54,7 +54,7 @@ class Batch:
 
 
 class Repetition:
-    """Requests that were carried out before, of which the kernel says only what fails now.
+    """Requests of which the kernel says only what fails.
 
     :ivar refused: whether one has.
     """

@@ -33,7 +33,7 @@ NUMBER = struct.Struct("=I")
 PREFIX_ADDRESS, LOCAL_ADDRESS, LABEL, CACHE_INFO, FLAGS, ORIGIN = 1, 2, 3, 6, 8, 11
 # Flags of an address.
 NO_DUPLICATE_DETECTION, DETECTION_FAILED, TENTATIVE, OPTIMISTIC = 0x02, 0x08, 0x40, 0x04
-NO_PREFIX_ROUTE = 0x200
+SECONDARY, NO_PREFIX_ROUTE = 0x01, 0x200
 FOR_EVER = 0xFFFFFFFF  # a lifetime
 LONGEST_LIFETIME = FOR_EVER - 1  # seconds
 UNIVERSE, HOST = 0, 254  # scopes
@@ -73,6 +73,7 @@ class AddressNews(NamedTuple):
     :ivar valid: for how many seconds more it is there; None: for ever.
     :ivar label: the whole label, interface included; empty for IPv6.
     :ivar scope: `UNIVERSE`, `HOST` or what is between them.
+    :ivar anchor: see `flip.kernel.ties`.
     """
 
     number: int
@@ -83,6 +84,7 @@ class AddressNews(NamedTuple):
     label: str
     marked: bool
     scope: int = UNIVERSE
+    anchor: str | None = None
 
 
 class LinkNews(NamedTuple):
@@ -109,6 +111,7 @@ def new_address(
     label: str | None,
     scope: int = UNIVERSE,
     marked: bool = True,
+    anchor: str | None = None,
 ) -> Request:
     """Adds an address to an interface, or gives it a lifetime when it is there.
 
@@ -121,13 +124,13 @@ def new_address(
         raise AddressError(
             f"{address}: a lifetime of {valid} s; it must be 1 to {LONGEST_LIFETIME}.", errno.EINVAL
         )
-    preferred, flags = lifetime, 0
+    preferred, flags = lifetime, NO_PREFIX_ROUTE if anchor else 0
     if address.version == 6:
         flags = NO_DUPLICATE_DETECTION
         if address.prefix == 128:
             # Never the source of this host's own packets, and a route to itself is of no use.
             preferred, flags = 0, flags | NO_PREFIX_ROUTE
-    payload = _described(address, number, flags, (preferred, lifetime), scope, marked)
+    payload = _described(address, number, flags, (preferred, lifetime), scope, marked, anchor)
     if label is not None and address.version == 4:
         if not label_fits(address.interface, label):
             whole = f"{address.interface}:{label}"
@@ -149,18 +152,12 @@ def twin(address: Address, number: int, marked: bool) -> tuple[Request, Request]
     return Request(NEW_ADDRESS, ACK | CREATE, payload), delete_address(other, number)
 
 
-def delete_address(address: Address, number: int) -> Request:
+def delete_address(address: Address, number: int, anchor: str | None = None) -> Request:
     """Removes an address from an interface, not the same one with another prefix length.
 
     :raises AddressError: the kernel has no such address.
     """
-    packed = pack(address.ip)
-    payload = (
-        _header(address, number)
-        + attribute(LOCAL_ADDRESS, packed)
-        + attribute(PREFIX_ADDRESS, packed)
-    )
-    return Request(DELETE_ADDRESS, ACK, payload)
+    return Request(DELETE_ADDRESS, ACK, _header(address, number) + _ends(address, anchor))
 
 
 def promote_secondaries(number: int) -> Request:
@@ -213,7 +210,10 @@ def read_address(payload: memoryview) -> AddressNews | None:
     label = text(found[LABEL]) if LABEL in found else ""
     marked = ORIGIN in found and bytes(found[ORIGIN]) == bytes((PROTOCOL,))
     ip = spelling(family, packed)
-    return AddressNews(number, ip, prefix, flags, valid, label, marked, scope)
+    peer = bytes(found.get(PREFIX_ADDRESS, packed))
+    tied = prefix == 32 and len(peer) == size == 4 and peer[0] == 127 and peer != packed
+    anchor = spelling(family, peer) if tied else None
+    return AddressNews(number, ip, prefix, flags, valid, label, marked, scope, anchor)
 
 
 def read_link(payload: memoryview) -> LinkNews | None:
@@ -268,17 +268,21 @@ def _described(
     lifetimes: tuple[int, int],
     scope: int,
     marked: bool,
+    anchor: str | None = None,
 ) -> bytes:
     """An address to add, without a label; the lifetimes are the preferred one and the whole."""
-    packed = pack(address.ip)
     return (
         _header(address, number, scope)
-        + attribute(LOCAL_ADDRESS, packed)
-        + attribute(PREFIX_ADDRESS, packed)
+        + _ends(address, anchor)
         + attribute(FLAGS, NUMBER.pack(flags))
         + attribute(CACHE_INFO, CACHE.pack(*lifetimes, 0, 0))
         + (attribute(ORIGIN, bytes((PROTOCOL,))) if marked else b"")  # before 5.18 it is skipped
     )
+
+
+def _ends(address: Address, anchor: str | None) -> bytes:
+    own, peer = pack(address.ip), pack(anchor or address.ip)
+    return attribute(LOCAL_ADDRESS, own) + attribute(PREFIX_ADDRESS, peer)
 
 
 def _header(address: Address, number: int, scope: int = UNIVERSE) -> bytes:

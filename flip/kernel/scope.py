@@ -1,4 +1,4 @@
-"""What keeps an IPv4 address from being the source of this host's own packets.
+"""The settings of an interface that decide how an IPv4 address is put there.
 
 Linux takes the first address of an interface's list for whatever has no better source:
 multicast, broadcast, routes without a gateway. Its order is that in which they were added, and
@@ -18,12 +18,21 @@ def answers_for_host(interface: str) -> bool:
     return max(map(_arp_ignore, ("all", interface))) != NOT_OF_THE_HOST
 
 
+def promotes(interface: str) -> bool:
+    """Whether secondary addresses stay when their primary one goes, or that is not known."""
+    return any(_setting(name, "promote_secondaries", 1) for name in ("all", interface))
+
+
 def _arp_ignore(name: str) -> int:
+    return _setting(name, "arp_ignore", 0)
+
+
+def _setting(name: str, setting: str, unknown: int) -> int:
     try:
-        with open(f"{CONF}/{name}/arp_ignore", encoding="ascii") as file:
-            return int(file.read())
+        with open(f"{CONF}/{name}/{setting}", "rb", buffering=0) as file:
+            return int(file.read(32))
     except (OSError, ValueError):
-        return 0
+        return unknown
 
 
 def answers_elsewhere(interface: str) -> bool:

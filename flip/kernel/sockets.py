@@ -167,7 +167,7 @@ def listen_to_arp(sock: Sock, listening: bool) -> None:
 
 
 def _pass_over_renewals(sock: Sock) -> None:
-    """Let the kernel keep the news that addresses have the lifetimes that flip gave them anew.
+    """Let the kernel keep the news of what flip renews, and of what it changes in bulk.
 
     A thousand of them would be a thousand datagrams each second. Those of IPv6 come all the same:
     Linux gives them no number.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import MappingProxyType
 
 from flip.kernel.frames import BROADCAST, SIZES
@@ -14,11 +14,13 @@ from flip.kernel.rtnetlink import (
     NO_ARP,
     OPTIMISTIC,
     RUNNING,
+    SECONDARY,
     TENTATIVE,
     UP,
     AddressNews,
     LinkNews,
 )
+from flip.kernel.ties import UNTIED, Anchors, Ties
 
 Content = dict[tuple[str, int], Assigned]  # of an interface: (ip, prefix): how
 
@@ -35,6 +37,7 @@ class Table:
     :ivar deaf: the addresses that receive nothing any more, since they were about to be removed.
     :ivar revision: goes up with each change from which another plan may follow for an address that
         is there before and after it; lifetimes are none.
+    :ivar losses: goes up with each address that is gone.
     :ivar moved: what was on an interface when that got another name: by the old name, the
         interface's number. Whoever put an address knows no other name for it.
     :param now: the time in seconds.
@@ -54,7 +57,8 @@ class Table:
         self.exposed: set[Address] = set()
         self.deaf: set[Address] = set()
         self.moved: dict[Address, int] = {}
-        self.revision = 0
+        self.ties = Ties()
+        self.revision = self.losses = 0
         self._places: dict[str, tuple[Address, ...]] = {}  # by IP address; mostly one each
 
     def replace(self, links: Iterable[LinkNews], addresses: Iterable[AddressNews]) -> None:
@@ -64,6 +68,7 @@ class Table:
         for link in list(self._links.values()):
             self._forget(link.number)
         self._orphans.clear()
+        self.ties.clear()
         for link_news in links:
             self.link_there(link_news)
         for address_news in addresses:
@@ -103,6 +108,8 @@ class Table:
         flagged = news.flags & (TENTATIVE | DETECTION_FAILED)
         serving = not flagged or bool(news.flags & OPTIMISTIC and flagged == TENTATIVE)
         label = news.label.partition(":")[2] or None  # without one it is the interface's name
+        if news.prefix == 32 and (news.anchor or self.ties):
+            self._tied(news)
         self.put(news.number, news.ip, news.prefix, Assigned(until, label, news.marked, serving))
         if news.prefix == 32 and (news.scope != HOST or self.exposed) and ":" not in news.ip:
             address = Address(self._names.get(news.number, ""), news.ip, 32)
@@ -112,7 +119,38 @@ class Table:
 
     def address_gone(self, news: AddressNews) -> None:
         """An address is gone."""
-        self.remove(news.number, news.ip, news.prefix)
+        anchors = self.anchors(news.number, news.ip, news.prefix)
+        if others := tuple(anchor for anchor in anchors if anchor != news.anchor):
+            self.revision += others != anchors
+            self.ties.note(news.number, news.ip, others)
+        else:
+            self.remove(news.number, news.ip, news.prefix)
+
+    def _tied(self, news: AddressNews) -> None:
+        known = self.ties.of(news.number, news.ip) if self.has(news.number, news.ip, 32) else ()
+        if news.anchor not in known:
+            self.revision += bool(known)
+            self.ties.note(news.number, news.ip, (*known, news.anchor))
+        if news.anchor and not news.flags & SECONDARY:
+            self.revision += 1
+            self.ties.broken.add(news.anchor)
+
+    def anchors(self, number: int, ip: str, prefix: int) -> Anchors:
+        """With which anchors an address is on the interface of this number, if it is."""
+        return self.ties.of(number, ip) if prefix == 32 else UNTIED
+
+    def treats_alike(self, number: int, addresses: Sequence[Address]) -> bool:
+        """Whether one plan suits all of these IPv4 addresses of one interface, each a /32."""
+        special = (self.exposed, self.deaf, self.moved.keys())
+        return (
+            all(some.isdisjoint(addresses) for some in special if some)
+            and len(set(map(self._addresses.__contains__, addresses))) == 1
+            and (not self.ties or len({self.ties.of(number, one.ip) for one in addresses}) == 1)
+        )
+
+    def has_all(self, addresses: Iterable[Address]) -> bool:
+        """Whether each of these is there."""
+        return all(map(self._addresses.__contains__, addresses))
 
     def put(self, number: int, ip: str, prefix: int, assigned: Assigned) -> None:
         """An address is there: on the interface of this number, if that is there still."""
@@ -124,11 +162,33 @@ class Table:
 
     def remove(self, number: int, ip: str, prefix: int) -> None:
         """An address is not there."""
+        if prefix == 32:
+            self.ties.note(number, ip, ())
         name = self._names.get(number)
         if name is None:
             self._orphans.get(number, {}).pop((ip, prefix), None)
         else:
             self._drop(Address(name, ip, prefix))
+
+    def put_all(
+        self, number: int, addresses: Iterable[Address], assigned: Assigned, anchor: str | None
+    ) -> None:
+        """These were put, with this anchor alone; one that was there keeps its label."""
+        name, anchors, tied = self._names.get(number), (anchor,), bool(anchor or self.ties)
+        for address in addresses:
+            if tied and address.prefix == 32:
+                self.ties.note(number, address.ip, anchors)
+            old = self._addresses.get(address)
+            how = assigned._replace(label=old.label) if old else assigned
+            if address.interface == name:
+                self._set(address, how)
+            else:
+                self.put(number, address.ip, address.prefix, how)
+
+    def remove_all(self, number: int, addresses: Iterable[Address]) -> None:
+        """These were removed."""
+        for _, ip, prefix in addresses:
+            self.remove(number, ip, prefix)
 
     def has(self, number: int, ip: str, prefix: int) -> bool:
         """Whether an address is on the interface of this number."""
@@ -168,6 +228,7 @@ class Table:
         self.deaf.discard(address)
         assigned = self._addresses.pop(address, None)
         if assigned is not None:
+            self.losses += 1
             places = self._places.pop(address.ip)
             if len(places) > 1:
                 self._places[address.ip] = tuple(place for place in places if place != address)

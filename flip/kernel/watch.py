@@ -6,9 +6,10 @@ By the kernel's news, or by asking again.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from itertools import islice
 from typing import Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from flip.errors import AddressError, MalformedMessage
@@ -38,6 +39,7 @@ from flip.log import Logger
 
 GROUPS = LINKS | IPV4_ADDRESSES | IPV6_ADDRESSES
 AGAIN = 1.0  # seconds until the kernel is asked again that could not be
+AT_ONCE = 20  # changes that are told without a look at the clock
 
 _log = Logger()
 
@@ -46,6 +48,7 @@ class KernelWatch:
     """Listens; whenever news were lost, lists everything and makes up the difference.
 
     :param opened: opens a socket that is a member of these groups.
+    :ivar heard: how many news there were so far.
     """
 
     def __init__(
@@ -61,6 +64,7 @@ class KernelWatch:
         self._table = table
         self._exchange = exchange
         self._opened = opened
+        self.heard = 0
         self._reader: NetlinkReader | None = None
         self._later: list[Callable[[], None]] | None = None  # changes while all is being listed
         self._stale = False  # news were lost
@@ -159,6 +163,7 @@ class KernelWatch:
 
     def _hear(self, message: Message) -> None:
         table = self._table
+        self.heard += 1
         if message.kind in (NEW_ADDRESS, DELETE_ADDRESS):
             address = read_address(message.payload)
             if address is not None:
@@ -228,8 +233,9 @@ class Telling:
     async def _tell(self) -> None:
         while self._touched:
             await self._pace.turn()
-            what = next(iter(self._touched), None)  # it may have been closed meanwhile
-            if what is not None:
+            for what in list(islice(self._touched, AT_ONCE)):
+                if what not in self._touched:
+                    break  # it was closed meanwhile
                 del self._touched[what]
                 self._compare(what)
         self._telling = False
@@ -254,6 +260,7 @@ class Telling:
 
     def _each(self, tell: Callable[[AddressObserver], None]) -> None:
         for observer in self._observers:
-            maybeDeferred(tell, observer).addErrback(
-                lambda failure: _log.failure("an error in hearing of an address", failure)
-            )
+            try:
+                tell(observer)
+            except Exception:  # noqa: BLE001 - the others have to hear of it all the same
+                _log.failure("an error in hearing of an address")

@@ -31,11 +31,13 @@ class _Entry(NamedTuple):
     """How an address is there.
 
     :ivar end: of its lifetime, by the machine's clock.
+    :ivar anchor: what has the lifetime in its place.
     """
 
     end: float
     label: str | None
     marked: bool
+    anchor: Address | None = None
 
 
 class Stack:
@@ -129,10 +131,14 @@ class Stack:
         there = self._entries.get(address)
         end = math.inf if valid is None else self._clock.seconds() + valid
         label = put.label if there is None else there.label
-        entry = self._entries[address] = _Entry(end, label, marked=True)
+        anchor = None
+        if put.anchor and valid is not None and (address.version, address.prefix) == (4, 32):
+            anchor = address._replace(ip=put.anchor)
+        entry = self._entries[address] = _Entry(end, label, marked=True, anchor=anchor)
         for watcher in list(self._watchers):
             watcher.assigned(address, self._told(entry))
-        self._lifetimes[address.version].begin(address, valid)
+        self._lifetimes[address.version].forget(address)
+        self._lifetimes[address.version].begin(anchor or address, valid)
 
     def remove(self, address: Address) -> None:
         """An address is removed, whoever does it, or its time is over."""
@@ -142,8 +148,12 @@ class Stack:
                 watcher.vanished(address)
 
     def _lapse(self, address: Address) -> None:
-        self.lapsing(address)
-        self.remove(address)
+        ending = [address]
+        if address not in self._entries:
+            ending = [one for one, entry in self._entries.items() if entry.anchor == address]
+        for one in ending:
+            self.lapsing(one)
+            self.remove(one)
 
     def set_link(self, name: str, *, up: bool) -> None:
         """A link gets or loses its carrier; its addresses stay."""

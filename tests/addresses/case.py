@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
@@ -84,7 +85,7 @@ class ProviderCase(SynchronousTestCase):
         self.kernel = FakeKernel(self.clock)
         self.keeping = Keeping()
         by_name = {one.name: one for one in self.systems}
-        self.lifetimes = Lifetimes(by_name)
+        self.lifetimes = Lifetimes(by_name, random.Random(0))
         self.notes: list[tuple[str, str]] = []
         self.troubles: list[str | None] = []
         self.lost: list[Point] = []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 from pathlib import Path
 from typing import Any
 
@@ -76,6 +77,7 @@ class AddressesCase(SynchronousTestCase):
             self.kernel,
             provided,
             {(held.system, held.datum) for held in left},
+            rng=random.Random(0),
             together=self.journal.batch,
             note=lambda kind, text: self.notes.append(kind),
             ended=lambda kind, text: self.notes.append(kind),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Sequence
 from errno import EPERM
 
@@ -294,8 +295,8 @@ class ExclusiveTests(ProviderCase):
     @given(st.floats(-5, 60), st.floats(0, 1.0), st.floats(0, 0.1))
     def test_never_outlives(self, left: float, late: float, way: float) -> None:
         """Whatever is told, with the kernel's delay and ours it ends before the grants do."""
-        lifetimes = Lifetimes({one.name: one for one in self.systems})
-        lifetimes.deadlines[A] = 500.0 + left
+        lifetimes = Lifetimes({one.name: one for one in self.systems}, random.Random(0))
+        lifetimes.arm(A[0], A[1:], 500.0 + left)
         try:
             valid = lifetimes.valid(A, 500.0)
         except HookFailed:

@@ -93,6 +93,7 @@ class ScriptedKernel:
 
     :ivar refuse: the errors of changes, by address in bytes: (errno, text); looked up each time.
     :ivar answers: called with each datagram of answers before it is queued; what it returns is.
+    :ivar working: called for each request, when it was carried out.
     :ivar interruptions: how many more listings are marked as interrupted.
     :ivar routed: how the next changes of routes and rules end, as errors.
     :ivar requests: (kind, flags, payload) of everything that was asked for.
@@ -109,6 +110,7 @@ class ScriptedKernel:
         self.addresses: dict[Place, Entry] = {}
         self.refuse: dict[bytes, tuple[int, str]] = {}
         self.answers: Callable[[bytes], list[bytes]] = lambda datagram: [datagram]
+        self.working: Callable[[], None] = lambda: None
         self.routed: deque[int] = deque()
         self.interruptions = 0
         self.requests: list[tuple[int, int, bytes]] = []
@@ -240,6 +242,7 @@ class ScriptedKernel:
             self.requests.append((kind, flags, payload))
             told = [list(news.queue) for news in self.opened.get("news", [])]
             answers = self._carried_out(kind, flags, payload, sequence)
+            self.working()
             if sequence == REPEATED:  # the filter of the other socket lets no such news through
                 for news, queue in zip(self.opened["news"], told, strict=True):
                     news.queue = deque(queue)

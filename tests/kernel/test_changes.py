@@ -10,7 +10,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_length, 
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel import changes
+from flip.kernel import plans
 from flip.kernel.exchange import ANSWER_LIMIT, ATTEMPTS
 from flip.kernel.interface import PROTOCOL, Address, Put, Remove
 from flip.kernel.rtnetlink import ACK, HOST, REQUEST
@@ -146,7 +146,7 @@ class PutTests(ChangesTestCase):
 
     def test_host_does_not_answer(self) -> None:
         """Where nobody would be answered for such an address it is of the widest scope."""
-        self.patch(changes, "answers_for_host", lambda interface: False)
+        self.patch(plans, "answers_for_host", lambda interface: False)
         self.apply(Put(ADDRESS))
         self.apply(Put(ADDRESS))
         assert_that(self.host.addresses[PLACE].scope, equal_to(0))
@@ -176,12 +176,7 @@ class PutTests(ChangesTestCase):
 
     def test_stood_still(self) -> None:
         """A lifetime that began too late is an error, and it is known that the address is there."""
-
-        def answers(datagram: bytes) -> list[bytes]:
-            self.bench.pass_time(slow)
-            return [datagram]
-
-        self.host.answers = answers
+        self.host.working = lambda: self.bench.pass_time(slow)
         slow = 0.05
         assert_that(self.apply(Put(ADDRESS, by=3.0)), equal_to([None]))
         self.bench.turn(0.95)
@@ -194,12 +189,7 @@ class PutTests(ChangesTestCase):
     def test_in_time_at_the_end_of_many(self) -> None:
         """Time that the first batches take is not given to the last ones."""
         places: list[Place] = [(2, struct.pack("!BBH", 10, 1, n), 32) for n in range(100)]
-
-        def answers(datagram: bytes) -> list[bytes]:
-            self.bench.pass_time(0.01)
-            return [datagram]
-
-        self.host.answers = answers
+        self.host.working = lambda: self.bench.pass_time(0.01)
         ends: list[float] = []
         put = self.host.put
 
@@ -428,12 +418,7 @@ class BatchTests(ChangesTestCase):
         """A kernel that takes long is asked little at once, and the reactor gets its turns."""
         requests = self.host.sock("requests")
         slow = 0.001  # seconds for each
-
-        def answers(datagram: bytes) -> list[bytes]:
-            self.bench.pass_time(slow)
-            return [datagram]
-
-        self.host.answers = answers
+        self.host.working = lambda: self.bench.pass_time(slow)
         changes = [Put(self.host.address(place)) for place in self.places(200)]
         pending, turns, longest = self.bench.turns(lambda: self.kernel.apply(changes))
         assert_that(self.successResultOf(pending), equal_to([None] * 200))
@@ -443,12 +428,7 @@ class BatchTests(ChangesTestCase):
 
     def test_calls_take_turns(self) -> None:
         """What is asked for later happens later, though the earlier takes many batches."""
-
-        def answers(datagram: bytes) -> list[bytes]:
-            self.bench.pass_time(0.001)
-            return [datagram]
-
-        self.host.answers = answers
+        self.host.working = lambda: self.bench.pass_time(0.001)
         places = self.places(100)
         first = self.kernel.apply([Put(self.host.address(place), 5) for place in places])
         later = self.kernel.apply([Remove(self.host.address(place)) for place in places[:40:-1]])

@@ -47,12 +47,12 @@ class RenewalTests(ChangesTestCase):
     def test_packed_once(self) -> None:
         """The second time there is nothing to think about."""
         self.renew()
-        packed = self.renewal.packed
+        packed = self.renewal.packed[9]
         for place in PLACES:
             self.host.addresses[place] = self.host.addresses[place]._replace(valid=1)
         assert_that(self.renew(), equal_to([None, None]))
-        assert_that([self.renewal.packed, self.lifetimes()], equal_to([packed, [9, 9]]))
-        assert_that(self.renewal.packed, same_instance(packed))
+        assert_that(self.lifetimes(), equal_to([9, 9]))
+        assert_that(self.renewal.packed[9], same_instance(packed))
 
     def test_refused(self) -> None:
         """What the kernel refuses is told, and the others are renewed."""

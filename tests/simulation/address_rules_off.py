@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from flip.addresses.announcer import Announcer
-from flip.addresses.kept import Assignment
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.links import Links
 from flip.addresses.orphans import Orphans
@@ -17,7 +16,6 @@ from flip.guard.interface import Point
 from flip.keeper import cluster_view as cluster_view
 from flip.keeper.cluster_view import Candidates, candidates
 from flip.keeper.failback import Failback
-from flip.kernel.interface import Put
 from flip.programs.groups import GroupCall
 from flip.wire.standing import Standing
 from tests.simulation.rule import Rule, Settings, false, nothing
@@ -63,13 +61,6 @@ _valid = Lifetimes.valid
 def _outlives_the_lease(self: Lifetimes, point: Point, now: float) -> int | None:
     valid = _valid(self, point, now)
     return None if valid is None else valid + LONGER
-
-
-_puts = Assignment.puts
-
-
-def _puts_in_its_own_time(self: Assignment, valid: int | None, by: float | None) -> list[Put]:
-    return _puts(self, valid, None)
 
 
 def _for_ever(self: Lifetimes, point: Point, now: float) -> None:
@@ -142,7 +133,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
         "An exclusive address does not outlive its grants.",
         [
             (Lifetimes, "valid", _outlives_the_lease),
-            (Assignment, "puts", _puts_in_its_own_time),
+            (Lifetimes, "by", nothing),
         ],
         _exclusive,
     ),
@@ -154,7 +145,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "AE-by": Rule(
         "An order that was late on its way to the kernel ends no later for that.",
-        [(Assignment, "puts", _puts_in_its_own_time)],
+        [(Lifetimes, "by", nothing)],
         _exclusive,
     ),
     "H-check": Rule(

@@ -142,6 +142,8 @@ def _times(rng: random.Random, description: Settings) -> None:
     system["delay"] = rng.choice((0, 50, 300))
     if "alive" in system:
         system["hook_timeout"] = rng.choice((300, 600, 2000))
+    if "shared_lease" in system.get("config", {}):
+        system["config"]["shared_lease"] ^= True
     if system.get("exclusive"):
         system["lease"] = rng.choice((2000, 3000, 5000, 6000))
     elif "kernel_lease" in system.get("config", {}):

@@ -13,6 +13,7 @@ EXCLUSIVE_ADDRESSES = 0.25  # of the others, whose leases are long then
 CHECKS = 0.3  # of the clusters of ordinary systems
 PAIRS = 0.1  # of them: two servers and a witness
 SHAPES = 0.2  # of them: groups, weights, preferences, or all data on one server
+SHARED = 0.4  # of the systems whose addresses have a lease
 CROWD = 300  # addresses, more than move in one turn
 INTERFACE = "eth0"
 WITNESS = "10.0.0.254"
@@ -63,6 +64,12 @@ def cluster(rng: random.Random, *, exclusive: bool, servers: int | None = None) 
         if not addresses:
             system["hook_concurrency"] = rng.choice([1, 4])
     return config
+
+
+def share_lease(rng: random.Random, system: Settings) -> None:
+    """Let the addresses of some systems that have a lease have it in common."""
+    if (system.get("exclusive") or "kernel_lease" in system["config"]) and rng.random() < SHARED:
+        system["config"]["shared_lease"] = True
 
 
 def crowded(described: Mapping[str, Any]) -> Settings:

@@ -10,7 +10,7 @@ from typing import Any
 from flip.config.points import id_of
 from flip.simulation.faults.notation import Span
 from flip.simulation.schedules.changing import changing
-from flip.simulation.schedules.clusters import INTERFACE, cluster, crowded
+from flip.simulation.schedules.clusters import INTERFACE, cluster, crowded, share_lease
 from flip.simulation.schedules.haste import haste
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.schedules.siege import alone, blackout, orphaned, siege, slow_guards, stuck
@@ -38,6 +38,8 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     """
     schedule = _befallen(seed, servers)
     settings = schedule.config["cluster"]["system"]["s"]
+    if "provider" in settings:
+        share_lease(random.Random(f"{seed} anchors"), settings)
     if "provider" in settings and random.Random(f"{seed} crowd").random() < CROWDS:
         schedule = replace(schedule, config=crowded(schedule.config))
     if seed < CHANGING:
