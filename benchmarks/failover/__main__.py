@@ -15,7 +15,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.failover import leak, scenes, stages, unfit
+from benchmarks.failover import leak, rest, scenes, stages, unfit
 from benchmarks.failover.contest import PROGRAMS
 from benchmarks.failover.ending import end_in_order
 from benchmarks.failover.faults import FAULTS
@@ -30,6 +30,7 @@ SCENES = {
     "excerpt": ("print what kernels and wire say of a takeover, and of a lease", scenes.excerpts),
     "leak": ("10,000 handoffs: print what the daemons have of memory and files", leak.show),
     "profile": ("print where the time goes when addresses move", stages.show),
+    "rest": ("print what the owner of many addresses takes at rest", rest.show),
     "service-check": ("print what clients see of a service that fails under load", unfit.show),
 }
 QUICK = ("crash", "stop", "return", "agent", "freeze")

@@ -33,6 +33,9 @@ class Entry:
 
 LEASE = 3000  # milliseconds for which the kernel keeps an address without flip
 SHORTEST = 4000  # milliseconds; the shortest lease of an exclusive system of addresses
+SHARED = provided(kernel_lease=LEASE, shared_lease=True)
+# With the lease that `flip check` asks for where there are 10,000.
+EXCLUSIVE_SHARED = {**provided(shared_lease=True), "exclusive": True, "lease": 10_000}
 
 
 def _flip(
@@ -53,6 +56,11 @@ PROGRAMS = {
     "flip-fast": _flip("flip 100/200", FAST, provided(kernel_lease=LEASE)),
     "flip-fast-exclusive": _flip(
         "flip 100/200, exclusive", FAST, {**provided(), "exclusive": True, "lease": SHORTEST}
+    ),
+    "flip-shared": _flip("flip, shared", README, SHARED, usual=False),
+    "flip-fast-shared": _flip("flip 100/200, shared", FAST, SHARED, usual=False),
+    "flip-exclusive-shared": _flip(
+        "flip, exclusive, shared", README, EXCLUSIVE_SHARED, usual=False
     ),
     "flip-hooks": _flip("flip, hooks", README, HOOKS, usual=False),
     "flip-fast-hooks": _flip("flip 100/200, hooks", FAST, HOOKS, usual=False),

@@ -21,13 +21,17 @@ EXCLUSIVE = ("flip-exclusive", "flip-fast-exclusive")
 ALL = ("flip", "flip-wait", "flip-exclusive", "flip-fast", "flip-fast-exclusive")
 AT_ONCE = 0.020  # seconds between an owner that lets go and the next
 THAWED, HEALED = 0.050, 0.100  # seconds
-CROWD = 0.1  # seconds more for very many addresses
+IN_STEP = 0.060  # the same for very many addresses, by their kernels
 GRANTED = 0.3  # seconds more than detection and lease
 PROMPT = 0.0005  # seconds: what the table shows as 0
 
 
 def _gap(outcomes: Sequence[Outcome]) -> float:
     return median(one.gap.median for one in outcomes)
+
+
+def _none(outcomes: Sequence[Outcome]) -> float:
+    return median(one.none.median for one in outcomes)
 
 
 def _after(outcomes: Sequence[Outcome]) -> float:
@@ -71,12 +75,16 @@ def _detected(times: tuple[int, int], lease: float) -> float:
     return (sum(times) + lease) / 1000 + GRANTED
 
 
-def _goals() -> Iterator[Goal]:
+def _goals(count: int) -> Iterator[Goal]:
     yield Goal("crash", "flip", "gap", _gap, 0.8, "keepalived")
     yield Goal("crash", "flip-fast", "gap", _gap, 1.0, "keepalived-fast")
+    yield Goal("stop", "flip-fast", "gap", _gap, 0.6, "keepalived-fast")
     for program in ALL:
         for fault in ("stop", "return"):
-            yield Goal(fault, program, "gap", _gap, AT_ONCE)
+            if count > FEW:
+                yield Goal(fault, program, "no owner", _none, IN_STEP)
+            else:
+                yield Goal(fault, program, "gap", _gap, AT_ONCE)
             yield Goal(fault, program, "two owners", _two, PROMPT)
         yield Goal("loss", program, "needless moves", _needless, 0)
         yield Goal("busy", program, "needless moves", _needless, 0)
@@ -101,7 +109,7 @@ def verdicts(results: Sequence[Result]) -> list[tuple[bool, str]]:
     """Whether each goal is met of which anything is known, and in words what and by how much."""
     found = []
     for count in sorted({trial.addresses for trial, _ in results}):
-        for goal in _goals():
+        for goal in _goals(count):
             mine = _of(results, count, goal.fault, goal.program)
             limit = goal.limit
             words = ""
@@ -110,7 +118,7 @@ def verdicts(results: Sequence[Result]) -> list[tuple[bool, str]]:
                 if not rivals:
                     continue
                 theirs = goal.measure(rivals)
-                limit = limit * theirs + (CROWD if count > FEW else 0)
+                limit = limit * theirs
                 words = f" ({goal.limit:g} x {seconds(theirs)} of {PROGRAMS[goal.rival].title})"
             if mine:
                 value = goal.measure(mine)

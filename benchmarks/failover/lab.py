@@ -130,7 +130,8 @@ class Lab:
             with self._lock:
                 if self.events:
                     restless = max(restless, self.events[-1].at)
-                if self._silent or any(len(self._holders.of(one)) != 1 for one in self.addresses):
+                moving = now < restless + POLL  # to look at thousands would disturb them
+                if not moving and (self._silent or not self._has_one_owner_each()):
                     restless = now
             if now >= begun + least and now >= restless + CALM:
                 return True
@@ -141,9 +142,12 @@ class Lab:
             time.sleep(POLL)
         return False
 
+    def _has_one_owner_each(self) -> bool:
+        return all(len(self._holders.of(address)) == 1 for address in self.addresses)
+
     def describe(self) -> str:
         """Who serves how many, for a message."""
-        owners = [sorted(self.owners()[address]) for address in self.addresses]
+        owners = [sorted(nodes) for nodes in self.owners().values()]
         found = sorted((group, owners.count(list(group))) for group in {*map(tuple, owners)})
         served = ", ".join(
             f"{count} by {' and '.join(self.program.name(n) for n in group) or 'nobody'}"
@@ -279,10 +283,12 @@ def _usage(pid: int) -> list[Usage]:
     """Of a process and its children that have ended; nothing of one that has gone."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
+        threads = [one.read_text() for one in Path(f"/proc/{pid}/task").glob("*/schedstat")]
     except (FileNotFoundError, ProcessLookupError):
         return []
     fields = text.rpartition(")")[2].split()
-    return [Usage(sum(map(int, fields[11:15])) / TICKS, int(fields[21]) * PAGE)]
+    own = sum(int(line.split()[0]) for line in threads) / 1e9  # a tick is 1 % of a second
+    return [Usage(own + sum(map(int, fields[13:15])) / TICKS, int(fields[21]) * PAGE)]
 
 
 def rates(before: list[Usage], after: list[Usage], seconds: float) -> list[float]:

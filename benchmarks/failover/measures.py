@@ -132,6 +132,7 @@ class Outcome:
     :ivar needless: moves that the fault does not call for.
     :ivar measured: for how long.
     :ivar costs: what it took.
+    :ivar span: from the first of the moves to the last.
     """
 
     gap: Spread
@@ -145,6 +146,7 @@ class Outcome:
     needless: int
     measured: float
     costs: Costs = field(default_factory=Costs)
+    span: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -183,7 +185,8 @@ def measure(
         address: owned(of[address], owners[address], window.begin, window.end) for address in owners
     }
     during = {address: gap(silences[address], window.begin, window.end) for address in owners}
-    moves = sum(event.present for event in events)
+    arrivals = [event.at for event in events if event.present]
+    moves = len(arrivals)
     return Outcome(
         gap=Spread.of([during[address] for address in concerned]),
         gap_after=Spread.of(
@@ -197,6 +200,7 @@ def measure(
         moves=moves,
         needless=max(0, moves - demanded),
         measured=window.end - window.begin,
+        span=max(arrivals, default=0.0) - min(arrivals, default=0.0),
     )
 
 

@@ -37,6 +37,11 @@ class Network:
             "ip", "-n", self._lan.switch, "-force", "-batch", "-", stdin=subprocess.PIPE, text=True
         )
         self.client.run("ip", "route", "add", NET, "dev", INTERFACE)
+        for node in self.nodes:  # as the kernel has it, whatever the host's distribution does
+            settings = (
+                f"/proc/sys/net/ipv4/conf/{one}/promote_secondaries" for one in ("all", INTERFACE)
+            )
+            node.run("sh", "-c", "; ".join(f"echo 0 > {one}" for one in settings))
         counted = "\n".join(f"counter {node.port} {{ }}" for node in self.nodes)
         counts = "\n".join(
             f'iifname "{node.port}" ether type ip counter name "{node.port}"' for node in self.nodes

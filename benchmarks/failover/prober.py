@@ -139,7 +139,7 @@ def main() -> None:
             probes.send(now, begin, end)
         if times[-1] >= report + REPORT:
             report = times[-1]
-            print(record.silent(now - round(REPORT / PERIOD)), flush=True)
+            print(record.silent(now - max(round(REPORT / PERIOD), 2 * slower)), flush=True)
     settled = [at for at in times if at <= times[-1] - PATIENCE]  # later ones may be answered yet
     late = [(a, b) for a, b in itertools.pairwise(times) if b - a > 2 * PERIOD]
     print(json.dumps({"silences": record.silences(settled), "late": late}), flush=True)

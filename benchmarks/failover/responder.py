@@ -85,7 +85,8 @@ def main() -> None:
             for present, address in changes(data):
                 if present != (address in here):  # a renewed one is no news
                     here ^= {address}
-                    print(f"{now:.6f}", "+" if present else "-", address, flush=True)
+                    print(f"{now:.6f}", "+" if present else "-", address)
+        sys.stdout.flush()
         echo.answer()
         if ending in ready:
             return

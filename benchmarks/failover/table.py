@@ -55,14 +55,21 @@ def _count(name: str) -> Callable[[Sequence[Outcome]], str]:
     return cell
 
 
+def _span(outcomes: Sequence[Outcome]) -> str:
+    return seconds(median(one.span for one in outcomes))
+
+
 GAP, AFTER = _spread("gap", "dark_at_end"), _spread("gap_after", "dark_at_end")
 TWO, NEEDLESS = _spread("two", "two_at_end"), _count("needless")
 ROWS = (
     Row("crash", "gap", GAP),
+    Row("crash", "first to last", _span),
     Row("crash", "needless moves", NEEDLESS),
     Row("stop", "gap", GAP),
+    Row("stop", "no owner", _spread("none")),
     Row("stop", "two owners", TWO),
     Row("return", "gap", GAP),
+    Row("return", "no owner", _spread("none")),
     Row("return", "two owners", TWO),
     Row("agent", "gap", GAP),
     Row("agent", "two owners", TWO),

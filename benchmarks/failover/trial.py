@@ -22,11 +22,11 @@ from benchmarks.failover.contest import PROGRAMS
 from benchmarks.failover.ending import end_in_order
 from benchmarks.failover.faults import FAULTS, Fault
 from benchmarks.failover.lab import MEGABYTE, Lab, rates
-from benchmarks.failover.measures import Costs, Outcome, Window, measure, within
+from benchmarks.failover.measures import Costs, Outcome, Spread, Window, gap, measure, within
 
 READY = "ready"
 MEMORY = "/dev/shm"  # where programs write, if it is there: no trial is to measure the disk
-SAMPLE = 10  # addresses
+SAMPLE, OF_MANY = 10, 25  # addresses
 LONG = 30.0  # seconds
 IDLE = 2.0  # seconds of which CPU and traffic are counted before the fault
 FEW = 100  # addresses; more are never all probed at every tick
@@ -74,6 +74,9 @@ def perform(trial: Trial, directory: Path) -> Outcome:
         counted = within(lab.events, window, gone, owners)
         demanded = len(concerned) if fault.demands else 0
         outcome = measure(window, counted, silences, owners, concerned, demanded)
+        if trial.addresses > FEW:  # the others are asked too seldom to tell milliseconds
+            often = set(lab.addresses[:: -(-trial.addresses // sample)]).intersection(concerned)
+            outcome.gap = Spread.of([gap(silences[one], window.begin, window.end) for one in often])
         costs.blurred = lab.blurred(window.begin, window.end)
         costs.load = os.getloadavg()[0]
         outcome.costs = costs
@@ -123,7 +126,9 @@ def probing(trial: Trial) -> tuple[int, int]:
     fault = FAULTS[trial.fault]
     if fault.fine and trial.addresses <= FEW:
         return FEW, 1
-    if trial.addresses > FEW or (fault.seconds or 0) >= LONG:
+    if trial.addresses > FEW:
+        return OF_MANY, max(10, trial.addresses // 50)
+    if (fault.seconds or 0) >= LONG:
         return SAMPLE, 10
     return SAMPLE, 4
 
