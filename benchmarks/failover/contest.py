@@ -33,9 +33,11 @@ class Entry:
 
 LEASE = 3000  # milliseconds for which the kernel keeps an address without flip
 SHORTEST = 4000  # milliseconds; the shortest lease of an exclusive system of addresses
-SHARED = provided(kernel_lease=LEASE, shared_lease=True)
-# With the lease that `flip check` asks for where there are 10,000.
-EXCLUSIVE_SHARED = {**provided(shared_lease=True), "exclusive": True, "lease": 10_000}
+# For 10,000 addresses. `flip check` asks for it where they are exclusive; and while the kernel ends
+# those of a crashed node it holds a lock that all namespaces share, so that its heir would wait.
+LONG = 10_000  # milliseconds
+SHARED = provided(kernel_lease=LONG, shared_lease=True)
+EXCLUSIVE_SHARED = {**provided(shared_lease=True), "exclusive": True, "lease": LONG}
 
 
 def _flip(

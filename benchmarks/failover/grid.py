@@ -16,6 +16,7 @@ from typing import Any
 from benchmarks.failover.faults import FAULTS
 from benchmarks.failover.measures import Costs, Outcome, Spread, stood_still
 from benchmarks.failover.trial import FEW, READY, Trial
+from flip.config.address_words import sweep
 
 ROOT = Path(__file__).parents[2]
 REALTIME = ["chrt", "--rr", "10"]
@@ -225,7 +226,7 @@ class Grid:
             self._fail(f"{what}: {said}")
             return
         found = outcome(json.loads(output.splitlines()[-1]))
-        if (still := stood_still(found)) > STILL:
+        if (still := stood_still(found)) > STILL + sweep(trial.addresses):
             self._fail(f"{what}: not counted, for the host stood still for {still:.1f} s")
             return
         if lost:

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from benchmarks.failover.contest import LEASE, SHARED
+from benchmarks.failover.contest import LEASE
 from benchmarks.failover.flips import Flip, provided
 from benchmarks.failover.lab import MEGABYTE, Lab, NotSettled, rates
 
@@ -16,7 +16,7 @@ SETTLED = 630.0  # seconds after which 10,000 addresses have been announced for 
 MEASURED = 60.0  # seconds
 APART = 4.0  # seconds between the starts of two labs
 SYSTEMS = (
-    ("shared_lease", SHARED, (10_000, 1000, 1)),
+    ("shared_lease", provided(kernel_lease=LEASE, shared_lease=True), (10_000, 1000, 1)),
     ("kernel_lease", provided(kernel_lease=LEASE), (1000, 1)),
     ("exclusive, shared_lease", {**provided(shared_lease=True), "exclusive": True}, (1000, 1)),
     ("exclusive", {**provided(), "exclusive": True}, (1000,)),

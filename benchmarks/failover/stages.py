@@ -67,7 +67,7 @@ def sampled() -> Iterator[Sample]:
     """Drain and undrain the owner of all addresses; what the nodes do meanwhile."""
     with (
         tempfile.TemporaryDirectory(prefix="flip-lab-") as directory,
-        Lab(Sampled, Path(directory), ADDRESSES, sample=10, slower=40) as lab,
+        Lab(Sampled, Path(directory), ADDRESSES, sample=10, slower=ADDRESSES // 25) as lab,
     ):
         assert isinstance(lab.program, Sampled)
         lab.start()

@@ -6,6 +6,7 @@ wait for their heir, while it could serve them still.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterable
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -13,6 +14,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.keeper.hook_queue import NextTurn
 
 PATIENCE = 0.1  # seconds for an heir to take what was let go of; nobody waits for it any longer
+LINGER = 3.0  # seconds for which a node that stops waits for heirs at all: its time is limited
 
 
 class Handover:
@@ -27,12 +29,15 @@ class Handover:
         self._taken = taken
         self._waiting: dict[str, float] = {}  # and until when; the first one ends first
         self._call: IDelayedCall | None = None
+        self._until = math.inf
 
     def __len__(self) -> int:
         return len(self._waiting)
 
     def begin(self, data: Collection[str]) -> None:
         """These were let go of for their heirs."""
+        if self._clock.seconds() >= self._until:
+            return
         for datum in self._waiting.keys() & data:
             del self._waiting[datum]
         self._waiting.update(dict.fromkeys(data, self._clock.seconds() + PATIENCE))
@@ -46,6 +51,10 @@ class Handover:
             del self._waiting[datum]
         if taken:
             self._turn.ask()
+
+    def hurry(self) -> None:
+        """This node stops."""
+        self._until = min(self._until, self._clock.seconds() + LINGER)
 
     def stop(self) -> None:
         """Wait for nobody."""

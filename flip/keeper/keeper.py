@@ -20,6 +20,7 @@ from flip.exclusive.asking import Asking
 from flip.exclusive.permit import Free
 from flip.journal.journal import About, Journal
 from flip.keeper.alarms import Difference, Distress
+from flip.keeper.bulletin import Bulletin
 from flip.keeper.cluster_view import SERVING, ClusterView, Point, rank
 from flip.keeper.division import Division
 from flip.keeper.failback import Failback
@@ -70,6 +71,7 @@ class Keeper:
         self._runner = runner
         self._grants = grants
         self._turn = NextTurn(clock, self._take_turn)
+        self._bulletin = Bulletin(clock, self._turn)
         self._stopped = self._in_touch = self._all_due = False
         self._emptied: list[Deferred[None]] = []
         listed = [config.systems[name] for name in hooks]
@@ -191,6 +193,7 @@ class Keeper:
         """Cancel all timers and heed nothing more; hooks that run are left to end."""
         self._stopped = True
         self._turn.stop()
+        self._bulletin.stop()
         self.readiness.stop()
         self.fitness.stop()
         self.leftovers.stop()
@@ -377,7 +380,9 @@ class Keeper:
         }
         for system in self.systems.values():
             system.dropped.clear()
-        self._membership.amend(claims=self.claims(), concerns=frozenset(concerned))
+        claims, crowded = self.claims(), [name for name, one in self.systems.items() if one.crowded]
+        if self._bulletin.is_due(self._membership.own.claims, claims, crowded):
+            self._membership.amend(claims=claims, concerns=frozenset(concerned))
         self._grants.act()
         for member, question in self._hearing.questions().items():
             self._membership.consult(member).addCallback(self._answered, member, question)

@@ -36,8 +36,8 @@ from flip.programs.runner import Runner
 from flip.wire.claims import Phase
 from flip.wire.standing import Standing
 
-AT_ONCE, ROUNDS = 50, 20  # so many data points at a time, but all within so many rounds
-IN_STEP = 5000  # that their heirs take within the time that a clean stop has; more do not wait
+AT_ONCE, MOST_AT_ONCE = 50, 100  # data points at a time: a turn takes 10 ms for the most
+ROUNDS = 20  # within which all move, as far as that allows
 
 _log = Logger()
 
@@ -95,7 +95,7 @@ class SystemKeeper:
         self._topology = TOPOLOGIES[system.type]
         # What flip provides itself costs no process for each data point, but a thousand at once
         # would be ready at the same moment, the last one.
-        provided = max(AT_ONCE, len(system.data) // ROUNDS)
+        provided = min(MOST_AT_ONCE, max(AT_ONCE, len(system.data) // ROUNDS))
         self._limit = system.hook_concurrency if system.provider is None else provided
 
     def switch(self, config: Config, hooks: Mapping[str, Hook]) -> None:
@@ -147,6 +147,11 @@ class SystemKeeper:
         """Whether a data point belongs to one node only."""
         return self._topology.single_owner
 
+    @property
+    def crowded(self) -> bool:
+        """Whether many programs have yet to be run."""
+        return self.system.provider is None and self._hook_queue.outstanding > AT_ONCE
+
     def claims(self) -> Mapping[str, Phase]:
         """What this node claims of this system."""
         return self._book.claims()
@@ -185,6 +190,8 @@ class SystemKeeper:
             _log.warn("{text}", text=text)
             self._journal.note_event("isolated", text, About(self.system.name))
         self.ending = isolated or readiness.leaving
+        if readiness.leaving:
+            self._handover.hurry()
         if (self.acting, self.ending, self._releases) != before:
             self.mark_all()
 
@@ -410,7 +417,7 @@ class SystemKeeper:
             # Where `alive` did what was wanted, and still is, nothing is left to decide.
             if end is not End.HELD or holding.overtaken or holding.again:
                 due.append(datum)
-        if self.system.provider is not None and len(self.system.data) <= IN_STEP:
+        if self.system.provider is not None:
             self._handover.begin(self._awaited(gone))
         self._mark_own(due)
 

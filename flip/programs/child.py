@@ -30,6 +30,9 @@ from flip.programs.escalation import kill_group
 from flip.programs.output import BREATH, CHUNK, FREE_BYTES, STDERR, STDOUT
 from flip.programs.protection import expose
 
+# Python ignores SIGPIPE; a hook must inherit no such thing, nor a blocked signal.
+SIGNALS = tuple(map(int, signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}))
+
 Received = Callable[[int, bytes], None]  # the number of the stream, and what came
 Ended = Callable[[int | None], None]
 
@@ -207,8 +210,6 @@ def spawn(argv: Sequence[bytes], environ: Mapping[bytes, bytes], streams: Sequen
     :raises ValueError: an argument holds a NUL byte.
     """
     actions = [*streams, *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable())]
-    # Python ignores SIGPIPE; a hook must not inherit that, nor a blocked signal.
-    ignored = [n for n in signal.valid_signals() if signal.getsignal(n) is signal.SIG_IGN]
 
     def start(**group: Any) -> int:
         return os.posix_spawn(
@@ -217,7 +218,7 @@ def spawn(argv: Sequence[bytes], environ: Mapping[bytes, bytes], streams: Sequen
             environ,
             file_actions=actions,
             setsigmask=(),
-            setsigdef=ignored,
+            setsigdef=SIGNALS,
             **group,
         )
 

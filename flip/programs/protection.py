@@ -15,8 +15,8 @@ ORDINARY = "0"
 
 def expose(pid: int | str = "self") -> None:
     """Let a process be killed like any other; see proc_pid_oom_score_adj(5)."""
-    score = PROC / str(pid) / "oom_score_adj"
+    score = f"{PROC}/{pid}/oom_score_adj"
     # Not Linux, or the process has ended, or is another user's by now: then it is not ours to say.
-    with suppress(OSError):
-        if score.read_text().startswith("-"):
-            score.write_text(ORDINARY)
+    with suppress(OSError), open(score, "rb", buffering=0) as file:
+        if file.read(1) == b"-":
+            Path(score).write_text(ORDINARY)

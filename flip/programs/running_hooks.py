@@ -78,6 +78,7 @@ class RunningHooks:
         self._proc = proc
         self._kill = kill
         self._running: dict[int, Entry] = {}
+        self._boot = ""
         self._lines = 0
         self._whole = False  # the file says what is in memory
         self._reported = False
@@ -138,11 +139,12 @@ class RunningHooks:
     def _entry(self, pid: int) -> Entry | None:
         """The process that has this number now; None if there is none, or no /proc."""
         try:
-            began = started((self._proc / str(pid) / "stat").read_text(errors="replace"))
-            boot = (self._proc / BOOT_ID).read_text().strip()
+            with open(f"{self._proc}/{pid}/stat", "rb", buffering=0) as file:
+                began = started(file.read().decode(errors="replace"))
+            self._boot = self._boot or (self._proc / BOOT_ID).read_text().strip()
         except OSError:
             return None
-        return None if began is None else Entry(pid, began, boot)
+        return None if began is None else Entry(pid, began, self._boot)
 
     def _rewrite(self) -> None:
         # In place: what a crash in between costs is one start's look at the hooks that run.

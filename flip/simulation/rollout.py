@@ -85,6 +85,8 @@ class Rollout:
         return (one for one in machines if one.id in self.base.servers and not one.retired)
 
     def _offer(self, machine: Machine) -> None:
+        if not (self.done or self._superseded) and all(map(self._has, self._members())):
+            self._complete()  # it takes back a change that nobody had got yet
         if self.done or self._superseded or self._has(machine):
             return
         if machine.reactor is not None:

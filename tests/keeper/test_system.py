@@ -23,10 +23,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config import Config, System
 from flip.exclusive.permit import Free, Permit
 from flip.journal.journal import Held
-from flip.keeper import system as system_keeper
 from flip.keeper.cluster_view import ClusterView
 from flip.keeper.division import Division
-from flip.keeper.handover import PATIENCE
+from flip.keeper.handover import LINGER, PATIENCE
 from flip.keeper.hearing import Hearing
 from flip.keeper.holdings import Book
 from flip.keeper.hook_queue import NextTurn
@@ -291,8 +290,9 @@ class ManyAddressesTests(SystemTestCase):
         assert_that(self.wait(PATIENCE), has_length(AT_ONCE - 9), "an heir that does not come")
 
     def test_too_many(self) -> None:
-        """A clean stop has no time to wait for the heirs of thousands."""
-        self.patch(system_keeper, "IN_STEP", len(self.data) - 1)
+        """A clean stop has little time to wait for heirs."""
+        self.keeper._handover.hurry()
+        self.clock.advance(LINGER)
         self.want(*self.data)
         while self.hooks.running:
             self.hooks.succeed(next(iter(self.hooks.running))[1])
