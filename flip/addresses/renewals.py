@@ -81,9 +81,7 @@ class Renewals:
     def extend(self, points: Collection[Point]) -> None:
         """The right to these goes on: what the kernel has ended meanwhile is put back."""
         if self._keeping.incomplete:
-            self._upkeep.renew(
-                sorted(point for point in self._keeping.incomplete if point in points)
-            )
+            self._upkeep.renew([point for point in points if point in self._keeping.incomplete])
 
     def _renewing(self, system: str) -> Callable[[], None]:
         return lambda: self._renew(system, WORTH)

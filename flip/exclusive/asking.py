@@ -30,7 +30,8 @@ from flip.wire.messages import (
     GrantRequest,
 )
 
-SAMPLE = 50  # data points that a mute voter is asked for by name, until it answers
+# Data points that a voter is asked for again by name in one turn; and a mute one, until it answers.
+BURST, SAMPLE = 1500, 50
 
 
 class Asking:
@@ -150,8 +151,9 @@ class Asking:
         due = claimant.due(voter, now)
         granted = claimant.granted_by(voter, now) if due and renews else {}
         named = [one for one in due if one[0] not in granted]
-        if renews and claimant.is_mute(voter, now):
-            del named[SAMPLE:]
+        if renews:
+            count = SAMPLE if claimant.is_mute(voter, now) else BURST
+            named = claimant.most_urgent(voter, named, count, now)
         if granted:
             self._ask_for_all(name, claimant, voter, granted, now)
         self._ask(name, right, voter, named, now)
@@ -189,7 +191,9 @@ class Asking:
         else:
             number = right.claimant.number  # a claim may have ended meanwhile
             points = [(datum, asked) for datum, asked in claims.items() if number(datum) == asked]
-            self._ask(answer.system, right, sender, points, self._now())
+            now = self._now()
+            points = right.claimant.most_urgent(sender, points, BURST, now)
+            self._ask(answer.system, right, sender, points, now)
 
     def _ask(
         self,

@@ -94,6 +94,7 @@ class Claimant:
         self._questions: dict[int, _Question] = {}
         self._fresh: dict[str, None] = {}  # of which nobody has been asked yet
         self._unanswered: dict[str, float] = {}  # by voter, since when it owes an answer
+        self._counted = 0  # claims, when they were to be joined last
         self._rests: dict[str, float] = {}  # by voter, until when nothing is due for sure
 
     def switch(self, terms: Terms, data: Iterable[str], patience: float) -> None:
@@ -170,8 +171,9 @@ class Claimant:
             self.pursue(datum)
         self._join(now)
         over = []
-        for datum, claim in [] if self.whole else list(self._claims.items()):
-            if claim.begun or not claim.answers.granted or self.permitted(datum, now):
+        claims = () if self.whole else self._claims.items()
+        for datum, claim in [one for one in claims if not one[1].begun]:
+            if not claim.answers.granted or self.permitted(datum, now):
                 claim.split = None
             elif claim.split is None:
                 claim.split = now
@@ -200,6 +202,20 @@ class Claimant:
         soon = now + self.terms.renewal * EARLIER
         claims = zip(self._claims.items(), times, strict=True)
         return [(datum, claim.number) for (datum, claim), time in claims if time <= soon]
+
+    def most_urgent(
+        self, voter: str, points: list[tuple[str, ClaimNumber]], count: int, now: float
+    ) -> list[tuple[str, ClaimNumber]]:
+        """So many of these at most: what a voter granted longest ago, or was asked for least."""
+        if len(points) <= count:
+            return points
+        recent = now - self.terms.renewal * (1 - 2 * EARLIER)
+
+        def times(point: tuple[str, ClaimNumber]) -> tuple[float, float]:
+            answers = self._claims[point[0]].answers
+            return answers.granted.get(voter, NEVER), answers.due.get(voter, NEVER)
+
+        return [one for one in sorted(points, key=times)[:count] if times(one)[0] < recent]
 
     def is_due(self, voter: str, now: float) -> bool:
         """Whether to ask a voter for the `whole` now."""
@@ -371,7 +387,8 @@ class Claimant:
     def _join(self, now: float) -> None:
         """Make all claims a `whole`, if nothing tells them apart."""
         claims, oldest = self._claims.values(), now - self.terms.permit
-        if self.whole or not claims or not all(claim.begun for claim in claims):
+        shrinking, self._counted = len(claims) < self._counted, len(claims)
+        if self.whole or shrinking or not claims or not all(claim.begun for claim in claims):
             return
         common = next(iter(claims)).answers
         counting = common.since(oldest)

@@ -9,9 +9,8 @@ from __future__ import annotations
 import re
 import zlib
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, Generic, TypeVar
 
 import msgspec
 from twisted.internet.defer import Deferred, maybeDeferred
@@ -32,8 +31,7 @@ _CHECKSUM = re.compile(rb',"checksum":([0-9]+)}\Z')
 _log = Logger()
 
 
-@dataclass(frozen=True, slots=True)
-class Grant:
+class Grant(msgspec.Struct, frozen=True, gc=False):
     """To which claim this node has granted a data point of an exclusive system, as a voter.
 
     :ivar lease: milliseconds that the claimant asked for.
@@ -44,18 +42,12 @@ class Grant:
     lease: int
 
 
-class _Entry(NamedTuple):
-    system: str
-    datum: str
-    grant: Grant
-
-
 class _File(msgspec.Struct):
     """`voter`: the node whose grants these are, and all of them; None while that is not sure."""
 
     voter: str | None = None
     drained: list[str] = []
-    grants: list[_Entry] = []
+    grants: list[tuple[str, str, Grant]] = []  # of a system and a datum
 
 
 class Register:
@@ -82,6 +74,7 @@ class Register:
         self.drained: set[str] = set()
         self.error: str | None = None
         self.doubtful: set[Point] = set()
+        self._entries: dict[Point, bytes] = {}  # as JSON: each write has all, and few are new
         self._grants: dict[Point, Grant] = {}
         self._disk = disk
         self._now = now
@@ -104,7 +97,7 @@ class Register:
             self._report(f"the register cannot be read ({error})")
             return
         self.voter, self.drained = known.voter, set(known.drained)
-        self._grants = {(one.system, one.datum): one.grant for one in known.grants}
+        self._enter({(system, datum): grant for system, datum, grant in known.grants})
 
     def _read(self, drained: Collection[str]) -> _File:
         content = self._disk.load()
@@ -150,8 +143,13 @@ class Register:
         When it is not, nobody knows what the disk has: they are `doubtful` until a later
         write has ended well.
         """
-        self._grants.update(grants)
+        self._enter(grants)
         return self.durable().addCallback(self._granted, grants)
+
+    def _enter(self, grants: Mapping[Point, Grant]) -> None:
+        self._grants.update(grants)
+        for point, grant in grants.items():
+            self._entries[point] = msgspec.json.encode((*point, grant))
 
     def _granted(self, durable: bool, grants: Mapping[Point, Grant]) -> bool:
         if not durable:
@@ -161,6 +159,7 @@ class Register:
     def revoke(self, points: Iterable[Point]) -> None:
         """These are granted to nobody. That can wait: a grant too much on disk does no harm."""
         for point in points:
+            self._entries.pop(point, None)
             self._behind |= self._grants.pop(point, None) is not None
 
     def durable(self) -> Deferred[bool]:
@@ -189,10 +188,9 @@ class Register:
 
     def _prepare(self) -> Callable[[], frozenset[Point]]:
         """A write of all that is known now; it returns the doubts that it settles."""
-        entries = [_Entry(*point, grant) for point, grant in self._grants.items()]
-        content = _with_checksum(
-            msgspec.json.encode(_File(self.voter, sorted(self.drained), entries))
-        )
+        grants = msgspec.Raw(b"[%b]" % b",".join(self._entries.values()))
+        known = {"voter": self.voter, "drained": sorted(self.drained), "grants": grants}
+        content = _with_checksum(msgspec.json.encode(known))
         self._behind = False
         doubts = frozenset(self.doubtful)
 

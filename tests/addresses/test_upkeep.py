@@ -292,6 +292,22 @@ class ExclusiveTests(ProviderCase):
         self.clock.advance(0)
         assert_that(self.kernel.news(), empty())
 
+    def test_one_lifetime(self) -> None:
+        """What is shared is that of the first grants to end, until that address is gone."""
+        systems = {"ip": addresses(exclusive=True, lease=5.0, shared_lease=True)}
+        lifetimes = Lifetimes(systems, random.Random(0))
+        lifetimes.arm("ip", ["early"], 2.5)
+        lifetimes.arm("ip", [A[1]], 3.5)
+        assert_that([lifetimes.valid(A, 0.0), lifetimes.by(A)], equal_to([2, 2.5]))
+        lifetimes.disarm(("ip", "early"))
+        assert_that(lifetimes.valid(A, 0.0), equal_to(3))
+        self.assertRaises(HookFailed, lifetimes.valid, ("ip", "early"), 0.0)
+
+    def test_thousands(self) -> None:
+        """They end so much earlier as the kernel takes to remove them."""
+        self.lifetimes.arm("ip", [A[1], *map(str, range(9999))], 10.0)
+        assert_that(self.lifetimes.by(A), equal_to(8.5))
+
     @given(st.floats(-5, 60), st.floats(0, 1.0), st.floats(0, 0.1))
     def test_never_outlives(self, left: float, late: float, way: float) -> None:
         """Whatever is told, with the kernel's delay and ours it ends before the grants do."""

@@ -1,13 +1,22 @@
-"""Systems of addresses that come while the nodes run."""
+"""Systems of addresses: those that come while the nodes run, and large ones."""
 
 from __future__ import annotations
 
 import copy
+from collections import Counter
+from dataclasses import replace
+from itertools import count, islice
 from typing import Any
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.keeper.decision import Step
+from flip.keeper.holdings import Holding
+from flip.keeper.situations import Situations
+from flip.simulation.schedules.clusters import crowded
+from flip.simulation.schedules.generator import CHANGING, generate
+from flip.simulation.schedules.play import play
 from flip.simulation.world import World
 
 ADDRESSES = {"type": "shard", "provider": "address", "config": {"interface": "eth0"}}
@@ -37,3 +46,25 @@ class SecondSystemTests(SynchronousTestCase):
         world.run(8)
         served = sorted(point for id in servers for point in world[id].served)
         assert_that(served, equal_to([("one", "192.0.2.1"), ("two", "192.0.2.2")]))
+
+
+class CrowdTests(SynchronousTestCase):
+    """Hundreds of addresses."""
+
+    def test_one_decision(self) -> None:
+        """What is decided for many at once is what each would get, and is decided seldom."""
+        step, calls = Situations.step, Counter()
+
+        def compared(now: Situations, datum: str, holding: Holding) -> Step:
+            known = len(now._steps)
+            found = step(now, datum, holding)
+            calls.update(asked=1, decided=len(now._steps) - known)
+            assert_that(found, equal_to(step(replace(now, _steps={}), datum, holding)))
+            return found
+
+        self.patch(Situations, "step", compared)
+        schedules = (generate(seed) for seed in count(CHANGING))
+        provided = (one for one in schedules if "provider" in one.config["cluster"]["system"]["s"])
+        for schedule in islice(provided, 4):
+            play(replace(schedule, config=crowded(schedule.config)))
+        assert_that(0 < 10 * calls["decided"] < calls["asked"], str(calls))

@@ -136,6 +136,17 @@ class FaultTests(ProviderCase):
             " 1000, not 2500"
         )
 
+    def test_nothing_to_share(self) -> None:
+        """To share a lease takes one, and addresses without a subnet."""
+        self.config["shared_lease"] = True
+        self.system["data"] = ["10.0.0.1/24"]
+        self.expect(
+            f"{PLACE}.config.shared_lease: the addresses have no lease that they could share: set"
+            " kernel_lease too",
+            f'{PLACE}.data[0]: "10.0.0.1/24" with a prefix length needs promote_secondaries, and'
+            " shared_lease needs that off: do without one of them",
+        )
+
     def test_nothing_to_wait_for(self) -> None:
         """To wait for a lease takes one."""
         self.config["wait_for_lease"] = True
@@ -220,6 +231,6 @@ class FaultTests(ProviderCase):
             f"{place}.kernel_lease: a data point has interface, prefix and label of its own,"
             " nothing else: set it in the system's config",
             f"{place}.vlan: there is no such setting; there are interface, prefix, label,"
-            " kernel_lease, wait_for_lease, announce, on_conflict, reset_connections, routes,"
-            " rules",
+            " kernel_lease, wait_for_lease, shared_lease, announce, on_conflict,"
+            " reset_connections, routes, rules",
         )

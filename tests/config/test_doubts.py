@@ -69,6 +69,27 @@ class LeaseTests(ConfigurationCase):
         assert_that(warning, contains_string("take 15000 or more"))
         assert_that(self.provide(10_000, 15_000), empty())
 
+    def share(self, promotes: int, **settings: object) -> str:
+        """What is said of ten thousand with one lifetime."""
+        self.provide(10_000, 3000)
+        system = self.systems["ip"]
+        system.update(settings)
+        system["config"].update(shared_lease=True, kernel_lease=not settings and 3000)
+        everywhere = Path(self.mktemp(), "all")
+        everywhere.mkdir(parents=True)
+        (everywhere / "promote_secondaries").write_text(f"{promotes}\n")
+        self.patch(loading, "INTERFACES", everywhere.parent)
+        return " ".join(one for one in self.warnings() if "lease: " in one)
+
+    def test_shared(self) -> None:
+        """With one lifetime they are no matter, where this host lets them have that."""
+        assert_that(self.share(0), equal_to(""))
+        assert_that(self.share(1), contains_string("net/ipv4/conf/all/promote_secondaries=0"))
+
+    def test_removal(self) -> None:
+        """Exclusive ones have to be gone, all of them, when their grants end."""
+        assert_that(self.share(0, exclusive=True), contains_string("take 10000 or more"))
+
 
 class QuorumTests(ConfigurationCase):
     """Quorums with which the cluster does not do what it is for."""

@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.exclusive import asking
 from flip.exclusive.asking import Asking
 from flip.exclusive.lease import NOTICE, Terms, claims_hash
 from flip.exclusive.numbers import Numbers
@@ -204,6 +205,18 @@ class RequestTests(AskingTestCase):
         ((asked, request),) = self.sent(GrantRequest)
         assert_that(asked, equal_to(to))
         assert_that(request.points, equal_to((("a", FIRST), ("b", SECOND))))
+
+    def test_few_by_name(self) -> None:
+        """Where not all are asked for at once each has its turn, whichever comes first."""
+        self.patch(asking, "BURST", 1)
+        voter, renewal = self.renewals()[0]
+        named = []
+        for _ in range(2):
+            self.wire.hear(voter, AllGranted(0, 0, renewal.nonce, "ip", False))
+            ((_, request),) = self.sent(GrantRequest)
+            self.wire.hear(voter, GrantAnswer(0, 0, request.nonce, "ip", request.points))
+            named.append(request.points)
+        assert_that(named, equal_to([(("a", FIRST),), (("b", SECOND),)]))
 
     def test_guard_of_all(self) -> None:
         """The guard hears of what is renewed as a whole, but only by a quorum."""

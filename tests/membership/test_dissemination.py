@@ -186,6 +186,13 @@ class SizeTests(SynchronousTestCase):
         told = dissemination(known).about("b")
         assert_that(told, equal_to(Update("b", own, None, 5)))
 
+    def test_claims_deflated(self) -> None:
+        """One that fits when it is deflated arrives as it was."""
+        body, known, other = bytes(2 * ROOM), roster(), roster()
+        known.merge((Update("b", record("b", claims_hash=claims_hash(body)), body),), "b")
+        other.merge((dissemination(known).about("b"),), "b")
+        assert_that(other["b"].body, equal_to(body))
+
     def test_body_that_fits(self) -> None:
         """A body that fits goes along."""
         body = bytes(ROOM // 2)

@@ -96,15 +96,23 @@ class Session(LineOnlyReceiver):
         await self.kernel.start()
 
     async def do_put(
-        self, addresses: list[list[Any]], valid: int | None = None, label: str | None = None
+        self,
+        addresses: list[list[Any]],
+        valid: int | None = None,
+        label: str | None = None,
+        anchor: str | None = None,
     ) -> list[str | None]:
-        changes = [Put(Address(*address), valid, label) for address in addresses]
+        changes = [Put(Address(*address), valid, label, anchor=anchor) for address in addresses]
         return texts(await self.kernel.apply(changes))
 
-    async def do_renew(self, addresses: list[list[Any]], valid: int) -> list[str | None]:
+    async def do_renew(
+        self, addresses: list[list[Any]], valid: int, anchor: str | None = None
+    ) -> list[str | None]:
         """The same ones, each time."""
         if self.renewal is None:
-            self.renewal = Renewal(Put(Address(*address), valid) for address in addresses)
+            self.renewal = Renewal(
+                Put(Address(*address), valid, anchor=anchor) for address in addresses
+            )
         return texts(await self.kernel.apply(self.renewal))
 
     async def do_remove(self, addresses: list[list[Any]]) -> list[str | None]:

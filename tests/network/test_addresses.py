@@ -90,7 +90,7 @@ class Agent:
         return found
 
 
-class AddressesTests(SynchronousTestCase):
+class LayerTestCase(SynchronousTestCase):
     """Two hosts on an Ethernet."""
 
     skip = unavailable()
@@ -107,6 +107,10 @@ class AddressesTests(SynchronousTestCase):
         self.addCleanup(agent.close)
         agent.ask("start")
         return agent
+
+
+class AddressesTests(LayerTestCase):
+    """Addresses are put, announced, asked for and removed."""
 
     def listing(self, host: Host, interface: str = "eth0") -> dict[str, Any]:
         """What iproute2 says of a host's addresses."""

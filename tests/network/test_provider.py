@@ -154,9 +154,13 @@ class KernelLeaseTests(AddressTestCase):
 class ExclusiveTests(AddressTestCase):
     """Never two owners, with no guard but the kernel."""
 
+    shared = False
+
     def test_never_two(self) -> None:
         """Frozen and thawed, cut off, killed: by the kernels' events there is one at a time."""
-        cluster = self.cluster_with(system={"exclusive": True, "lease": 4000})
+        cluster = self.cluster_with(
+            system={"exclusive": True, "lease": 4000}, config={"shared_lease": self.shared}
+        )
         gone = cluster.addresses("flip1")
         node, host = cluster.nodes["flip1"], cluster.hosts["flip1"]
         dark = {}
@@ -175,6 +179,12 @@ class ExclusiveTests(AddressTestCase):
         self.say(**dark)
         assert_that(cluster.twice(), empty())
         self.assert_no_traceback(cluster)
+
+
+class SharedLeaseTests(ExclusiveTests):
+    """The same where those of IPv4 have one lifetime."""
+
+    shared = True
 
 
 class TroubleTests(AddressTestCase):

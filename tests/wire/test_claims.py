@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import zlib
 from typing import Any
 
 import msgspec
@@ -21,12 +22,17 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import MalformedPacket
 from flip.wire.claims import (
+    LARGEST,
     Phase,
+    Phases,
     UnreadableClaims,
     claims_hash,
     data_digest,
     decode_claims,
+    deflated,
+    differing,
     encode_claims,
+    inflated,
     list_digests,
 )
 from tests.wire.samples import nonsense
@@ -48,6 +54,45 @@ claimed = st.dictionaries(
 def body(*, digest: bytes = data_digest(DATA["ip"]), bits: Any = None, names: Any = None) -> bytes:
     """A handmade body about the system ip."""
     return pack({"ip": [digest, bits or {}, names or {}]})
+
+
+class StepTests(SynchronousTestCase):
+    """Claims that follow one another are what they would be by themselves."""
+
+    @given(claimed, claimed)
+    def test_read(self, first: Claims, second: Claims) -> None:
+        """Whatever was read before; and what differs is found, each once."""
+        before = decode_claims(encode_claims(first, DATA), LISTS)
+        after = decode_claims(encode_claims(second, DATA), LISTS, before)
+        assert_that(after, equal_to({system: of for system, of in second.items() if of}))
+        old, new = before.get("ip", {}), after.get("ip", {})
+        assert_that(old, equal_to(first.get("ip", {})))
+        expected = sorted(one for one in {*old, *new} if old.get(one) != new.get(one))
+        assert_that(sorted(differing(old, new)), equal_to(expected))
+
+    @given(st.lists(st.dictionaries(st.sampled_from([*DATA["ip"], "x"]), phases | st.none())))
+    def test_amended(self, steps: list[dict[str, Phase | None]]) -> None:
+        """Written and read step by step, as nodes do."""
+        amended, plain, read = Phases(DATA["ip"]), {}, {}
+        for step in steps:
+            amended = amended.amended(step)
+            plain = {datum: phase for datum, phase in (plain | step).items() if phase}
+            sent = encode_claims({"ip": amended}, DATA)
+            assert_that(sent, equal_to(encode_claims({"ip": plain}, DATA)))
+            read = decode_claims(sent, LISTS, read)
+            assert_that([amended, read.get("ip", {})], equal_to([plain, plain]))
+
+    def test_deflated(self) -> None:
+        """Every third of 30,000 fits a datagram."""
+        data = tuple(map(str, range(30_000)))
+        sent = encode_claims({"ip": dict.fromkeys(data[::3], Phase.HELD)}, {"ip": data})
+        assert_that(len(deflated(sent)), less_than(100))
+        assert_that([inflated(deflated(sent)), inflated(sent)], equal_to([sent, sent]))
+
+    def test_not_deflated(self) -> None:
+        """Junk is nothing, and nothing grows without bounds."""
+        assert_that(inflated(b"xjunk"), equal_to(None))
+        assert_that(inflated(zlib.compress(bytes(5 * LARGEST))), has_length(LARGEST))
 
 
 class ClaimsTests(SynchronousTestCase):

@@ -1,0 +1,80 @@
+"""Many addresses at once: the kernel says nothing of what it does, and the table is true."""
+
+from __future__ import annotations
+
+import errno
+import socket
+
+from hamcrest import assert_that, empty, equal_to
+
+from flip.kernel import plans
+from flip.kernel.interface import Put, Remove, Renewal
+from flip.kernel.rtnetlink import ACK
+from tests.kernel.test_changes import ChangesTestCase
+
+PLACES = [(2, bytes((10, 1, 0, n)), 32) for n in range(10)]
+ANCHOR = "127.128.0.1"
+ANCHORED = (2, socket.inet_aton(ANCHOR), 32)
+
+
+class BulkTests(ChangesTestCase):
+    """Ten addresses that are alike."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(plans, "answers_for_host", lambda interface: True)
+        self.patch(plans, "promotes", lambda interface: False)
+        self.addresses = [self.host.address(place) for place in PLACES]
+
+    def test_as_one_by_one(self) -> None:
+        """The kernel is asked for the same, but for no answers."""
+        puts = [Put(one, 5, "flip") for one in self.addresses]
+        removals = [Remove(one) for one in self.addresses]
+        for change in (*puts, *removals):
+            self.apply(change)
+        expected = [(kind, flags & ~ACK, payload) for kind, flags, payload in self.host.requests]
+        self.host.requests.clear()
+        self.apply(*puts)
+        assert_that([*self.kernel.addresses()], equal_to(self.addresses))
+        self.apply(*removals)
+        assert_that(self.kernel.addresses(), empty())
+        assert_that(self.host.requests, equal_to(expected))
+
+    def test_meanwhile(self) -> None:
+        """What somebody removes in the same moment is not taken to be there."""
+        requests, once = self.host.sock("requests"), [PLACES[3]]
+        send = requests.sent_to
+
+        def meddle(sock, data) -> None:
+            send(sock, data)
+            if once:
+                self.host.remove(once.pop())
+
+        requests.sent_to = meddle
+        self.apply(*map(Put, self.addresses))
+        assert_that(set(self.host.addresses), equal_to(set(PLACES)))
+
+    def test_one_renewal(self) -> None:
+        """Of what is tied to an anchor that alone is renewed."""
+        renewal = Renewal(Put(one, 5, anchor=ANCHOR) for one in self.addresses)
+        self.apply(*renewal)
+        self.host.requests.clear()
+        renewal.valid = 7
+        assert_that(set(self.successResultOf(self.kernel.apply(renewal))), equal_to({None}))
+        found = len(self.host.requests), self.host.addresses[ANCHORED].valid
+        assert_that(found, equal_to((1, 7)))
+
+    def test_anchor_too_late(self) -> None:
+        """It would keep all that is tied to it beyond their time, so it goes."""
+        late = [2.0]
+        self.host.working = lambda: self.bench.pass_time(late.pop() if late else 0.0)
+        done = self.kernel.apply([Put(one, 3, by=3.0, anchor=ANCHOR) for one in self.addresses])
+        self.bench.turn()
+        assert_that({error.errno for error in self.successResultOf(done)}, equal_to({errno.ETIME}))
+        assert_that(ANCHORED in self.host.addresses, equal_to(False))
+
+    def test_anchor_refused(self) -> None:
+        """Without it they would have no end: that is no success."""
+        self.host.refuse[ANCHORED[1]] = errno.EPERM, ""
+        errors = self.apply(*(Put(one, 3, anchor=ANCHOR) for one in self.addresses))
+        assert_that({error.errno for error in errors}, equal_to({errno.EPERM}))
