@@ -236,7 +236,8 @@ class Claimant:
         self._unanswered.setdefault(voter, now)
         for datum, _ in self._each(numbers):
             self._claims[datum].answers.due[voter] = again
-        self._rests[voter] = min(again, self._rests.get(voter, again))
+        if voter in self._rests:  # else nobody knows what else is due
+            self._rests[voter] = min(again, self._rests[voter])
 
     def granted_by(self, voter: str, now: float) -> dict[str, ClaimNumber]:
         """The claims that a voter has granted, as far as its last answers count yet."""

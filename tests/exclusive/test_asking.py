@@ -178,6 +178,16 @@ class RequestTests(AskingTestCase):
         self.clock.pump([0.01] * round(self.terms.permit / 4 / 0.01 + 26))
         assert_that({to for to, _ in self.sent(GrantRequest)}, equal_to(set(self.voters)))
 
+    def test_renewal_among_new_claims(self) -> None:
+        """Also while other claims are made, one after the other, for longer than that."""
+        self.hold("a")
+        for _ in range(round(self.terms.permit / 2 / 0.05)):
+            self.right.relinquish("b")
+            self.right.pursue("b")
+            self.clock.pump([0, 0.05])
+        asked = {to for to, request in self.sent(GrantRequest) if ("a", FIRST) in request.points}
+        assert_that(asked, equal_to(set(self.voters)))
+
     def renewals(self) -> list[tuple[str, GrantRenewal]]:
         """What is asked for at the next renewal, of voters that know how to."""
         self.wire.version = 2
