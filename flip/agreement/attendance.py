@@ -70,6 +70,10 @@ class Attendance:
             return Members(members, needed, document)
         return Members(left, len(left), encode(anew(revision, document, left)))
 
+    def applicants(self) -> dict[str, str]:
+        """`disks`, but for those of whom an operator has said since that they are off."""
+        return {id: disk for id, disk in self.disks.items() if id not in self._roster.confirmed}
+
     def _is_lost(self, id: str, disk: str) -> bool:
         """Whether a disk is gone for good, by its server's word or an operator's."""
         known = self._ledger.page.disk if id == self.me else self.disks.get(id, disk)

@@ -17,7 +17,7 @@ def next_step(now: Revision, document: bytes, attendance: Attendance) -> Step | 
 
     :param document: the bytes of `now`.
     """
-    for id, disk in attendance.disks.items():
+    for id, disk in attendance.applicants().items():
         if id in now.wanted and now.members.get(id) != disk:
             return partial(with_member, now, document, id, disk)
     if next(filter(attendance.present, now.members), None) != attendance.me:

@@ -450,6 +450,17 @@ class LostMajorityTests(AgreementCase):
             if id not in ids:
                 confirm(world, id, *ids)
 
+    def test_the_dead_stay_out(self) -> None:
+        """Who asked for something before it died is not let in for that: one new era is enough."""
+        world = self.running(larger(3, 6))
+        self.decided(world, self.apply(world, "n1", larger(3, 7)))
+        left = self.agreement(world, "n2")
+        left.attendance.disks["n1"] = left.revision.members["n1"]
+        self.burned(world, "n0", "n1")
+        world.run(10)
+        self.decided(world, self.apply(world, "n2", larger(3, 8)))
+        assert_that(left.number, equal_to(ERA))
+
     def test_goes_on(self) -> None:
         """Those that are left decide alone; who comes back after all comes in again."""
         world = self.running(larger(3, 6))
