@@ -77,13 +77,14 @@ def _command(subparsers: Any, name: str, help: str, amend: Amend | None) -> argp
 
 def _repeat(args: argparse.Namespace, amend: Amend | None) -> int:
     """What one more or less comes to depends on what others have just changed: look again."""
-    status, tries = _run(args, amend), 1
-    while status == OVERTAKEN and args.yes and amend is not None and tries < TRIES:
-        status, tries = _run(args, amend), tries + 1
-    return status
+    for _ in range(TRIES - 1 if args.yes and amend is not None else 0):
+        status = _run(args, amend, last=False)
+        if status != OVERTAKEN:
+            return status
+    return _run(args, amend, last=True)
 
 
-def _run(args: argparse.Namespace, amend: Amend | None) -> int:
+def _run(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> int:
     from flip.control.client import request
 
     answer = request(control_socket(args), "config")
@@ -92,7 +93,7 @@ def _run(args: argparse.Namespace, amend: Amend | None) -> int:
     if complaint:
         print(f"flip {args.command}: {complaint}", file=sys.stderr)
         return BAD_CONFIGURATION
-    status = propose(args, file, answer.get("seen"))
+    status = propose(args, file, answer.get("seen"), last=last)
     if amend is with_server and status == 0 and not (args.dry_run or args.json):
         print(f"'flip invite {args.server}' prints what it needs to start.")
     return status

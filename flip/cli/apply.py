@@ -98,11 +98,14 @@ def add_answers(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print JSON; asks nothing")
 
 
-def propose(args: argparse.Namespace, file: Any, seen: str | None = None) -> int:
+def propose(
+    args: argparse.Namespace, file: Any, seen: str | None = None, *, last: bool = True
+) -> int:
     """Show what a file changes, ask, and have all servers go by it.
 
     :param seen: names the file in force that it was made of, in the node's own words: what others
         have changed since is not undone.
+    :param last: whether no other try follows if somebody else comes in between.
     """
     from flip.control.client import request
 
@@ -120,6 +123,10 @@ def propose(args: argparse.Namespace, file: Any, seen: str | None = None) -> int
         except ControlUnavailable as error:
             print(f"flip {args.command}: {error}", file=sys.stderr)
             answer["outcome"] = "unheard"
+    if answer["outcome"] == "overtaken" and not last:
+        if not args.json:
+            print("Somebody else has just changed it, too. By now this means:")
+        return OVERTAKEN
     return told(args, answer)
 
 

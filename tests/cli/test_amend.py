@@ -114,6 +114,12 @@ class AmendTests(SynchronousTestCase):
         assert_that(status, equal_to(4))
         assert_that(said, contains_string("somebody else"))
 
+    def test_one_answer(self) -> None:
+        """Of a try that is made again nobody reads that nothing was done."""
+        self.overtaking = 1
+        status, said = self.run_flip("data", "add", "ip", "v", yes=("--yes", "--json"))
+        assert_that((status, json.loads(said)["outcome"]), equal_to((0, "decided")))
+
     def test_missing(self) -> None:
         """Only who says nothing may be off for good."""
         self.outcome = {
