@@ -103,6 +103,7 @@ class Node(MultiService):
         self._ciphers = ciphers
         self._agreed = agreed
         self._guard = guard
+        self._guard_absent = False
         self._prober = prober
         self._kernel = kernel
 
@@ -271,6 +272,8 @@ class Node(MultiService):
         elif addresses is not None:
             addresses.start(config, parts.keeper, parts.membership.roster)
         self.parts = replace(parts, config=self.config, guard=self._guard, addresses=addresses)
+        if self._guard_absent:
+            self._unguarded(True)
 
     def _begin_guard(self, guard: Guard) -> None:
         guard.on_trouble(self.parts.chronicle.guard_trouble)
@@ -340,10 +343,10 @@ class Node(MultiService):
         fitness = self.parts.keeper.fitness
         systems = (self.config.systems[name] for name in self.config.me.systems)
         guarded = [one.name for one in systems if one.exclusive and one.provider is None]
-        if absent:
+        self._guard_absent = absent
+        fitness.admit(UNGUARDED)
+        if absent and guarded:
             fitness.exclude(UNGUARDED, None, guarded, Standing.FAILING)
-        else:
-            fitness.admit(UNGUARDED)
 
     def _doubled(self, younger: bool) -> None:
         alarm = self.parts.chronicle.alarm

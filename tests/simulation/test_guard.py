@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from typing import Any
 
 from hamcrest import assert_that, close_to, empty, equal_to, greater_than, has_length, less_than
@@ -183,6 +184,22 @@ class GuardTests(ClusterTestCase):
         assert_that((self.one.held(), self.two.held()), equal_to((set(), {"a", "b"})))
         self.one.feed_guards()
         self.world.run_until(lambda: self.one.held() == {"a"} and self.two.held() == {"b"}, 90)
+
+    def test_no_guard_for_a_new_system(self) -> None:
+        """What comes while there is none goes to the others, too."""
+        self.one.starve_guards()
+        self.one.kill_guard()
+        self.taken_over()
+        changed = copy.deepcopy(DESCRIPTION) | {"config_version": 1}
+        systems = changed["cluster"]["system"]
+        systems["job"] = systems["ip"] | {"data": ["x", "y"]}
+        for id in ("one", "two"):
+            changed["servers"][id]["systems"].append("job")
+        base = self.world.configure(changed)
+        for id in self.world.machines:
+            self.world.reload(id, base)
+        fitness = self.one.running_node.parts.keeper.fitness
+        assert_that(fitness.reasons("job"), equal_to("it has no guard"))
 
     def test_guard_killed_while_down_runs(self) -> None:
         """The hook goes on to its end, and the next guard runs none before; but soon after."""
