@@ -20,6 +20,7 @@ from flip.kernel.watch import KernelWatch
 
 TOLD_WITHIN = 0.1  # seconds from reading the clock until the kernel has been told
 AT_ONCE = 100  # addresses that are packed without a look at the clock
+LIFETIMES = 6  # for which messages are kept: what is left of grants is a second more or less
 
 
 @dataclass(slots=True)
@@ -74,6 +75,8 @@ class Renewing:
             self._watch.drain()  # the numbers of interfaces may have changed
             packed = renewal.packed.get(renewal.valid)
             if not isinstance(packed, _Packed) or not packed.holds(self._table):
+                if len(renewal.packed) >= LIFETIMES:
+                    renewal.packed.clear()
                 packed = renewal.packed[renewal.valid] = await self._packed(renewal)
             return packed is not None and await self._repeated(packed.messages, _latest(renewal))
         except AddressError:

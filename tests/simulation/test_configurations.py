@@ -6,9 +6,11 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
-import flip.keeper.system
+import flip.keeper.situations
 from flip.keeper.decision import Step
 from flip.simulation.invariants.configurations import Configurations
+from flip.simulation.schedules.play import play
+from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.world import Violation, World
 from tests.cluster.case import ClusterTestCase, holdings, larger
 
@@ -76,10 +78,17 @@ class FollowingTests(ClusterTestCase):
         world.start()
         world.run(5)
         self.change(world, larger(3, 4, config_version=1))
-        self.patch(flip.keeper.system, "decide", lambda now: Step.REST)
+        self.patch(flip.keeper.situations, "decide", lambda now: Step.REST)
         with self.assertRaises(Violation) as caught:
             world.run(20)
         assert_that(str(caught.exception), contains_string("Served: nobody has served d3"))
+
+    def test_taken_back(self) -> None:
+        """A change is over that takes back one which nobody had got yet."""
+        files = {"new": larger(3, 4), "old": larger(3, 3)}
+        faults = ("apply new@2", "apply old@2.001")
+        played = play(Schedule(larger(3, 3), 1, 4.0, faults, files=files))
+        assert_that(played.recovery < 5, str(played))
 
     def test_left_from_before(self) -> None:
         """What was begun before a system became exclusive is no broken promise."""

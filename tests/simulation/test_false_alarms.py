@@ -74,9 +74,9 @@ class FalseAlarmTests(SynchronousTestCase):
         """What really is forgotten is still found: the time for hooks has an end."""
         consider = SystemKeeper._consider
 
-        def forgetful(keeper: SystemKeeper, datum: str, holding: Holding) -> None:
+        def forgetful(keeper: SystemKeeper, datum: str, holding: Holding, now) -> None:
             if datum != "d7":
-                consider(keeper, datum, holding)
+                consider(keeper, datum, holding, now)
 
         self.patch(SystemKeeper, "_consider", forgetful)
         found = self.play(20, Uniform(0.5, 1.5), 60)

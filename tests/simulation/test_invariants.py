@@ -16,7 +16,7 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-import flip.keeper.system
+import flip.keeper.situations
 from flip.keeper.decision import Step
 from flip.keeper.holdings import Holding
 from flip.membership.detector import rotation
@@ -307,7 +307,7 @@ class ExcuseTests(SynchronousTestCase):
         world["flip"].serve(("ip", TWO))
         world.run(1)
         assert_that(exclusive.unguarded, close_to(1.0, 0.1))
-        self.patch(flip.keeper.system, "decide", lambda now: Step.REST)
+        self.patch(flip.keeper.situations, "decide", lambda now: Step.REST)
         owner.start()
         began = world.now
         with self.assertRaises(Violation) as caught:
