@@ -125,7 +125,7 @@ class Council:
             if question.number > self.in_force:
                 self.adopt(question.number, question.document)
         elif question.number > self.in_force + 1:
-            await self.fetch(sender)
+            await Deferred.fromCoroutine(self.fetch(sender)).addErrback(silent)
         if question.matter is Matter.EXAMINE:
             return self._says(question, complaints=await self._examine(question.document))
         page = self._ledger.page

@@ -14,7 +14,8 @@ from flip.simulation.world import World
 from tests.cluster.case import SETTLING, holdings, larger
 from tests.cluster.test_agreement import AgreementCase
 
-SEEDS = range(4)  # more find more: less than a second of processor time each
+# More find more, at a second each. In the last one who has asked is dead when it is asked back.
+SEEDS = (*range(4), 155)
 DATA = 5
 
 
