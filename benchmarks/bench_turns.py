@@ -1,7 +1,7 @@
 """How long a node is busy at once when others' data points become its own: the longest turn.
 
-Three nodes in the simulator, the real classes of production on virtual time. One is killed, and
-the two others share what it had; then it comes back, and they hand over. Each call that a
+Three nodes in the simulator, the real classes of production on virtual time. The one that has all
+data points is killed, and its heir takes them; then it comes back, and gets them. Each call that a
 reactor would make is a turn; while one lasts no probe is answered. It is judged by the processor
 time, which a busy machine does not blur, with the collection of garbage apart: one process
 has the objects of three nodes here.
@@ -22,7 +22,11 @@ PROMISE = 0.020  # seconds
 COUNTS = (50, 1000)  # data points
 SETTLED, AFTER = 15.0, 15.0  # seconds before the kill, and looked at after it, and after the start
 PROVIDED = {"provider": "address", "config": {"interface": "eth0", "kernel_lease": 3000}}
-HOOKS = {"alive": "ip_up", "down": "ip_down"}
+SYSTEMS: dict[str, dict[str, Any]] = {
+    "addresses": PROVIDED,
+    "exclusive": {"provider": "address", "config": {"interface": "eth0"}, "exclusive": True},
+    "hooks": {"alive": "ip_up", "down": "ip_down"},
+}
 
 
 def description(count: int, system: dict[str, Any]) -> dict[str, Any]:
@@ -33,7 +37,7 @@ def description(count: int, system: dict[str, Any]) -> dict[str, Any]:
         "servers": {
             f"n{n}": {"ip": f"10.0.0.{n + 1}", "port": 2200, "systems": ["ip"]} for n in range(3)
         },
-        "cluster": {"system": {"ip": {"type": "shard", "data": data, **system}}},
+        "cluster": {"system": {"ip": {"type": "failover", "data": data, **system}}},
     }
 
 
@@ -63,15 +67,15 @@ def main() -> int:
     print(f"longest turn, ms of CPU; promised {1e3 * PROMISE:.0f}")
     print(f"{'data points':>11} {'of':>10} {'takeover':>9} {'return':>7}")
     worst = 0.0
-    for title, system in (("addresses", PROVIDED), ("hooks", HOOKS)):
+    for title, system in SYSTEMS.items():
         for count in COUNTS:
             world = World(description(count, system))
             world.start()
             world.run(SETTLED)
             with without_collection():
-                world.machines["n2"].kill()
+                world.machines["n0"].kill()
                 takeover = longest(world, AFTER)
-                world.machines["n2"].start()
+                world.machines["n0"].start()
                 back = longest(world, AFTER)
             world.close()
             worst = max(worst, takeover, back)

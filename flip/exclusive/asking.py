@@ -12,8 +12,9 @@ from collections.abc import Callable, Mapping, Sequence
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
-from flip.exclusive.claimant import FEWEST_TRIES, Claimant
+from flip.exclusive.claimant import FEWEST_TRIES, Claimant, Gain
 from flip.exclusive.lease import Terms, claims_hash, voters_hash
+from flip.exclusive.lots import Claims
 from flip.exclusive.numbers import Numbers
 from flip.exclusive.post import Post
 from flip.exclusive.right import Right
@@ -28,10 +29,12 @@ from flip.wire.messages import (
     GrantQuery,
     GrantRenewal,
     GrantRequest,
+    Numbered,
 )
 
-# Data points that a voter is asked for again by name in one turn; and a mute one, until it answers.
+# Data points that a voter is asked for again by name at a time; and a mute one, until it answers.
 BURST, SAMPLE = 1500, 50
+SLICE = 150  # of them in one turn
 
 
 class Asking:
@@ -63,7 +66,8 @@ class Asking:
         self._numbers = numbers
         self._observers: list[Callable[[str, Sequence[str]], None]] = []
         self._hashes: dict[str, bytes] = {}
-        self._sums: dict[str, tuple[Mapping[str, ClaimNumber], bytes]] = {}  # renewed last
+        self._sums: dict[str, tuple[Claims, bytes]] = {}  # renewed last
+        self._unasked: dict[tuple[str, str], dict[str, ClaimNumber]] = {}  # by system and voter
         self._timers = Timers(clock)
         self._steps = Steps(clock.seconds, wall)
         self._guards: list[Guard] = []  # whose word is heard
@@ -124,7 +128,7 @@ class Asking:
             fresh = right.claimant.fresh()
             for voter in right.claimant.terms.voters if over or fresh else ():
                 self._post.release(voter, name, over)
-                self._ask(name, right, voter, fresh, now)
+                self._ask(name, voter, fresh, now)
         self._wait()
 
     def _ask_again(self) -> None:
@@ -134,97 +138,87 @@ class Asking:
         self.act()
         for name, right in self.rights.items():
             for voter in right.claimant.terms.voters:
-                self._renew(name, right, voter, now)
+                self._renew(name, right.claimant, voter, now)
         self._wait()
 
     def stop(self) -> None:
         """Ask for nothing any more."""
         self._timers.stop()
 
-    def _renew(self, name: str, right: Right, voter: str, now: float) -> None:
+    def _renew(self, name: str, claimant: Claimant, voter: str, now: float) -> None:
         """Ask a voter for what is due: what it has granted already all at once."""
-        claimant, renews = right.claimant, self._post.renews(voter)
-        if claimant.whole and renews:
-            if claimant.is_due(voter, now):
-                self._ask_for_all(name, claimant, voter, claimant.whole, now)
-            return
-        due = claimant.due(voter, now)
-        granted = claimant.granted_by(voter, now) if due and renews else {}
-        named = [one for one in due if one[0] not in granted]
-        if renews:
-            count = SAMPLE if claimant.is_mute(voter, now) else BURST
-            named = claimant.most_urgent(voter, named, count, now)
-        if granted:
-            self._ask_for_all(name, claimant, voter, granted, now)
-        self._ask(name, right, voter, named, now)
+        if self._post.renews(voter):
+            most = SAMPLE if claimant.is_mute(voter, now) else BURST
+            whole, named = claimant.renewal(voter, now, most)
+        else:
+            whole, named = {}, claimant.due(voter, now)
+        if whole:
+            self._ask_for_all(name, voter, whole, now)
+        self._ask(name, voter, named, now)
 
-    def _ask_for_all(
-        self,
-        name: str,
-        claimant: Claimant,
-        voter: str,
-        claims: Mapping[str, ClaimNumber],
-        now: float,
-    ) -> None:
+    def _ask_for_all(self, name: str, voter: str, claims: Claims, now: float) -> None:
+        claimant = self.rights[name].claimant
         known, digest = self._sums.get(name, ({}, b""))
         if claims is not known and claims != known:
             digest = claims_hash(claims)
         self._sums[name] = claims, digest
         nonce, lease = self._rng.getrandbits(63), claimant.terms.asked_for()
-        claimant.asked(nonce, voter, None if claims is claimant.whole else claims.items(), now)
+        claimant.asked(nonce, voter, claims, now)
         self._post.send(voter, GrantRenewal(0, 0, nonce, name, self._hashes[name], lease, digest))
 
     def _all_granted(self, sender: str, answer: AllGranted) -> None:
         right = self.rights.get(answer.system)
         if right is None:
             return
-        claims = right.claimant.all_of(sender, answer.nonce)
-        right.claimant.heard(sender, answer.nonce)
-        if answer.same and claims is right.claimant.whole:
-            permitted = right.claimant.answered(sender, answer.nonce, None, self._now())
-            right.arm_whole()
-            self._changed(answer.system, permitted)
-            self._wait()
-        elif answer.same:
-            each = GrantAnswer(0, 0, answer.nonce, answer.system, tuple(claims.items()))
-            self._answered(sender, each)
+        claimant, now = right.claimant, self._now()
+        claimant.heard(sender, answer.nonce)
+        if answer.same:
+            self._gained(answer.system, claimant.answered(sender, answer.nonce, None, now))
         else:
-            number = right.claimant.number  # a claim may have ended meanwhile
-            points = [(datum, asked) for datum, asked in claims.items() if number(datum) == asked]
-            now = self._now()
-            points = right.claimant.most_urgent(sender, points, BURST, now)
-            self._ask(answer.system, right, sender, points, now)
+            named = claimant.by_name(sender, answer.nonce, now, BURST)
+            self._ask(answer.system, sender, named, now)
 
-    def _ask(
-        self,
-        name: str,
-        right: Right,
-        voter: str,
-        points: Sequence[tuple[str, ClaimNumber]],
-        now: float,
-    ) -> None:
-        terms, digest = right.claimant.terms, self._hashes[name]
-        bare = GrantRequest(0, 0, 0, name, digest, terms.asked_for(), ())
-        for some in self._post.split(points, bare):
+    def _ask(self, name: str, voter: str, points: Sequence[Numbered], now: float) -> None:
+        """Ask a voter for claims by name: for a `SLICE` now, for the others in the next turns."""
+        if not points:
+            return
+        if len(points) > SLICE:
+            self._unasked.setdefault((name, voter), {}).update(points[SLICE:])
+            self._timers.at("more", now, self._ask_for_more)
+        claimant, digest = self.rights[name].claimant, self._hashes[name]
+        lease = claimant.terms.asked_for()
+        for some in self._post.split(
+            points[:SLICE], GrantRequest(0, 0, 0, name, digest, lease, ())
+        ):
             nonce = self._rng.getrandbits(63)
-            right.claimant.asked(nonce, voter, some, now)
-            request = GrantRequest(0, 0, nonce, name, digest, terms.asked_for(), some)
-            self._post.send(voter, request)
+            claimant.asked(nonce, voter, dict(some), now)
+            self._post.send(voter, GrantRequest(0, 0, nonce, name, digest, lease, some))
+
+    def _ask_for_more(self) -> None:
+        now, unasked, self._unasked = self._now(), self._unasked, {}
+        for (name, voter), claims in unasked.items():
+            right = self.rights.get(name)
+            if right is not None and voter in right.claimant.terms.voters:
+                left = [one for one in claims.items() if right.claimant.number(one[0]) == one[1]]
+                self._ask(name, voter, left, now)
 
     def _answered(self, sender: str, answer: GrantAnswer) -> None:
         right = self.rights.get(answer.system)
         if right is None:
             return
         right.claimant.heard(sender, answer.nonce)
-        permitted = right.claimant.answered(sender, answer.nonce, answer.granted, self._now())
-        right.arm(datum for datum, _ in answer.granted)
+        gain = right.claimant.answered(sender, answer.nonce, answer.granted, self._now())
+        self._gained(answer.system, gain)
         # Late answers to claims that are over are answered with their end (E6).
         self._post.release(sender, answer.system, right.claimant.over(answer.granted))
         right.over += right.claimant.refused(answer.refused, self._now())
         if right.over:
             self._act_soon()
-        if permitted:
-            self._changed(answer.system, permitted)
+
+    def _gained(self, name: str, gain: Gain) -> None:
+        for data in gain.prolonged:
+            self.rights[name].arm(data)
+        self._changed(name, gain.permitted)
         self._wait()
 
     def _queried(self, sender: str, query: GrantQuery) -> None:

@@ -7,59 +7,37 @@ values. The rules have their names (E1 to E9) from docs/exclusive-proof.md.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
-from itertools import islice
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from itertools import chain, islice
+from typing import NamedTuple
 
 from flip.exclusive.lease import NOTICE, Terms
+from flip.exclusive.lots import NEVER, Claims, Lot, Lots
 from flip.exclusive.numbers import Numbers
-from flip.wire.messages import ClaimNumber
+from flip.wire.messages import ClaimNumber, Numbered
 
 FEWEST_TRIES = 6  # questions to a silent voter within `patience`
-NEVER = float("-inf")  # the deadline of what no quorum has granted
 EARLIER = 0.1  # of the time between renewals: by chance, and once more to go with others
 MOST_DOUBLINGS = 4  # of the pause after a claim that got no quorum
-
-
-@dataclass(slots=True)
-class _Answers:
-    """What the voters have said to a claim.
-
-    :ivar granted: by voter, when the newest question that it answered with yes was sent.
-    :ivar due: by voter, when it is asked next; at once where it is missing.
-    :ivar deadline: when what they permit has to be let go of.
-    """
-
-    granted: dict[str, float] = field(default_factory=dict)
-    due: dict[str, float] = field(default_factory=dict)
-    deadline: float = NEVER
-
-    def since(self, oldest: float) -> tuple[float, dict[str, float]]:
-        """All that counts yet."""
-        return self.deadline, {voter: at for voter, at in self.granted.items() if at > oldest}
-
-
-@dataclass(slots=True)
-class _Claim:
-    """A claim that is pursued.
-
-    :ivar split: since when some have granted it and no quorum has.
-    :ivar rival: when it showed last that another member wants the data point.
-    :ivar begun: `alive` was started: only `down` ends it.
-    """
-
-    number: ClaimNumber
-    answers: _Answers = field(default_factory=_Answers)
-    split: float | None = None
-    rival: float = NEVER
-    begun: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class _Question:
     voter: str
     sent: float
-    numbers: Mapping[str, ClaimNumber]
+    claims: Claims
+
+
+class Gain(NamedTuple):
+    """What a yes has brought.
+
+    :ivar permitted: the data points that are so now, and were not before.
+    :ivar prolonged: those that have a later deadline, lot by lot; good until claims change.
+    """
+
+    permitted: list[str]
+    prolonged: list[Collection[str]]
 
 
 class Claimant:
@@ -68,8 +46,6 @@ class Claimant:
     :param data: of the system.
     :param patience: seconds after which a claim without its quorum is withdrawn (E6), if
         somebody else wants the data point. If not, a voter is slow, and will answer.
-    :ivar whole: all claims, while all are served and the voters have said the same to each; else
-        empty. Then they have their answers in common, and to renew thousands costs what one does.
     """
 
     def __init__(
@@ -82,11 +58,12 @@ class Claimant:
         patience: float,
     ) -> None:
         self.terms = terms
-        self.whole: Mapping[str, ClaimNumber] = {}
         self._numbers = numbers
         self._rng = rng
         self._patience = patience
-        self._claims: dict[str, _Claim] = {}
+        self._lots = Lots()
+        self._begun: set[str] = set()  # `alive` was started: only `down` ends these claims
+        self._rivals: dict[str, float] = {}  # when it showed last that another member wants them
         self._paused: dict[str, float] = {}  # wanted, but not before then
         self._failures: dict[str, int] = {}
         self._data = frozenset(data)
@@ -94,8 +71,6 @@ class Claimant:
         self._questions: dict[int, _Question] = {}
         self._fresh: dict[str, None] = {}  # of which nobody has been asked yet
         self._unanswered: dict[str, float] = {}  # by voter, since when it owes an answer
-        self._counted = 0  # claims, when they were to be joined last
-        self._rests: dict[str, float] = {}  # by voter, until when nothing is due for sure
 
     def switch(self, terms: Terms, data: Iterable[str], patience: float) -> None:
         """Go by another configuration.
@@ -109,19 +84,16 @@ class Claimant:
         self._data = frozenset(data)
         if terms == self.terms:
             return
-        self._part()
         # Whatever was asked for under another lease is granted for that one: as if a question for
         # this one had been sent so much earlier, or later.
         earlier, self.terms = terms.lease - self.terms.lease, terms
-        for claim in self._claims.values():
-            answers = claim.answers.granted.items()
-            claim.answers.granted = {id: at - earlier for id, at in answers if id in terms.voters}
-            claim.answers.due.clear()
+        for lot in self._lots:
+            lot.granted = {id: at - earlier for id, at in lot.granted.items() if id in terms.voters}
+            lot.due.clear()
         self._questions = {
             nonce: replace(question, sent=question.sent - earlier)
             for nonce, question in self._questions.items()
         }
-        self._rests.clear()
         self._unanswered = {id: at for id, at in self._unanswered.items() if id in terms.voters}
 
     def disregard(self) -> None:
@@ -130,133 +102,124 @@ class Claimant:
         Voters are gone for good: with fewer of them old answers could make a quorum that
         overlaps with none of theirs.
         """
-        for claim in self._claims.values():
-            claim.answers.granted.clear()
-            claim.answers.due.clear()
-        self._rests.clear()
+        for lot in self._lots:
+            lot.granted.clear()
+            lot.due.clear()
         self._questions.clear()
 
     @property
     def active(self) -> bool:
         """Whether there is anything to ask for."""
-        return bool(self._claims or self._paused)
+        return bool(self._lots or self._paused)
+
+    @property
+    def count(self) -> int:
+        """How many claims there are."""
+        return len(self._lots.of)
 
     def pursue(self, datum: str) -> None:
         """Ask for a data point, until it is relinquished."""
-        if datum not in self._claims and datum not in self._paused:
+        if datum not in self._lots.of and datum not in self._paused:
             self._begin(datum)
 
     def begin(self, datum: str) -> None:
         """`alive` is about to run: from here on the claim ends with `relinquish` only."""
-        self._claims[datum].begun = True
+        self._begun.add(datum)
 
     def relinquish(self, datum: str) -> ClaimNumber | None:
         """Nothing of a data point is here any more; returns what is over, if anything."""
         self._paused.pop(datum, None)
         self._failures.pop(datum, None)
-        claim = self._claims.pop(datum, None)
-        if claim is not None:
-            self._part()
+        self._rivals.pop(datum, None)
+        self._begun.discard(datum)
+        number = self._lots.remove(datum)
+        if number is not None:
             self._left.discard(datum)
-            return claim.number
+            return number
         if datum in self._left:
             self._left.discard(datum)
             return self._numbers.floor
         return None
 
-    def expire(self, now: float) -> list[tuple[str, ClaimNumber]]:
+    def expire(self, now: float) -> list[Numbered]:
         """Withdraw what waits in vain, try again what has paused; returns what is over (E6)."""
         for datum in [datum for datum, until in self._paused.items() if until <= now]:
             del self._paused[datum]
             self.pursue(datum)
-        self._join(now)
+        self._lots.join(now, now - self.terms.permit)
         over = []
-        claims = () if self.whole else self._claims.items()
-        for datum, claim in [one for one in claims if not one[1].begun]:
-            if not claim.answers.granted or self.permitted(datum, now):
-                claim.split = None
-            elif claim.split is None:
-                claim.split = now
-            elif now - claim.split >= self._patience and now - claim.rival < self._patience:
-                over.append((datum, claim.number))
-                self._pause(datum, now)
+        for lot in self._lots:
+            if not lot.granted or _permits(lot, now):
+                lot.split = None
+            elif lot.split is None:
+                lot.split = now
+            elif now - lot.split >= self._patience:
+                over += [one for one in lot.claims.items() if self._is_in_the_way(one[0], now)]
+        for datum, _ in over:
+            self._pause(datum, now)
         self._forget_questions(now)
         return over
 
-    def fresh(self) -> list[tuple[str, ClaimNumber]]:
+    def _is_in_the_way(self, datum: str, now: float) -> bool:
+        return datum not in self._begun and now - self._rivals.get(datum, NEVER) < self._patience
+
+    def fresh(self) -> list[Numbered]:
         """What no voter has been asked for yet; all of them have to be."""
         fresh, self._fresh = self._fresh, {}
-        return [(datum, self._claims[datum].number) for datum in fresh if datum in self._claims]
+        return [(datum, number) for datum in fresh if (number := self.number(datum)) is not None]
 
-    def due(self, voter: str, now: float) -> list[tuple[str, ClaimNumber]]:
-        """What to ask a voter for now; `asked` has to follow.
+    def due(self, voter: str, now: float) -> list[Numbered]:
+        """What to ask a voter for now that knows claims by name only; `asked` has to follow."""
+        return _first(self._due(voter, now), None)
 
-        With the first that is due go all that would be soon: so they stay together.
-        """
-        if now < self._rests.get(voter, now):
-            return []  # there may be thousands, and this is asked every moment
-        times = [claim.answers.due.get(voter, now) for claim in self._claims.values()]
-        if not times or min(times) > now:
-            self._rests[voter] = min(times, default=now)
+    def renewal(self, voter: str, now: float, most: int) -> tuple[Claims, list[Numbered]]:
+        """The same for any other voter: what to ask for as a whole, and so many more by name."""
+        due = self._due(voter, now)
+        if not due:
+            return {}, []
+        if len(self._lots) == 1 and _permits(due[0], now) and self.is_mute(voter, now):
+            return self._lots.claims(due), []  # the cheapest way to hear that it is back
+        oldest = now - self.terms.permit
+        granted = [lot for lot in self._lots if lot.granted.get(voter, NEVER) > oldest]
+        lacking = [lot for lot in due if lot.granted.get(voter, NEVER) <= oldest]
+        whole = self._lots.claims(granted) if len(lacking) < len(due) else {}
+        return whole, self._most_urgent(voter, lacking, most, now)
+
+    def by_name(self, voter: str, nonce: int, now: float, most: int) -> list[Numbered]:
+        """What to ask a voter for that has granted something else than this question named."""
+        question = self._question(voter, nonce)
+        lots = [] if question is None else self._lots.apart(question.claims)
+        return self._most_urgent(voter, lots, most, now)
+
+    def _due(self, voter: str, now: float) -> list[Lot]:
+        """With the first that is due go all that would be soon: so they stay together."""
+        if all(lot.due.get(voter, now) > now for lot in self._lots):
             return []
         soon = now + self.terms.renewal * EARLIER
-        claims = zip(self._claims.items(), times, strict=True)
-        return [(datum, claim.number) for (datum, claim), time in claims if time <= soon]
+        return [lot for lot in self._lots if lot.due.get(voter, now) <= soon]
 
-    def most_urgent(
-        self, voter: str, points: list[tuple[str, ClaimNumber]], count: int, now: float
-    ) -> list[tuple[str, ClaimNumber]]:
-        """So many of these at most: what a voter granted longest ago, or was asked for least."""
-        if len(points) <= count:
-            return points
-        recent = now - self.terms.renewal * (1 - 2 * EARLIER)
+    def _most_urgent(self, voter: str, lots: list[Lot], most: int, now: float) -> list[Numbered]:
+        """Of too many: what a voter granted longest ago, or was asked for least."""
+        if sum(len(lot.claims) for lot in lots) > most:
+            recent = now - self.terms.renewal * (1 - 2 * EARLIER)
+            lots = [lot for lot in lots if lot.granted.get(voter, NEVER) < recent]
+            lots.sort(key=lambda lot: (lot.granted.get(voter, NEVER), lot.due.get(voter, NEVER)))
+        return _first(lots, most)
 
-        def times(point: tuple[str, ClaimNumber]) -> tuple[float, float]:
-            answers = self._claims[point[0]].answers
-            return answers.granted.get(voter, NEVER), answers.due.get(voter, NEVER)
-
-        return [one for one in sorted(points, key=times)[:count] if times(one)[0] < recent]
-
-    def is_due(self, voter: str, now: float) -> bool:
-        """Whether to ask a voter for the `whole` now."""
-        return next(iter(self._claims.values())).answers.due.get(voter, now) <= now
-
-    def asked(
-        self, nonce: int, voter: str, points: Iterable[tuple[str, ClaimNumber]] | None, now: float
-    ) -> None:
-        """A question with these claims leaves now; it has a nonce of its own (E2).
-
-        :param points: None: the `whole`.
-        """
-        numbers, again = (
-            self.whole if points is None else dict(points),
-            now + self._patience / FEWEST_TRIES,
-        )
-        self._questions[nonce] = _Question(voter, now, numbers)
+    def asked(self, nonce: int, voter: str, claims: Claims, now: float) -> None:
+        """A question with these claims leaves now; it has a nonce of its own (E2)."""
+        self._questions[nonce] = _Question(voter, now, claims)
         self._unanswered.setdefault(voter, now)
-        for datum, _ in self._each(numbers):
-            self._claims[datum].answers.due[voter] = again
-        if voter in self._rests:  # else nobody knows what else is due
-            self._rests[voter] = min(again, self._rests[voter])
+        for lot in self._lots.apart(claims):
+            lot.due[voter] = now + self._patience / FEWEST_TRIES
 
-    def granted_by(self, voter: str, now: float) -> dict[str, ClaimNumber]:
-        """The claims that a voter has granted, as far as its last answers count yet."""
-        oldest = now - self.terms.permit
-        return {
-            datum: claim.number
-            for datum, claim in self._claims.items()
-            if claim.answers.granted.get(voter, NEVER) > oldest
-        }
-
-    def all_of(self, voter: str, nonce: int) -> Mapping[str, ClaimNumber]:
-        """What a voter was asked for with this nonce."""
+    def _question(self, voter: str, nonce: int) -> _Question | None:
         question = self._questions.get(nonce)
-        return {} if question is None or question.voter != voter else question.numbers
+        return question if question is not None and question.voter == voter else None
 
     def heard(self, voter: str, nonce: int) -> None:
         """A voter has answered, be it yes or no."""
-        question = self._questions.get(nonce)
-        if question is not None and question.voter == voter:
+        if self._question(voter, nonce) is not None:
             self._unanswered.pop(voter, None)
 
     def is_mute(self, voter: str, now: float) -> bool:
@@ -268,65 +231,61 @@ class Claimant:
         return {
             voter: now - since
             for voter, since in sorted(self._unanswered.items())
-            if self._claims and now - since > self.terms.lease
+            if self._lots and now - since > self.terms.lease
         }
 
     def answered(
-        self, voter: str, nonce: int, granted: Iterable[tuple[str, ClaimNumber]] | None, now: float
-    ) -> list[str]:
-        """A voter says yes; returns the data points that are permitted now and were not before.
+        self, voter: str, nonce: int, granted: Iterable[Numbered] | None, now: float
+    ) -> Gain:
+        """A voter says yes.
 
         :param granted: None: all that it was asked for.
         """
-        question = self._questions.get(nonce)
-        if question is None or question.voter != voter:
-            return []
-        permitted, quorum, permit = [], self.terms.quorum, self.terms.permit
-        wait = self.terms.renewal * self._rng.uniform(1.0 - EARLIER, 1.0)
-        for datum, number in self._each(question.numbers if granted is None else dict(granted)):
-            claim = self._claims.get(datum)
-            if claim is None or not claim.number == number == question.numbers.get(datum):
-                continue
-            before = self.permitted(datum, now)
-            claim.answers.granted[voter] = max(
-                question.sent, claim.answers.granted.get(voter, question.sent)
-            )
-            if len(claim.answers.granted) >= quorum:
-                newest = sorted(claim.answers.granted.values())[-quorum]
-                claim.answers.deadline = max(claim.answers.deadline, newest + permit)
-            claim.answers.due[voter] = max(claim.answers.due.get(voter, 0.0), question.sent + wait)
-            if self.permitted(datum, now):
-                claim.split = None
-                self._failures.pop(datum, None)
-                if not before:
-                    permitted.append(datum)
-            elif claim.split is None:
-                claim.split = now
-        return list(self.whole) if permitted and self.whole else permitted
+        question, gain, quorum = self._question(voter, nonce), Gain([], []), self.terms.quorum
+        if question is None:
+            return gain
+        claims, sent = question.claims, question.sent
+        if granted is not None:
+            claims = {datum: number for datum, number in granted if claims.get(datum) == number}
+        again = sent + self.terms.renewal * self._rng.uniform(1.0 - EARLIER, 1.0)
+        for lot in self._lots.apart(claims):
+            before = _permits(lot, now)
+            lot.granted[voter] = max(sent, lot.granted.get(voter, sent))
+            lot.due[voter] = max(again, lot.due.get(voter, again))
+            if len(lot.granted) >= quorum:
+                deadline = sorted(lot.granted.values())[-quorum] + self.terms.permit
+                if deadline > lot.deadline:
+                    lot.deadline = deadline
+                    gain.prolonged.append(lot.claims.keys())
+            if _permits(lot, now):
+                lot.split = None
+                gain.permitted.extend(() if before else lot.claims)
+            elif lot.split is None:
+                lot.split = now
+        for datum in gain.permitted:
+            self._failures.pop(datum, None)
+        return gain
 
-    def refused(
-        self, refused: Iterable[tuple[str, ClaimNumber]], now: float
-    ) -> list[tuple[str, ClaimNumber]]:
+    def refused(self, refused: Iterable[Numbered], now: float) -> list[Numbered]:
         """A voter says no, and which number it has seen; returns what is over (E1)."""
         refused = tuple(refused)
         self.contested(refused, now)
         over = []
         for datum, seen in refused:
             self._numbers.rise_above(seen)
-            claim = self._claims.get(datum)
-            if claim is not None and claim.number < seen and not claim.begun:
-                over.append((datum, claim.number))
+            number = self.number(datum)
+            if number is not None and number < seen and datum not in self._begun:
+                over.append((datum, number))
                 self._begin(datum)
         return over
 
-    def contested(self, points: Iterable[tuple[str, ClaimNumber]], now: float) -> None:
+    def contested(self, points: Iterable[Numbered], now: float) -> None:
         """Somebody else has these claims' data points, or asks for them."""
         for datum, number in points:
-            claim = self._claims.get(datum)
-            if claim is not None and claim.number == number:
-                claim.rival = now
+            if self.number(datum) == number:
+                self._rivals[datum] = now
 
-    def over(self, points: Iterable[tuple[str, ClaimNumber]]) -> list[tuple[str, ClaimNumber]]:
+    def over(self, points: Iterable[Numbered]) -> list[Numbered]:
         """Which of these claims of this node are over (E7).
 
         None is while an earlier life's hooks may have left something here. Of a number
@@ -335,85 +294,58 @@ class Claimant:
         over = []
         for datum, number in points:
             self._numbers.rise_above(number)
-            claim = self._claims.get(datum)
-            if datum not in self._left and (claim is None or number < claim.number):
+            present = self.number(datum)
+            if datum not in self._left and (present is None or number < present):
                 over.append((datum, number))
         return over
 
     def permitted(self, datum: str, now: float) -> bool:
         """Whether `alive` may run, and what it made live may stay (E5)."""
-        claim = self._claims.get(datum)
-        return claim is not None and now < claim.answers.deadline - NOTICE
+        lot = self._lots.of.get(datum)
+        return lot is not None and _permits(lot, now)
 
     def deadline(self, datum: str) -> float | None:
         """When `down` has to start at the latest, None without a quorum of answers."""
-        claim = self._claims.get(datum)
-        return None if claim is None or claim.answers.deadline == NEVER else claim.answers.deadline
+        lot = self._lots.of.get(datum)
+        return None if lot is None or lot.deadline == NEVER else lot.deadline
 
-    def forfeit(self, data: Iterable[str] | None = None) -> None:
+    def alike(self) -> Iterator[Collection[str]]:
+        """The data points, lot by lot: what is so of one of them is so of the others."""
+        return (lot.claims.keys() for lot in self._lots)
+
+    def forfeit(self, data: Collection[str] | None = None) -> None:
         """No answer counts any more that was asked for before this moment."""
-        self._part()
-        for datum, claim in self._claims.items():
-            if data is None or datum in data:
-                claim.answers.granted.clear()
-                claim.answers.due.clear()
-                claim.answers.deadline = NEVER
-        self._rests.clear()
         if data is None:
+            lots = list(self._lots)
             self._questions.clear()
         else:
+            lots = self._lots.apart({one: number for one in data if (number := self.number(one))})
             for nonce, question in self._questions.items():
-                numbers = dict(question.numbers)
+                claims = dict(question.claims)
                 for datum in data:
-                    numbers.pop(datum, None)
-                self._questions[nonce] = replace(question, numbers=numbers)
+                    claims.pop(datum, None)
+                self._questions[nonce] = replace(question, claims=claims)
+        for lot in lots:
+            lot.granted, lot.due, lot.deadline = {}, {}, NEVER
 
     def grants(self, datum: str) -> Mapping[str, float]:
         """Which voters have granted the present claim, and when they were asked."""
-        claim = self._claims.get(datum)
-        return claim.answers.granted if claim is not None else {}
+        lot = self._lots.of.get(datum)
+        return lot.granted if lot is not None else {}
 
     def number(self, datum: str) -> ClaimNumber | None:
         """Of the present claim, None without one."""
-        claim = self._claims.get(datum)
-        return claim.number if claim is not None else None
-
-    def _each(self, numbers: Mapping[str, ClaimNumber]) -> Iterable[tuple[str, ClaimNumber]]:
-        """The claims whose answers change when those of these do: of the `whole` any one."""
-        if numbers is self.whole:
-            return islice(numbers.items(), 1)
-        self._part()
-        return numbers.items()
-
-    def _join(self, now: float) -> None:
-        """Make all claims a `whole`, if nothing tells them apart."""
-        claims, oldest = self._claims.values(), now - self.terms.permit
-        shrinking, self._counted = len(claims) < self._counted, len(claims)
-        if self.whole or shrinking or not claims or not all(claim.begun for claim in claims):
-            return
-        common = next(iter(claims)).answers
-        counting = common.since(oldest)
-        if all(claim.answers.since(oldest) == counting for claim in claims):
-            for claim in claims:
-                claim.answers = common
-            self.whole = {datum: claim.number for datum, claim in self._claims.items()}
-
-    def _part(self) -> None:
-        """Something concerns some claims only: each has its own answers again."""
-        for claim in self._claims.values() if self.whole else ():
-            common = claim.answers
-            claim.answers = _Answers(dict(common.granted), dict(common.due), common.deadline)
-        self.whole = {}
+        lot = self._lots.of.get(datum)
+        return lot.claims[datum] if lot is not None else None
 
     def _begin(self, datum: str) -> None:
-        self._part()
-        self._claims[datum] = _Claim(self._numbers.next())
-        self._rests.clear()
+        self._lots.add(datum, self._numbers.next())
+        self._rivals.pop(datum, None)
         self._fresh[datum] = None
 
     def _pause(self, datum: str, now: float) -> None:
         failures = self._failures[datum] = self._failures.get(datum, 0) + 1
-        del self._claims[datum]
+        self._lots.remove(datum)
         longest = self._patience / 4 * 2.0 ** min(failures, MOST_DOUBLINGS)
         self._paused[datum] = now + self._rng.uniform(longest / 4, longest)
 
@@ -423,3 +355,11 @@ class Claimant:
             if now - question.sent <= self.terms.permit:
                 break  # they are in the order of their sending
             del self._questions[nonce]
+
+
+def _permits(lot: Lot, now: float) -> bool:
+    return now < lot.deadline - NOTICE
+
+
+def _first(lots: Iterable[Lot], count: int | None) -> list[Numbered]:
+    return list(islice(chain.from_iterable(lot.claims.items() for lot in lots), count))

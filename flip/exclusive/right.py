@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterator
 from itertools import islice
 
 from flip.exclusive.claimant import Claimant
 from flip.exclusive.lease import NOTICE
-from flip.guard.interface import CommonDeadline, Deadline, Guard
+from flip.guard.interface import CommonDeadline, Guard
 from flip.log import few
 from flip.programs.call import HookCall
 from flip.wire.messages import ClaimNumber
@@ -73,31 +73,24 @@ class Right:
             self.over.append((datum, number))
             self._asked()
 
-    def arm(self, data: Iterable[str]) -> None:
-        """Tell the guard the new deadlines of what was begun."""
-        deadlines = {}
-        for datum in data:
-            at, down = self.claimant.deadline(datum), self._downs.get(datum)
-            if at is not None and down is not None:
-                deadlines[self._system, datum] = Deadline(at, down)
-        if deadlines:
-            self.guard.arm(deadlines)
+    def arm(self, data: Collection[str]) -> None:
+        """Tell the guard the new deadline of a lot, as far as it was begun."""
+        at, downs = self.claimant.deadline(next(iter(data))), self._downs
+        if len(data) < self.claimant.count:
+            downs = {datum: downs[datum] for datum in data if datum in downs}
+        if at is not None and downs:
+            self.guard.arm(CommonDeadline(self._system, downs, at))
 
-    def arm_whole(self) -> None:
-        """The same for all, while they are the claimant's `whole`."""
-        at = self.claimant.deadline(next(iter(self._downs)))
-        if at is not None:
-            self.guard.arm(CommonDeadline(self._system, self._downs, at))
-
-    def _telling(self) -> Iterable[str]:
-        """What was begun, and has to be looked at to know how all of it is."""
-        return islice(self._downs, 1 if self.claimant.whole else None)
+    def _lots(self) -> Iterator[tuple[str, Collection[str]]]:
+        """Those of which something was begun, each with a data point that speaks for it."""
+        for data in self.claimant.alike() if self._downs else ():
+            for datum in islice(filter(self._downs.__contains__, data), 1):
+                yield datum, data
 
     def lapses(self) -> tuple[list[str], list[str]]:
         """What was begun and has no right any more; and sentences about what is new of it."""
-        lapsed = [datum for datum in self._telling() if self.lapsed(datum)]
-        if lapsed and self.claimant.whole:
-            lapsed = list(self._downs)
+        lots = (data for datum, data in self._lots() if not self.permitted(datum))
+        lapsed = [datum for data in lots for datum in data if datum in self._downs]
         fresh = [datum for datum in lapsed if datum not in self._told]
         self._told = set(lapsed)
         reasons: dict[str, list[str]] = {}
@@ -123,6 +116,6 @@ class Right:
     def ends(self) -> float | None:
         """When the first right to what was begun ends, unless it is renewed."""
         deadlines = [
-            self.claimant.deadline(datum) for datum in self._telling() if self.permitted(datum)
+            self.claimant.deadline(datum) for datum, _ in self._lots() if self.permitted(datum)
         ]
         return min((at - NOTICE for at in deadlines if at is not None), default=None)

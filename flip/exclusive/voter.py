@@ -75,6 +75,18 @@ class _History:
     over: ClaimNumber
 
 
+@dataclass(slots=True)
+class _Sum:
+    """All that one member has, while nothing is granted or released.
+
+    :ivar renewed: when that was answered last, unless each data point has it noted.
+    """
+
+    hash: bytes
+    points: list[Point]
+    renewed: float | None = None
+
+
 NONE = ClaimNumber(0, 0)  # lies under every claim
 
 
@@ -93,6 +105,7 @@ class Voter:
     ) -> None:
         self.barred: Callable[[], bool] = lambda: False
         self._store = store
+        self._sums: dict[tuple[str, str, int], _Sum] = {}  # by member, system and lease
         self.switch(config, patience, silent_until)
         self._answered = dict.fromkeys(store.grants(), now)
         self._histories: dict[tuple[Point, str], _History] = {}
@@ -123,7 +136,7 @@ class Voter:
     def granted(self) -> dict[Point, tuple[Grant, float]]:
         """What is granted to whom, and when that was last answered."""
         return {
-            point: (grant, self._answered[point])
+            point: (grant, self._last_answer(point))
             for point, grant in self._store.grants().items()
             if point[1] in self._data.get(point[0], ()) and point not in self._awarded
         }
@@ -195,11 +208,10 @@ class Voter:
         key = sender, name, renewal.lease
         if key not in self._sums:
             claims = dict(self._claims(*key))
-            self._sums[key] = claims_hash(claims), [(name, datum) for datum in claims]
-        found, points = self._sums[key]
-        if found != renewal.points or self._store.doubtful:
+            self._sums[key] = _Sum(claims_hash(claims), [(name, datum) for datum in claims])
+        if self._sums[key].hash != renewal.points or self._store.doubtful:
             return False
-        self._answered.update(dict.fromkeys(points, now))
+        self._sums[key].renewed = now
         return True
 
     def _claims(self, node: str, system: str, lease: int) -> Iterator[Numbered]:
@@ -215,7 +227,15 @@ class Voter:
                 yield datum, grant.number
 
     def _forget_sums(self) -> None:
-        self._sums: dict[tuple[str, str, int], tuple[bytes, list[Point]]] = {}
+        self._note_renewals()
+        self._sums.clear()
+
+    def _note_renewals(self) -> None:
+        for one in self._sums.values():
+            if one.renewed is not None:
+                for point in one.points:
+                    self._answered[point] = max(one.renewed, self._answered[point])
+                one.renewed = None
 
     def release(
         self, sender: str, system: str, points: Iterable[Numbered], now: float
@@ -298,4 +318,8 @@ class Voter:
         return point not in self._awarded and now >= self._until(point, grant)
 
     def _until(self, point: Point, grant: Grant) -> float:
-        return self._answered[point] + kept(grant.lease / 1000)
+        return self._last_answer(point) + kept(grant.lease / 1000)
+
+    def _last_answer(self, point: Point) -> float:
+        self._note_renewals()
+        return self._answered[point]

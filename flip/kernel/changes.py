@@ -185,9 +185,8 @@ class Changes:
         assigned = Assigned(until, label, marked=True)
         self._watch.change(partial(table.put_all, plan.number, addresses, assigned, plan.anchor))
         if until is not None and change.by is not None and until > change.by + TOLD_WITHIN:
-            return [
-                *map(too_late, addresses)
-            ]  # this process stood still with the order in its hand
+            # This process stood still with the order in its hand.
+            return [*map(too_late, addresses)]
         return [None] * len(addresses)
 
     async def _take_back(self, changes: Sequence[Put | Remove], results: _Results) -> None:
@@ -216,12 +215,6 @@ class Changes:
             return True
         self._watch.drain()
         return self._watch.sure and not self._table.has(*place)
-
-
-def _latest(renewal: Renewal) -> float:
-    """Until when the kernel can be told of these lifetimes."""
-    valid, by = renewal[0].valid, renewal[0].by
-    return math.inf if valid is None or by is None else by - valid
 
 
 def _in_time(change: Put | Remove, now: float) -> Put | Remove:

@@ -228,6 +228,21 @@ class RequestTests(AskingTestCase):
             named.append(request.points)
         assert_that(named, equal_to([(("a", FIRST),), (("b", SECOND),)]))
 
+    def test_over_several_turns(self) -> None:
+        """Of many claims some are asked for in the next turn, unless they are over by then."""
+        self.patch(asking, "SLICE", 1)
+        for ends, later in ((False, len(self.voters)), (True, 0)):
+            for datum in "ab":
+                self.right.relinquish(datum)
+                self.right.pursue(datum)
+            self.asking.act()
+            first = [one for _, one in self.wire.news() if isinstance(one, GrantRequest)]
+            assert_that({datum for one in first for datum, _ in one.points}, equal_to({"a"}))
+            if ends:
+                self.right.relinquish("b")
+            asked = [datum for _, one in self.sent(GrantRequest) for datum, _ in one.points]
+            assert_that(asked, equal_to(["b"] * later))
+
     def test_guard_of_all(self) -> None:
         """The guard hears of what is renewed as a whole, but only by a quorum."""
         first, second, _ = self.renewals()

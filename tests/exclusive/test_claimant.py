@@ -36,7 +36,7 @@ class ClaimantTestCase(SynchronousTestCase):
         """Ask a voter for what is due; returns the nonce."""
         self.nonce += 1
         points = self.claimant.due(voter, self.now)
-        self.claimant.asked(self.nonce, voter, points, self.now)
+        self.claimant.asked(self.nonce, voter, dict(points), self.now)
         return self.nonce
 
     def ask_all(self) -> dict[str, int]:
@@ -47,7 +47,7 @@ class ClaimantTestCase(SynchronousTestCase):
     ) -> list[str]:
         """A voter says yes."""
         granted = [(datum, number) for datum in data]
-        return self.claimant.answered(voter, nonce, granted, self.now)
+        return self.claimant.answered(voter, nonce, granted, self.now).permitted
 
     def grant(self, datum: str = "a", voters: Iterable[str] = VOTERS) -> None:
         """Voters grant a data point, as soon as they are asked."""

@@ -345,8 +345,8 @@ _expire = Claimant.expire
 
 
 def _never_withdrawn(self: Claimant, now: float) -> list[tuple[str, ClaimNumber]]:
-    for claim in self._claims.values():
-        claim.split = None
+    for lot in self._lots:
+        lot.split = None
     return _expire(self, now)
 
 
@@ -359,10 +359,10 @@ def _one_voter_is_enough(voters: int) -> int:
 
 
 def _no_age(self: Claimant, datum: str) -> float | None:
-    claim = self._claims.get(datum)
-    if claim is None or len(claim.answers.granted) < self.terms.quorum:
+    granted = self.grants(datum)
+    if len(granted) < self.terms.quorum:
         return None
-    return max(claim.answers.granted.values()) + self.terms.permit
+    return max(granted.values()) + self.terms.permit
 
 
 RULES: Mapping[str, Rule] = {
