@@ -15,9 +15,9 @@ from flip.config.points import id_of
 from flip.config.values import Config
 from flip.log import few
 
-NAMES = {"keys": "key"}  # of settings, where a configuration has another
+NAMES = {"keys": "key", "special": "data"}  # of settings, where a configuration has another
 DERIVED = {  # or told apart from the rest
-    "id", "path", "warnings", "digest", "revision", "homes", "joining",
+    "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing",
 }  # fmt: skip
 LISTS = ("data", "systems", "system", "voters")  # of names; others may have secrets
 LISTED = 5  # data points in one line

@@ -137,6 +137,23 @@ class ChangeTests(SuccessionCase):
         assert_that(changes(before, after), empty())
         assert_that(counts_otherwise(before, after), equal_to(False))
 
+    def test_words_of_the_file(self) -> None:
+        """What flip makes of a setting is not named beside it, or in its place."""
+        self.description["cluster"]["system"]["ip"] = {
+            "type": "shard",
+            "provider": "address",
+            "config": {"interface": "eth0"},
+            "data": ["192.168.0.1"],
+        }
+        for name, value in (
+            ("config", {"interface": "eth0", "kernel_lease": 3000}),
+            ("data", [{"id": "192.168.0.1", "config": {"label": "one"}}]),
+        ):
+            pair = self.pair(
+                lambda new, to={name: value}: new["cluster"]["system"]["ip"].update(to)
+            )
+            assert_that(changes(*pair), equal_to([f"cluster.system.ip.{name}: changed"]))
+
     def test_all(self) -> None:
         """Each part is named by its place; no value is, for the key is one."""
 
