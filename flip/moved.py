@@ -123,7 +123,7 @@ MOVED = {
     "flip.holdings.slots": "flip.keeper.hook_queue",
     "flip.holdings.store": "flip.journal.store",
     "flip.holdings.system": "flip.keeper.system",
-    "flip.holdings.tally": "flip.keeper.attempts",
+    "flip.holdings.tally": "flip.keeper.hook_log",
     "flip.holdings.verification": "flip.keeper.verification",
     "flip.holdings.writer": "flip.journal.writer",
     "flip.hooks.announce": "flip.kernel.announcement",

@@ -41,11 +41,16 @@ class Book:
         self._claims = Phases(system.data)
         self._changed: dict[str, Phase | None] = {}  # since those were asked for
 
-    def claims(self) -> Mapping[str, Phase]:
+    def claims(self) -> Phases:
         """What this node claims."""
         if self._changed:
             self._claims, self._changed = self._claims.amended(self._changed), {}
         return self._claims
+
+    @property
+    def held(self) -> int:
+        """How many of the configured data points it holds."""
+        return self.claims().bits.get(Phase.HELD, 0).bit_count()
 
     def remember(self, recorded: Iterable[Held], *, complete: bool) -> None:
         """Claim as unsure what may be left of an earlier life (R4).

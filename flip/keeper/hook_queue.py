@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import heapq
+import math
 from collections.abc import Callable, Iterable, Iterator, Sized
 from itertools import islice
 
@@ -57,6 +58,9 @@ class Due:
         self._turn = turn
         self._waiting: dict[str, None] = {}  # in order: equal histories run equal hooks
 
+    def __len__(self) -> int:
+        return len(self._waiting)
+
     def mark(self, data: Iterable[str]) -> None:
         """Something about these may have changed."""
         before = len(self._waiting)
@@ -95,8 +99,6 @@ class HookQueue:
     :param limit: how many run at once, lapsed ones aside.
     :param patience: seconds after which a hook will not end any more: its slot is given to
         others; None: each ends.
-    :param under_way: what was let go of and has no owner yet: as good as a hook that runs when
-        it comes to letting go of more.
     """
 
     def __init__(
@@ -105,13 +107,11 @@ class HookQueue:
         turn: NextTurn,
         limit: int,
         patience: float | None = None,
-        under_way: Sized = (),
     ) -> None:
         self._clock = clock
         self._turn = turn
         self._limit = limit
         self._patience = patience
-        self._under_way = under_way
         self._taken: dict[int, IDelayedCall | None] = {}  # by slot, when it is given to others
         self._count = self._running = 0
         self._heap: list[tuple[Urgency, int, str]] = []
@@ -126,6 +126,11 @@ class HookQueue:
         """How many run or wait."""
         return self._running + len(self._queued)
 
+    @property
+    def full(self) -> bool:
+        """Whether no other can begin; there is a turn when that is over."""
+        return self._running >= self._limit
+
     def add(self, datum: str, urgency: Urgency) -> None:
         """Queue a data point; one that is queued already only becomes more urgent."""
         if datum in self._queued and self._queued[datum] <= urgency:
@@ -134,16 +139,17 @@ class HookQueue:
         self._count += 1
         heapq.heappush(self._heap, (urgency, self._count, datum))
 
-    def ready(self, gathered: Sized = ()) -> Iterator[str]:
+    def ready(self, gathered: Sized = (), downs: float = math.inf) -> Iterator[str]:
         """What may begin now, one after the other: say `begun` before the next, if it does.
 
         :param gathered: where those are put instead that begin together afterwards.
+        :param downs: a lower limit for what lets go.
         """
-        since, under_way = self._clock.seconds(), len(self._under_way)
+        since = self._clock.seconds()
         while self._heap:
             urgency = self._heap[0][0]
-            taken = self._running + len(gathered) + (under_way if urgency >= Urgency.DOWN else 0)
-            if taken >= self._limit and urgency is not Urgency.LAPSED:
+            limit = min(self._limit, downs) if urgency >= Urgency.DOWN else self._limit
+            if self._running + len(gathered) >= limit and urgency is not Urgency.LAPSED:
                 return
             if self._clock.seconds() - since > TURN:
                 self._turn.ask()
@@ -179,6 +185,15 @@ class HookQueue:
             if limit is not None and limit.active():
                 limit.cancel()
         self._turn.ask()
+
+
+def limit(system: System) -> int:
+    """How many hooks of a system run at once.
+
+    What flip provides itself costs no process for each data point, but a thousand at once would
+    be ready at the same moment, the last one.
+    """
+    return system.hook_concurrency if system.provider is None else SHARE
 
 
 def patience(system: System) -> float | None:

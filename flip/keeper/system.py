@@ -7,7 +7,8 @@ takes the next step of `flip.keeper.decision`, one hook at a time per point.
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Iterable, Mapping, Sequence
+import math
+from collections.abc import Collection, Coroutine, Iterable, Mapping, Sequence
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -25,7 +26,7 @@ from flip.keeper.division import Division
 from flip.keeper.handover import Handover
 from flip.keeper.hearing import Hearing
 from flip.keeper.holdings import Book, Holding
-from flip.keeper.hook_queue import Due, HookQueue, NextTurn, Urgency, patience
+from flip.keeper.hook_queue import Due, HookQueue, NextTurn, Urgency, limit, patience
 from flip.keeper.quarantine import Quarantine
 from flip.keeper.readiness import Readiness
 from flip.keeper.situations import Situations, has_hearings
@@ -36,8 +37,7 @@ from flip.programs.runner import Runner
 from flip.wire.claims import Phase
 from flip.wire.standing import Standing
 
-AT_ONCE, MOST_AT_ONCE = 50, 100  # data points at a time: a turn takes 10 ms for the most
-ROUNDS = 20  # within which all move, as far as that allows
+MANY = 50  # programs that wait
 
 _log = Logger()
 
@@ -81,9 +81,7 @@ class SystemKeeper:
         self._due = Due(turn)
         self._go_by(book.system)
         self._handover = Handover(clock, turn, self._is_served)
-        self._hook_queue = HookQueue(
-            clock, turn, self._limit, patience(book.system), self._handover
-        )
+        self._hook_queue = HookQueue(clock, turn, limit(book.system), patience(book.system))
         self._attempts = Attempts(
             book, clock, runner, permit, self._hook_queue, quarantine, journal
         )
@@ -93,10 +91,6 @@ class SystemKeeper:
         self.system = system
         self._points = frozenset(system.data)
         self._topology = TOPOLOGIES[system.type]
-        # What flip provides itself costs no process for each data point, but a thousand at once
-        # would be ready at the same moment, the last one.
-        provided = min(MOST_AT_ONCE, max(AT_ONCE, len(system.data) // ROUNDS))
-        self._limit = system.hook_concurrency if system.provider is None else provided
 
     def switch(self, config: Config, hooks: Mapping[str, Hook]) -> None:
         """Go by another configuration; hooks that run go on."""
@@ -104,7 +98,7 @@ class SystemKeeper:
         if (system, hooks) != (self.system, self._book.hooks):
             self._go_by(system)
             self._book.switch(system, hooks)
-            self._hook_queue.switch(self._limit, patience(system))
+            self._hook_queue.switch(limit(system), patience(system))
             self._looks.switch()
             self.quarantine.switch()
             if shared and self.single_owner:
@@ -150,7 +144,7 @@ class SystemKeeper:
     @property
     def crowded(self) -> bool:
         """Whether many programs have yet to be run."""
-        return self.system.provider is None and self._hook_queue.outstanding > AT_ONCE
+        return self.system.provider is None and self._hook_queue.outstanding > MANY
 
     def claims(self) -> Mapping[str, Phase]:
         """What this node claims of this system."""
@@ -199,7 +193,7 @@ class SystemKeeper:
         """Something about these data points may have changed."""
         self._due.mark(data)
 
-    def heed(self, data: Iterable[str]) -> None:
+    def heed(self, data: Collection[str]) -> None:
         """What others claim of these has changed."""
         self._handover.heed(data)
         self._mark_own(data)
@@ -283,6 +277,8 @@ class SystemKeeper:
 
     def consider(self) -> None:
         """Decide about the next data points that are due; hooks start with `run_hooks`."""
+        if self._hook_queue.full and self._attempts.provided and not self.system.exclusive:
+            return  # to claim the next ones would only hold up those that are being put
         holdings, now, division = self.holdings, self._situations(), self.division
         for datum in self._due.take():
             holding = holdings.get(datum)
@@ -362,7 +358,8 @@ class SystemKeeper:
         """Start the hooks that may begin now; their claims must have been published."""
         together: list[Job] = []
         now, holdings, provided = self._situations(), self.holdings, self._attempts.provided
-        for datum in self._hook_queue.ready(together):
+        downs = self._handover.room(len(self._points)) if self.system.provider else math.inf
+        for datum in self._hook_queue.ready(together, downs):
             holding = holdings.get(datum)
             if holding is None or holding.running is not None or holding.retry is not None:
                 continue
@@ -376,7 +373,7 @@ class SystemKeeper:
         if together:
             self._begin(together, self._attempts.together(together))
         if not self._hook_queue.outstanding:
-            self._attempts.hook_log.idle()
+            self._attempts.hook_log.idle(more=bool(self._due) or self._book.held < len(self.wanted))
         self._looks.go_on()
 
     def _event(self, datum: str, holding: Holding, step: Step) -> str | None:

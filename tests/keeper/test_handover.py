@@ -6,7 +6,7 @@ from hamcrest import assert_that, empty, equal_to, has_length
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.keeper.handover import PATIENCE, Handover
+from flip.keeper.handover import PATIENCE, SLOW, Handover
 from flip.keeper.hook_queue import NextTurn
 
 
@@ -44,6 +44,20 @@ class HandoverTests(SynchronousTestCase):
         assert_that(self.handover, has_length(0))
         self.clock.advance(1)
         assert_that(self.clock.getDelayedCalls(), empty())
+
+    def test_slow_heir(self) -> None:
+        """One that takes late is not given ever more: it is waited for longer, for a while."""
+        self.handover.begin("a")
+        self.clock.advance(PATIENCE)
+        self.handover.begin("b")
+        self.taken.add("a")
+        self.handover.heed(["a"])
+        self.clock.advance(SLOW - PATIENCE)
+        assert_that(self.handover, has_length(1))
+        self.clock.advance(2 * PATIENCE)
+        self.handover.begin("c")
+        self.clock.advance(PATIENCE)
+        assert_that(self.handover, has_length(0))
 
     def test_again(self) -> None:
         """What came back and goes once more has its time anew."""

@@ -1,4 +1,4 @@
-"""Tests for the log of `flip.keeper.attempts`."""
+"""Tests for `flip.keeper.hook_log`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.keeper.attempts import HookLog
+from flip.keeper.hook_log import GAP, HookLog
 from flip.log import LISTED
 
 SHOWN = (LogLevel.info, LogLevel.error)
@@ -55,6 +55,19 @@ class HookLogTests(SynchronousTestCase):
         assert_that(lines, has_length(LISTED + 1))
         line = "ip: alive done for 400 data points and failed 100 times in 5.0 s; the longest"
         assert_that(lines[-1].startswith(line), equal_to(True), lines[-1])
+
+    def test_in_steps(self) -> None:
+        """What is handed over in steps is one line, also if the rest never comes."""
+        with capturedLogs() as logs:
+            for _ in range(3):
+                for number in range(50):
+                    self.hook_log.done("alive", f"d{number}", 0.0, 50)
+                self.hook_log.idle(more=True)
+                self.clock.advance(GAP / 2)
+            self.clock.advance(GAP)
+        lines = [formatEvent(event) for event in logs if event["log_level"] in SHOWN]
+        line = "ip: alive done for 150 data points in 1.0 s; the longest took 0 ms"
+        assert_that(lines, equal_to([line]))
 
     def test_afterwards(self) -> None:
         """After many, a few are a line each again."""

@@ -25,12 +25,12 @@ from flip.exclusive.permit import Free, Permit
 from flip.journal.journal import Held
 from flip.keeper.cluster_view import ClusterView
 from flip.keeper.division import Division
-from flip.keeper.handover import LINGER, PATIENCE
+from flip.keeper.handover import FEWEST, LINGER, PATIENCE
 from flip.keeper.hearing import Hearing
 from flip.keeper.holdings import Book
-from flip.keeper.hook_queue import NextTurn
+from flip.keeper.hook_queue import SHARE, NextTurn
 from flip.keeper.quarantine import Quarantine
-from flip.keeper.system import AT_ONCE, SystemKeeper
+from flip.keeper.system import SystemKeeper
 from flip.programs.runner import HookCall, HookResult
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
@@ -264,12 +264,12 @@ class ManyAddressesTests(SystemTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.data = [f"10.0.0.{n}" for n in range(3 * AT_ONCE)]
+        self.data = [f"10.0.0.{n}" for n in range(SHARE + FEWEST)]
         self.build(addresses(self.data))
 
     def test_a_few_at_a_time(self) -> None:
         """The next ones begin when the first ones are there."""
-        assert_that(self.want(*self.data), has_length(AT_ONCE))
+        assert_that(self.want(*self.data), has_length(SHARE))
         for datum in self.data[:7]:
             self.hooks.succeed(datum)
         assert_that(self.settle(), has_length(7))
@@ -280,14 +280,14 @@ class ManyAddressesTests(SystemTestCase):
         while self.hooks.running:
             self.hooks.succeed(next(iter(self.hooks.running))[1])
             self.settle()
-        first = self.data[:AT_ONCE]
+        first = self.data[:FEWEST]
         assert_that(self.want(), equal_to([f"down {datum}" for datum in first]))
         for datum in first:
             self.hooks.succeed(datum)
         assert_that(self.settle(), empty())
         self.others.say("flip1", {"ip": dict.fromkeys(first[:9], Phase.HELD)})
         assert_that(self.settle(), has_length(9))
-        assert_that(self.wait(PATIENCE), has_length(AT_ONCE - 9), "an heir that does not come")
+        assert_that(self.wait(PATIENCE), has_length(FEWEST - 9), "an heir that does not come")
 
     def test_too_many(self) -> None:
         """A clean stop has little time to wait for heirs."""
@@ -298,9 +298,9 @@ class ManyAddressesTests(SystemTestCase):
             self.hooks.succeed(next(iter(self.hooks.running))[1])
             self.settle()
         self.want()
-        for datum in self.data[:AT_ONCE]:
+        for datum in self.data[:FEWEST]:
             self.hooks.succeed(datum)
-        assert_that(self.settle(), has_length(AT_ONCE))
+        assert_that(self.settle(), has_length(FEWEST))
 
 
 class CrossingTests(SystemTestCase):
