@@ -12,15 +12,16 @@ that `down` would take it away again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import groupby, islice
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import System
 from flip.journal.journal import Held, Journal
 from flip.keeper.attempts import attempt
-from flip.keeper.hook_queue import NextTurn
+from flip.keeper.hook_queue import SHARE, NextTurn
 from flip.keeper.system import SystemKeeper
 from flip.log import LISTED, Logger
 from flip.programs.call import Hook, HookCall, HookResult, pause
@@ -34,7 +35,7 @@ _log = Logger()
 
 
 class Leftovers:
-    """Runs the recorded `down` hooks, one after the other, until each has ended well.
+    """Runs the recorded `down` hooks, until each has ended well.
 
     :ivar errors: why the last try failed, for what it failed for.
     """
@@ -121,17 +122,19 @@ class Leftovers:
             self._retry = None
 
     async def _release_all(self) -> None:
-        """Try all of it once, one after the other, and what is left then after a pause."""
+        """Try all of it once, and what is left then after a pause."""
         self._running = True
         self._rounds += 1
-        for point in reversed(list(self._left)):
-            if point in self._left and not self._stopped:
-                await self._release(point, self._left[point])
+        for step in _steps(list(reversed(self._left.values()))):
+            await gatherResults([Deferred.fromCoroutine(self._release(held)) for held in step])
         self._running = False
         if self._left and not self._stopped:
             self._retry = self._clock.callLater(pause(self._rounds), self._try_again)
 
-    async def _release(self, point: Point, held: Held) -> None:
+    async def _release(self, held: Held) -> None:
+        point = held.system, held.datum
+        if point not in self._left or self._stopped:
+            return
         hook = Hook.of_record(held.down)
         call = HookCall(
             hook, "down", held.system, held.datum, held.config, self._me, TIMEOUT, held.members
@@ -154,6 +157,13 @@ class Leftovers:
     def _try_again(self) -> None:
         self._retry = None
         self.act()
+
+
+def _steps(left: Iterable[Held]) -> Iterator[list[Held]]:
+    """What is let go of at once: programs run one after the other, addresses go by the many."""
+    for provided, alike in groupby(left, lambda held: Hook.of_record(held.down).provided):
+        while step := list(islice(alike, SHARE if provided else 1)):
+            yield step
 
 
 class Overlap:

@@ -11,7 +11,7 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.journal import Held
-from flip.keeper.hook_queue import NextTurn
+from flip.keeper.hook_queue import SHARE, NextTurn
 from flip.keeper.leftovers import Leftovers
 from flip.programs.runner import HookCall, HookResult
 from flip.wire.claims import Phase
@@ -68,6 +68,19 @@ class LeftoversTests(SynchronousTestCase):
         assert_that(self.wait(60), empty())
         assert_that([self.leftovers.claims(), phases(self.journal)], equal_to([{}, {}]))
         assert_that([self.turns, self.clock.getDelayedCalls()], equal_to([2, []]))
+
+    def test_addresses(self) -> None:
+        """What takes no process goes many at a time: there may be thousands."""
+        data = [f"10.0.0.{n}" for n in range(SHARE + 7)]
+        self.leftovers.remember(
+            Held("old", datum, Phase.HELD, ("address",), "{}", (datum,)) for datum in data
+        )
+        self.leftovers.act()
+        for count in (SHARE, 7):
+            assert_that(self.wait(), has_length(count))
+            for call in self.hooks.calls[-count:]:
+                self.end(call.datum)
+        assert_that(self.leftovers.claims(), empty())
 
     def test_failing(self) -> None:
         """What fails stays claimed, is shown, and is tried again; the others do not wait for it."""
