@@ -254,6 +254,16 @@ class RequestTests(AskingTestCase):
             later = before[point] + self.terms.permit / 4
             assert_that(self.guard.deadlines[point], close_to(later, 0.01))
 
+    def test_guard_of_a_part(self) -> None:
+        """The guard hears of no later deadline for what the voters have not named."""
+        self.hold("a", "b")
+        before = dict(self.guard.deadlines)
+        self.clock.advance(self.terms.renewal)
+        for to, request in self.sent(GrantRequest):
+            self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", (("a", FIRST),)))
+        later = [point for point, at in self.guard.deadlines.items() if at > before[point]]
+        assert_that(later, equal_to([("ip", "a")]))
+
     def test_yes_to_a_part(self) -> None:
         """Of what was renewed as a whole so far, only that goes on which voters name."""
         for to, renewal in self.renewals():

@@ -100,6 +100,15 @@ class AnswerTests(GrantingTestCase):
         self.request("flip2", 10)
         assert_that(self.sent(GrantAnswer)[0][1].refused, equal_to((("a", FIRST),)))
 
+    def test_renewed_while_another_waits(self) -> None:
+        """Who waits for a grant to run out does not get what was renewed at the last moment."""
+        self.request("flip1", 9)
+        self.clock.advance(LEASE)
+        self.request("flip2", 10)
+        assert_that(self.renewed({"a": FIRST}), equal_to(True))
+        self.clock.advance(LEASE / 5)
+        assert_that(self.journal.grants()["ip", "a"].node, equal_to("flip1"))
+
     def test_not_the_same(self) -> None:
         """What was granted to another claim, or not, or for a shorter lease, has to be named."""
         self.request("flip1", 9, data="ab")

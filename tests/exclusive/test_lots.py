@@ -6,8 +6,8 @@ import random
 
 from hamcrest import assert_that, equal_to, has_length
 
-from flip.exclusive.lots import NEVER
-from tests.exclusive.test_claimant import TERMS, VOTERS, ClaimantTestCase
+from flip.exclusive.lots import NEVER, Lots
+from tests.exclusive.test_claimant import FIRST, SECOND, TERMS, VOTERS, ClaimantTestCase
 
 DATA = "abc"
 
@@ -58,6 +58,17 @@ class LotTests(ClaimantTestCase):
                 alone[some[0]] = Alone()
             found = [max(self.now, claimant.deadline(datum) or NEVER) for datum in DATA]
             assert_that(found, equal_to([max(self.now, alone[datum].deadline) for datum in DATA]))
+
+    def test_all_of_then(self) -> None:
+        """What stood for all claims stands for none that came since, nor for one that went."""
+        lots = Lots()
+        lots.add("a", FIRST)
+        then = lots.claims(list(lots))
+        lots.add("b", SECOND)
+        assert_that([lot.claims for lot in lots.apart(then)], equal_to([{"a": FIRST}]))
+        assert_that(lots.claims(list(lots)), has_length(2))
+        lots.remove("a")
+        assert_that(lots.claims(list(lots)), equal_to({"b": SECOND}))
 
     def test_one_lot_after_a_renewal(self) -> None:
         """What was granted at different times is renewed as one."""
