@@ -39,6 +39,7 @@ class Lifetimes:
     def __init__(self, systems: Mapping[str, System], rng: random.Random) -> None:
         self._rng = rng
         self._anchors: dict[str, str] = {}
+        self._parted: set[str] = set()  # the systems that do without theirs for now
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
         self._distinct: dict[str, list[float]] = {}  # in order, until one of them changes
         self.switch(systems)
@@ -77,6 +78,21 @@ class Lifetimes:
         """How many data points have a deadline."""
         return sum(map(len, self._deadlines.values()))
 
+    def look(self, now: float) -> None:
+        """See which lifetimes can be shared, before the kernel is told of any.
+
+        An anchor cannot be renewed while the grants of one address end within a second. So that
+        the others do not end with that one, each has a lifetime of its own meanwhile.
+        """
+        self._parted = {
+            system
+            for system in self._anchors
+            if min(self.ends(system), default=math.inf) - now < SHORTEST
+        }
+
+    def _anchor(self, system: str) -> str | None:
+        return None if system in self._parted else self._anchors.get(system)
+
     def ends(self, system: str) -> set[float]:
         """When the addresses of an exclusive system have to end."""
         return {deadline - self._sweep(system) for deadline in self._in_order(system)}
@@ -92,7 +108,7 @@ class Lifetimes:
         deadline = self._deadlines[system].get(datum)
         if deadline is None:
             return -math.inf
-        shared = system in self._anchors
+        shared = self._anchor(system) is not None
         return (self._in_order(system)[0] if shared else deadline) - self._sweep(system)
 
     def _sweep(self, system: str) -> float:
@@ -126,10 +142,12 @@ class Lifetimes:
 
     def bounds(self, point: Point) -> tuple[float | None, str | None]:
         """`by` and `anchor` of what puts its addresses."""
-        return self.by(point), self._anchors.get(point[0])
+        return self.by(point), self._anchor(point[0])
 
     def first(self, system: str, points: Iterator[Point]) -> Point | None:
         """Of data points of a system the one that speaks for all; None: they differ too much."""
+        if system in self._parted:
+            return None
         if system in self._anchors or len(self._in_order(system)) <= 1:
             return next(points)
         ends = {self._end(point): point for point in points}

@@ -178,6 +178,7 @@ class AddressProvider:
             self._refuse(jobs, self._refusal)
             return
         now, there = self._clock.seconds(), self._kernel.addresses()
+        self._lifetimes.look(now)
         told = []
         for job in jobs:
             try:

@@ -88,6 +88,7 @@ class Renewals:
 
     def _renew(self, system: str, worth: float) -> None:
         now, keeping = self._clock.seconds(), self._keeping
+        self._lifetimes.look(now)
         self._gather(system, now)
         for kept in list(keeping.together[system]):
             first = self._lifetimes.first(system, (one.point for one in kept.each))

@@ -65,6 +65,7 @@ class Upkeep:
     def renew(self, points: Iterable[Point]) -> None:
         """Give these their lifetimes anew, in one batch; what is missing is put back by that."""
         now = self._clock.seconds()
+        self._lifetimes.look(now)
         renewed: list[tuple[Kept, int | None]] = []
         lost: list[Point] = []
         for point in points:

@@ -322,3 +322,43 @@ class ExclusiveTests(ProviderCase):
         granted = 500.0 + left + LATENESS
         assert_that(500.0 + way + valid + late <= granted + 1e-9, equal_to(True))
         assert_that(lifetimes.by(A), equal_to(500.0 + left))
+
+
+class SharedTests(ProviderCase):
+    """One lifetime for all: the grants of B end within a second, those of A do not."""
+
+    systems = (addresses(exclusive=True, lease=5.0, shared_lease=True),)
+
+    def arm(self, point: tuple[str, str], seconds: float) -> None:
+        self.lifetimes.arm(point[0], point[1:], self.clock.seconds() + seconds)
+
+    def told(self) -> list[tuple[str, float, bool]]:
+        """What was put, until when, and whether with the anchor."""
+        return [(put.address.ip, put.by, put.anchor is not None) for put in self.kernel.news()]
+
+    def test_granted_late(self) -> None:
+        """What is granted too late to be put keeps no other from it."""
+        self.arm(A, 3.5)
+        self.arm(B, 0.5)
+        assert_that(self.run_call("alive", A[1]), equal_to(WELL))
+        assert_that(self.run_call("alive", B[1]), contains_string("within a second"))
+        assert_that(self.told(), equal_to([(A[1], 1003.5, False)]))
+
+    def test_renewed_late(self) -> None:
+        """A goes on without the anchor, which B ends with; it shares again when B is gone."""
+        self.renewals.start()
+        self.addCleanup(self.renewals.stop)
+        for point in (A, B):
+            self.arm(point, 2.0)
+            self.run_call("alive", point[1])
+        self.arm(A, 3.5)
+        self.arm(B, 1.5)
+        self.kernel.news()
+        self.clock.advance(1)
+        assert_that(self.told(), equal_to([(A[1], 1003.5, False)]))
+        self.run_call("down", B[1])
+        self.lifetimes.disarm(B)
+        self.kernel.news()
+        self.arm(A, 3.5)
+        self.clock.advance(1)
+        assert_that(self.told(), equal_to([(A[1], 1004.5, True)]))
