@@ -39,7 +39,7 @@ class Lifetimes:
     def __init__(self, systems: Mapping[str, System], rng: random.Random) -> None:
         self._rng = rng
         self._anchors: dict[str, str] = {}
-        self._parted: set[str] = set()  # the systems that do without theirs for now
+        self._parted: set[str] = set()  # systems whose anchor cannot be renewed: see `look`
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
         self._distinct: dict[str, list[float]] = {}  # in order, until one of them changes
         self.switch(systems)

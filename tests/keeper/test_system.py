@@ -23,6 +23,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config import Config, System
 from flip.exclusive.permit import Free, Permit
 from flip.journal.journal import Held
+from flip.keeper.attempts import Attempts
 from flip.keeper.cluster_view import ClusterView
 from flip.keeper.division import Division
 from flip.keeper.handover import FEWEST, LINGER, PATIENCE
@@ -273,6 +274,18 @@ class ManyAddressesTests(SystemTestCase):
         for datum in self.data[:7]:
             self.hooks.succeed(datum)
         assert_that(self.settle(), has_length(7))
+
+    def test_put_before_more_are_claimed(self) -> None:
+        """While the provider has all that it takes at once, the others are not even claimed."""
+        put = Deferred()
+        self.patch(Attempts, "provided", True)
+        self.hooks.run_all = lambda calls: Deferred() if put.called else put
+        self.keeper._attempts._provider = self.hooks
+        self.want(*self.data)
+        assert_that(self.keeper.claims(), has_length(SHARE))
+        put.callback([HookResult(0.0)] * SHARE)
+        self.settle()
+        assert_that(self.keeper.claims(), has_length(len(self.data)))
 
     def test_handed_over(self) -> None:
         """What the heir has not taken yet counts like what is being let go of."""
