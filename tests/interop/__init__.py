@@ -1,0 +1,1 @@
+"""Tests of flip against the real programs that it is deployed with."""
