@@ -15,15 +15,16 @@ from flip.addresses.provider import Dispatch
 from flip.agreement.agreement import Agreement
 from flip.agreement.following import Configurable
 from flip.agreement.ledger import Ledger
+from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
 from flip.config import Config, System
+from flip.control.alarm_conditions import derived_alarms
+from flip.control.alarm_registry import AlarmRegistry
 from flip.control.chronicle import Chronicle
 from flip.control.events import EventLog
-from flip.control.events_alarms import AlarmEvents
 from flip.control.moves import Moves
 from flip.control.parts import NodeParts
-from flip.control.status import alarms
 from flip.errors import CannotListen
 from flip.exclusive.asking import Asking
 from flip.exclusive.granting import Granting
@@ -141,6 +142,7 @@ class Node(MultiService):
         membership.setServiceParent(self)
         membership.on_doubled(self._doubled)
         chronicle = Chronicle(config, membership, journal)
+        self._alarms = AlarmRegistry(self.reactor, journal, lambda: derived_alarms(self.parts))
         silence = Silence(config, self.reactor, journal)
         voter = Voter(
             config,
@@ -182,6 +184,7 @@ class Node(MultiService):
             membership=membership,
             keeper=keeper,
             chronicle=chronicle,
+            alarms=self._alarms,
             events=EventLog(journal, self.reactor),
             moves=Moves(
                 config,
@@ -215,11 +218,13 @@ class Node(MultiService):
         if addresses is not None:
             addresses.start(config, keeper, membership.roster)
         super().startService()
-        # A journal that could not be written must be whole again soon after its disk is.
-        self._tending = repeating(self.reactor, journal.tend, "tending the journal")
+        self._tending = repeating(self.reactor, self._tend, "periodic maintenance")
         self._tending.start(RETRY, now=False)
         self._seal, self._post, self._dispatch = seal, post, runner
-        self._alarms = AlarmEvents(self.reactor, journal, lambda: alarms(self.parts))
+
+    def _tend(self) -> None:
+        self.journal.tend()  # retries failed writes
+        self._alarms.publish()
 
     def switch(
         self,
@@ -276,9 +281,13 @@ class Node(MultiService):
             self._unguarded(True)
 
     def _begin_guard(self, guard: Guard) -> None:
-        guard.on_trouble(self.parts.chronicle.guard_trouble)
+        guard.on_trouble(self._guard_failed)
         guard.on_absence(self._unguarded)
         guard.start()
+
+    def _guard_failed(self, reason: str | None) -> None:
+        message = reason and f"the guard: {reason}; no alive hook starts until it is running"
+        self._alarms.set(AlarmCode.GUARD_UNAVAILABLE, message)
 
     def stopService(self) -> Deferred[None]:
         """Leave the cluster in order, then end; see `flip.keeper.departure`."""
@@ -324,7 +333,7 @@ class Node(MultiService):
             together=self.journal.batch,
             note=chronicle.warn,
             ended=chronicle.note,
-            trouble=chronicle.address_trouble,
+            trouble=self._alarms.set,
             configs=provided,
         )
 
@@ -349,17 +358,13 @@ class Node(MultiService):
             fitness.exclude(UNGUARDED, None, guarded, Standing.FAILING)
 
     def _doubled(self, younger: bool) -> None:
-        alarm = self.parts.chronicle.alarm
+        id = self.config.id
         if not younger:
-            alarm(
-                "double", f"another process runs as {self.config.id}; it is younger and has to go"
-            )
+            message = f"another process runs as {id}; it started later and must exit"
+            self._alarms.set(AlarmCode.DUPLICATE_ID, message)
             return
-        alarm(
-            "double",
-            f"an older process runs as {self.config.id}: this one lets go of everything and stops."
-            " Give every node an id and an address of its own.",
-        )
+        message = f"an older process runs as {id}: this one releases everything and exits"
+        self._alarms.set(AlarmCode.DUPLICATE_ID, message)
         emptied = self.parts.keeper.release_all().addTimeout(RELEASE_LIMIT, self.reactor)
         emptied.addBoth(lambda _: self._failed())
 

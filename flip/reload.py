@@ -11,14 +11,13 @@ from flip.agreement.agreement import Agreement
 from flip.agreement.loaded import Loaded, read
 from flip.agreement.revision import Revision, file_digest, shared
 from flip.agreement.voters import follows, untimely
+from flip.alarms import AlarmCode
 from flip.config import Config
 from flip.config.places import Misfit
 from flip.config.succession import changes, counts_otherwise, obstacles, own_obstacles
 from flip.control.parts import NodeParts
 from flip.errors import ConfigError
 from flip.log import Logger
-
-EDITED = "edited"  # the alarm's kind
 
 _log = Logger()
 
@@ -121,12 +120,9 @@ class Reload:
 
     def compare(self) -> None:
         """Tell an operator of what the file says, and no revision has."""
-        chronicle = self._running().chronicle
-        if not self._is_news(shared(self._loaded.file)):
-            chronicle.alarms.pop(EDITED, None)
-            return
-        path = self._loaded.config.path
-        chronicle.alarm(EDITED, f"{path} {NEVER_IN_FORCE}")
+        edited = self._is_news(shared(self._loaded.file))
+        message = f"{self._loaded.config.path} {NEVER_IN_FORCE}" if edited else None
+        self._running().alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message)
 
     def unheeded(self) -> list[str]:
         """Why all servers do not go by what the file says about them, if they do not."""

@@ -27,6 +27,7 @@ from flip import log, realtime
 from flip.agreement.history import REVISIONS, History
 from flip.agreement.ledger import AGREEMENT, Ledger, LedgerPage
 from flip.agreement.loaded import Loaded, start
+from flip.alarms import AlarmCode
 from flip.checks.names import Names
 from flip.checks.probes import Probes
 from flip.config import Config
@@ -239,12 +240,8 @@ class Daemon(MultiService):
             self._tell_priority(self._not_realtime)
 
     def _tell_priority(self, why: str | None) -> None:
-        chronicle = self.node.parts.chronicle
-        if why is None:
-            chronicle.alarms.pop("realtime", None)
-        else:
-            text = f"this node is not real-time, and may be late on a busy host: {why}"
-            chronicle.alarm("realtime", text)
+        message = why and f"this node is not real-time, and may be late on a busy host: {why}"
+        self.node.parts.alarms.set(AlarmCode.REALTIME_DENIED, message)
 
     def _elsewhere(self, work: Callable[..., Any], *args: object) -> Deferred[Any]:
         """What would hold up the reactor runs in a thread."""

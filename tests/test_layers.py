@@ -23,7 +23,15 @@ FLIP = ROOT / "flip"
 LARGEST = 450  # lines of a module: where one thinks, not where one cuts
 
 # What a layer may import of flip, beside itself. Those of BASE lie below all of them.
-BASE = {"flip", "flip.descriptors", "flip.durations", "flip.errors", "flip.log", "flip.version"}
+BASE = {
+    "flip",
+    "flip.alarms",
+    "flip.descriptors",
+    "flip.durations",
+    "flip.errors",
+    "flip.log",
+    "flip.version",
+}
 CLUSTER = {"flip.config", "flip.wire", "flip.allocation", "flip.membership"}
 HOST = {"flip.kernel", "flip.process", "flip.realtime", "flip.programs", "flip.journal"}
 AGREEING = {"flip.agreement"}
@@ -32,6 +40,7 @@ LAYERS: dict[str, set[str]] = {
     "flip": {"flip.moved"},
     "flip.moved": set(),
     "flip.holdings": {"flip.guard"},  # a path that daemons of 0.1 know
+    "flip.alarms": set(),
     "flip.descriptors": set(),
     "flip.durations": set(),
     "flip.errors": set(),

@@ -25,6 +25,7 @@ from flip.agreement.revision import first, shared
 from flip.errors import CannotListen, ConfigError
 from flip.reload import Reload
 from flip.simulation.world import World
+from tests.alarms import Alarms
 from tests.cluster.case import ClusterTestCase, system
 
 
@@ -42,7 +43,7 @@ class ReloadTests(ClusterTestCase):
         self.description["state_dir"] = "/nowhere"
         self.switched: list[Loaded] = []
         self.refusal: Exception | None = None
-        self.alarms: dict[str, str] = {}
+        self.alarms = Alarms()
 
     def write(self, **changes: Any) -> None:
         self.path.write_text(json.dumps(self.description | changes))
@@ -67,7 +68,7 @@ class ReloadTests(ClusterTestCase):
         known = [shared(file) for file in files]
         parts: Any = SimpleNamespace(
             agreement=SimpleNamespace(number=3, revision=None, was_in_force=known.__contains__),
-            chronicle=SimpleNamespace(alarms=alarms, alarm=alarms.__setitem__),
+            alarms=alarms,
         )
         loaded = read(path, "flip1")._replace(shared=known[-1])
         return Reload(loaded, lambda: parts, maybeDeferred, self.switch)
@@ -100,7 +101,9 @@ class ReloadTests(ClusterTestCase):
         reload = self.agreed(self.description)
         assert_that(self.edit(reload), none())
         reload.compare()
-        assert_that(self.alarms, has_entries(edited=contains_string("never in force")))
+        assert_that(
+            self.alarms, has_entries("config-uncommitted", contains_string("never in force"))
+        )
 
     def test_state_directory(self) -> None:
         """It is in use until the end of the process, whoever says what all share."""

@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from hamcrest import assert_that, empty, has_entries
+from hamcrest import assert_that, empty, equal_to, has_entries
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip.errors
+from flip.alarms import AlarmCode
 from tests.told import FEW, GAP, STATUS, Source
 
 DOCS = Path(__file__).parent.parent / "docs"
@@ -25,7 +26,9 @@ told = {
 
 def looked_up(page: str) -> list[str]:
     """The words in the first column of a page's tables."""
-    return re.findall(r"^\| `([^`]+)` \|", (DOCS / page).read_text(), re.M)
+    return re.findall(
+        r"^\| `([^`]+)` \|(?! (?:warning|critical) \|)", (DOCS / page).read_text(), re.M
+    )
 
 
 def alike(one: str, other: str) -> bool:
@@ -51,6 +54,12 @@ class TroubleshootingTests(SynchronousTestCase):
         ]
         assert_that(missing, empty(), "docs/troubleshooting.md has no row for these")
 
+    def test_alarm_codes(self) -> None:
+        """It lists exactly the alarm codes of the catalog, each with its severity."""
+        page = (DOCS / "troubleshooting.md").read_text()
+        listed = dict(re.findall(r"^\| `([^`]+)` \| (warning|critical) \|", page, re.M))
+        assert_that(listed, equal_to({one.value: one.severity.name.lower() for one in AlarmCode}))
+
     def test_rows(self) -> None:
         """It has nothing that flip does not say; nor has the page of the log.
 
@@ -73,8 +82,6 @@ class TroubleshootingTests(SynchronousTestCase):
             "cannot ping ...: ...": {"warn"},  # as the call has it
             "isolated, so it lets go of everything": {"warn"},  # in a variable
             "the guard: it died; another one is started": {"error"},  # whoever calls it says why
-            "addresses: the kernel does not renew ......": {"critical"},  # through callbacks
-            "... more data points cannot be released": {STATUS},  # an alarm that nobody logs
             "it has no guard": {STATUS},  # why a node is not eligible
             "a witness answers: ...": {"info"},
         }

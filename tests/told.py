@@ -20,12 +20,8 @@ FLIP = Path(flip.errors.__file__).parent
 ELSEWHERE = ("simulation/", "demo/", "hooks/")  # no part of a running node
 LEVELS = {"info", "warn", "error", "critical"}
 STATUS = "status"  # the level of what `flip status` shows and nobody logs
-SHOWN = {  # the functions that make its alarms, its doubts, and its reasons to wait
-    *("alarm", "alarms", "_alarms", "_absences", "_troubles", "_show_troubles"),
-    *("_no_quorum", "_contact_troubles", "_data_troubles", "_member_troubles", "_own_troubles"),
-    *("why_waiting", "obstacle", "_explain"),
-}
-CURE = "cure"  # the variable with what to do about it, which nobody has to look up
+# The functions that make the details of `flip status`; alarms are looked up by their codes.
+SHOWN = {"_troubles", "_show_troubles", "why_waiting", "obstacle", "_explain"}
 EXCLUDES = "exclude"  # takes the reason why a node is not eligible
 GAP = "..."  # what only a running node knows
 FEW = 2  # words of a line that say too little without what is put into it
@@ -181,12 +177,6 @@ class Source:
             if isinstance(node, ast.JoinedStr)
             for part in ast.walk(node)
             if part is not node
-        }
-        parts |= {
-            part
-            for node in place.inside
-            if isinstance(node, ast.Assign) and ast.unparse(node.targets[0]) == CURE
-            for part in ast.walk(node)
         }
         documentation = ast.get_docstring(place.node, clean=False)  # type: ignore[arg-type]
         for node in place.inside:

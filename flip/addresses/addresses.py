@@ -26,6 +26,7 @@ from flip.addresses.routes import Routes
 from flip.addresses.strangers import Strangers
 from flip.addresses.trial import Trial
 from flip.addresses.upkeep import Upkeep
+from flip.alarms import AlarmCode, ReportAlarm
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.guard.interface import Point
@@ -58,7 +59,7 @@ class Addresses:
     :param together: a context for many results at once: what they write becomes one write.
     :param note: called with what an operator may ask about: a kind, and a sentence.
     :param ended: called, in the same way, when something of that is over.
-    :param trouble: called with what is wrong with the addresses, None when it is well again.
+    :param trouble: raises and clears alarms.
     :param configs: of what that life held, as JSON.
     :ivar guard: of the exclusive ones among the systems.
     """
@@ -74,14 +75,13 @@ class Addresses:
         together: Callable[[], AbstractContextManager[None]],
         note: Callable[[str, str], None],
         ended: Callable[[str, str], None],
-        trouble: Callable[[str | None], None],
+        trouble: ReportAlarm,
         configs: Iterable[str] = (),
     ) -> None:
         self._clock = clock
         self._kernel = kernel
         self._systems = systems
         self._trouble = trouble
-        self._troubles: dict[str, str] = {}
         self._again: IDelayedCall | None = None
         self._stopped = False
         self._note = note
@@ -113,7 +113,7 @@ class Addresses:
             self._lifetimes,
             restored=self._announcer.tell,
             lost=self._lost,
-            trouble=lambda text: self._tell("renewing", text),
+            trouble=lambda text: self._tell(AlarmCode.ADDRESS_NOT_RENEWED, text),
             refused=self._vanished,
         )
         self._renewals = Renewals(clock, systems, self._keeping, self._lifetimes, self._upkeep)
@@ -127,7 +127,11 @@ class Addresses:
             vanished=self._vanished,
         )
         self._strangers = Strangers(
-            clock, kernel, systems, self._keeping, lambda text: self._tell("strangers", text)
+            clock,
+            kernel,
+            systems,
+            self._keeping,
+            lambda text: self._tell(AlarmCode.ADDRESS_UNMANAGED, text),
         )
         self._routes = Routes(
             clock,
@@ -135,7 +139,7 @@ class Addresses:
             systems,
             configs,
             note=note,
-            trouble=lambda text: self._tell("routes", text),
+            trouble=lambda text: self._tell(AlarmCode.ROUTE_FAILED, text),
         )
         self.guard = KernelGuard(self.provider, self._lifetimes, self._renewals)
         self._repeats = self._repeating(systems)
@@ -260,7 +264,7 @@ class Addresses:
         if self._outside is not None:
             self._outside.conflicts.ready = True
         self._begin(self._systems)
-        self._tell("kernel", None)
+        self._tell(AlarmCode.KERNEL_UNAVAILABLE, None)
         self._renewals.start()
         self._remind()
         self.provider.open()
@@ -283,7 +287,7 @@ class Addresses:
         reason = failure.getErrorMessage()
         if self._outside is not None and self._systems:
             self._outside.keeper.fitness.exclude(UNREACHED, None, tuple(self._systems))
-        self._tell("kernel", f"this node cannot put any: {reason}")
+        self._tell(AlarmCode.KERNEL_UNAVAILABLE, f"this node cannot put any: {reason}")
         self.provider.open(f"address: {reason}")
         self._again = self._clock.callLater(RETRY, self._open)
 
@@ -309,13 +313,8 @@ class Addresses:
         if self._outside is not None and point[0] in self._systems:
             self._outside.keeper.systems[point[0]].quarantine.lost(point[1])
 
-    def _tell(self, what: str, trouble: str | None) -> None:
-        before = dict(self._troubles)
-        self._troubles.pop(what, None)
-        if trouble is not None:
-            self._troubles[what] = trouble
-        if self._troubles != before:
-            self._trouble("; ".join(self._troubles.values()) or None)
+    def _tell(self, code: AlarmCode, trouble: str | None) -> None:
+        self._trouble(code, trouble and f"addresses: {trouble}")
 
     def _repeating(self, systems: Mapping[str, System]) -> list[tuple[float, LoopingCall]]:
         """What announces addresses again and again, and the seconds in between."""

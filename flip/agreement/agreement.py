@@ -31,6 +31,7 @@ from flip.agreement.revision import (
     first,
 )
 from flip.agreement.steps import Step, next_step
+from flip.alarms import Alarm, AlarmCode
 from flip.errors import CannotAgree, SyncFailed
 from flip.log import Logger
 from flip.membership.repeat import repeating
@@ -124,9 +125,14 @@ class Agreement:
         return decode(document) if document else None
 
     @property
+    def alarm(self) -> Alarm | None:
+        """The reason why this node does not run the committed revision, if any."""
+        return self._following.alarm
+
+    @property
     def trouble(self) -> str:
-        """What keeps this node from the revision in force, empty when nothing does."""
-        return self._following.trouble
+        """The text of `alarm`; empty if there is none."""
+        return str(self.alarm or "")
 
     @property
     def former(self) -> Mapping[str, Any] | None:
@@ -282,7 +288,7 @@ class Agreement:
         """See to what is left to do, and that everybody hears of the revision in force."""
         revision = self.revision
         if self._rebuffs and self._membership.in_touch:
-            self._rebuffs, self._following.trouble = 0, ""
+            self._rebuffs, self._following.alarm = 0, None
         if revision is None:
             # Whom nobody hears may be new, and there may be one. Many that start at once ask less
             # and less, or they would keep one another from it.
@@ -322,10 +328,12 @@ class Agreement:
             return
         self._rebuffs += 1
         if self._rebuffs == 2 and not self._following.retired:
-            self._following.say(
-                f"{member} runs, and does not listen to this server: it knows no {self._me}, or"
-                f" another key. 'flip invite {self._me}' there and 'flip join' here let it in"
+            message = (
+                f"{member} runs, and does not listen to this server: it does not know {self._me},"
+                " or uses a different key"
             )
+            action = f"Run 'flip invite {self._me}' there, then 'flip join' here"
+            self._following.say(Alarm(AlarmCode.NODE_REJECTED, message, action=action))
 
     def _take_step(self) -> None:
         before, self._accepted = self._accepted, self._ledger.page.accepted

@@ -10,12 +10,13 @@ from twisted.internet.defer import Deferred, DeferredLock
 from flip.agreement.attendance import Attendance
 from flip.agreement.ledger import NO_BALLOT, Ledger
 from flip.agreement.revision import Revision, decode
+from flip.alarms import Alarm, AlarmCode
 from flip.errors import FlipError
 from flip.log import Logger
 from flip.membership.service import Membership
 from flip.wire.messages import CouncilAnswer, CouncilQuestion, Matter
 
-OUT = "this server was taken out of the cluster: stop it"
+OUT = Alarm(AlarmCode.NODE_REMOVED, "this server was taken out of the cluster")
 
 AskEach = Callable[[list[str], CouncilQuestion], Awaitable[dict[str, CouncilAnswer]]]
 
@@ -49,7 +50,7 @@ class Following:
     """One node's way from revision to revision.
 
     :param ask_each: puts a question to some servers; returns the answers of those that are there.
-    :ivar trouble: what keeps this node from the revision in force, empty when nothing does.
+    :ivar alarm: the reason why this node does not run the committed revision, if any.
     :ivar retired: whether this server was taken out.
     """
 
@@ -61,7 +62,7 @@ class Following:
         attendance: Attendance,
         ask_each: AskEach,
     ) -> None:
-        self.trouble = ""
+        self.alarm: Alarm | None = None
         self.retired = False
         self._ledger = ledger
         self._membership = membership
@@ -78,11 +79,11 @@ class Following:
             following = self._lock.run(lambda: Deferred.fromCoroutine(self._follow()))
             following.addErrback(lambda failure: _log.failure("cannot follow a revision", failure))
 
-    def say(self, trouble: str) -> None:
-        """Tell an operator, once."""
-        if self.trouble != trouble:
-            self.trouble = trouble
-            _log.error("{trouble}", trouble=trouble)
+    def say(self, alarm: Alarm) -> None:
+        """Raise an alarm, and log it once."""
+        if self.alarm != alarm:
+            self.alarm = alarm
+            _log.error("{text} [{code}]", text=str(alarm), code=alarm.code.value)
 
     async def untimely(self, wanted: Revision) -> tuple[str, ...]:
         """Why a revision has to wait.
@@ -103,17 +104,18 @@ class Following:
                 self._membership.admit({*revision.wanted, *revision.left})
                 if me not in {*revision.wanted, *revision.leaving}:
                     self._retire(True)  # of a server that was dead meanwhile all is still here
-                    if self.trouble != OUT and await self._pass_on(revision):
+                    if self.alarm != OUT and await self._pass_on(revision):
                         self.say(OUT)
                     return
                 try:
                     await self._host.follow(revision)
                 except FlipError as error:
                     why = "; ".join(map(str.strip, str(error).splitlines()))
-                    self.say(f"revision {revision.number} cannot be used here: {why}")
+                    message = f"revision {revision.number} cannot be used here: {why}"
+                    self.say(Alarm(AlarmCode.REVISION_UNUSABLE, message))
                     return
                 self._retire(False)
-                self.trouble, self._attendance.runs = "", revision.number
+                self.alarm, self._attendance.runs = None, revision.number
                 self._membership.amend(revision=revision.number + 1)
         finally:
             self._running = False

@@ -96,7 +96,8 @@ def show(status: Status, page: Page) -> None:
 
 def _show_verdict(status: Status, page: Page) -> None:
     """One line that all is well; or one for each trouble, the worst first, with its cure."""
-    from flip.control.troubles import Severity, headline, troubles
+    from flip.alarms import Severity
+    from flip.control.troubles import headline, troubles
 
     found = troubles(status)
     if not found:
@@ -104,7 +105,7 @@ def _show_verdict(status: Status, page: Page) -> None:
     for trouble in found:
         critical = trouble.severity is Severity.CRITICAL
         word = "ALARM" if critical or trouble.cure is not None else "WAIT"
-        page.paragraph(Cell(word, "bold red" if critical else "bold yellow"), str(trouble))
+        page.paragraph(Cell(word, "bold red" if critical else "bold yellow"), trouble.line)
     page.line()
 
 

@@ -7,12 +7,21 @@ over here. A field that the first release did not have must be `NotRequired`.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator, Mapping
 from typing import Any, NotRequired, TypedDict
 
 import msgspec
 
 import flip
+from flip.alarms import Alarm, AlarmCode, AlarmFields
 from flip.errors import UnknownAnswer
+
+# The fixed texts of the released versions that report alarms without codes.
+LEGACY_CODES = {
+    "may be served TWICE": AlarmCode.LEASE_EXPIRED,
+    "was taken out of the cluster": AlarmCode.NODE_REMOVED,
+    "does not listen to this server": AlarmCode.NODE_REJECTED,
+}
 
 
 class SyncStatus(TypedDict):
@@ -139,8 +148,21 @@ class NodeStatus(TypedDict):
     voting: Voting
     guard: GuardStatus | None
     alarms: list[str]
+    active_alarms: NotRequired[list[AlarmFields]]
     journal: JournalStatus
     events: list[EventStatus]
+
+
+def legacy_alarms(status: Mapping[str, Any]) -> Iterator[Alarm]:
+    """Convert the alarms of a node that predates alarm codes."""
+    for text in status["alarms"]:
+        codes = (code for words, code in LEGACY_CODES.items() if words in text)
+        prefix = text.partition(": ")[0]
+        system = prefix if prefix in status["systems"] else None
+        yield Alarm(next(codes, AlarmCode.UNCLASSIFIED), text, system=system, action="")
+    journal = status["journal"]
+    if journal["error"] and not any(journal["error"] in text for text in status["alarms"]):
+        yield Alarm(AlarmCode.STATE_UNWRITABLE, f"journal {journal['path']}: {journal['error']}")
 
 
 def read(answer: Any) -> NodeStatus:

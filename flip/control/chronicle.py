@@ -21,7 +21,6 @@ class Chronicle:
     """Turns changes of membership into log lines and journal events."""
 
     def __init__(self, config: Config, membership: Membership, journal: Journal) -> None:
-        self.alarms: dict[str, str] = {}
         self._config = config
         self._membership = membership
         self._journal = journal
@@ -35,28 +34,6 @@ class Chronicle:
     def switch(self, config: Config) -> None:
         """Go by another configuration."""
         self._config = config
-
-    def alarm(self, kind: str, text: str) -> None:
-        """Something that a person has to look at."""
-        self.alarms[kind] = text
-        _log.critical("{text}", text=text)
-        self._journal.note_event(kind, text)
-
-    def guard_trouble(self, trouble: str | None) -> None:
-        """What is wrong with the guard, which has logged it; None: it is well again."""
-        if trouble is None:
-            self.alarms.pop("guard", None)
-            self._journal.note_event("guard", "the guard is well again")
-        else:
-            self.alarms["guard"] = f"the guard: {trouble}; until it is there, no alive hook starts"
-            self._journal.note_event("guard", f"the guard: {trouble}")
-
-    def address_trouble(self, trouble: str | None) -> None:
-        """What is wrong with the addresses that flip keeps itself; None: it is well again."""
-        if trouble is not None:
-            self.alarm("addresses", f"addresses: {trouble}")
-        elif self.alarms.pop("addresses", None) is not None:
-            self.note("addresses", "addresses: all is well again")
 
     def warn(self, kind: str, text: str, about: About = NOTHING) -> None:
         """Something that an operator will ask about."""

@@ -168,6 +168,9 @@ def plain(event: Event) -> dict[str, Any]:
         "to": about.target,
         "reason": about.reason,
         "unserved": None if about.unserved is None else round(about.unserved, 3),
+        "code": about.code,
+        "severity": about.severity,
+        "subject": about.subject,
     }
     known = {name: value for name, value in fields.items() if value is not None}
     return {"id": event.id, "time": event.time, "kind": event.kind, "text": event.text, **known}

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from flip.alarms import Alarm, AlarmCode
 from flip.control.parts import NodeParts
 from flip.exclusive.lease import kept
 from flip.exclusive.right import Right
-from flip.wire.claims import Phase
 
 
 def claimed(node: NodeParts, system: str) -> dict[str, Any] | None:
@@ -81,32 +81,20 @@ def voting(node: NodeParts) -> dict[str, Any]:
     return {"silent": max(0.0, round(node.silence.until - now, 3)), "granted": granted}
 
 
-def alarms(node: NodeParts) -> Iterator[str]:
-    """What an operator has to act on."""
+def alarms(node: NodeParts) -> Iterator[Alarm]:
+    """Yield the alarms about lease voters."""
     if node.silence.alarm:
-        yield node.silence.alarm
+        yield Alarm(AlarmCode.VOTER_HOLD_DOWN, node.silence.alarm)
     now = node.clock.seconds()
     for name, right in node.grants.rights.items():
         silent, terms = right.claimant.silent(now), right.claimant.terms
         if silent:
             left = len(terms.voters) - len(silent)
-            yield (
+            message = (
                 f"{name}: this node is granted nothing by {_told(silent)}; {left} of"
                 f" {len(terms.voters)} voters are left, and {terms.quorum} are needed"
             )
-        for datum, holding in node.keeper.systems[name].holdings.items():
-            if holding.phase is Phase.RELEASING and holding.failures and not right.lapsed(datum):
-                yield (
-                    f"{name}: {datum} cannot be released; its lease is renewed, so nobody else may"
-                    f" take it, until its down hook ends well, or 'flip release {name} {datum}"
-                    f" --force' is typed; the hook: {holding.error}"
-                )
-            elif holding.failures and right.lapsed(datum):
-                yield (
-                    f"{name}: {datum} may be served TWICE: its lease is over, and its down hook has"
-                    " not ended well here. Take it away by hand, at once; then type 'flip release"
-                    f" {name} {datum} --force'; the hook: {holding.error}"
-                )
+            yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, name)
 
 
 def _told(silent: Mapping[str, float]) -> str:

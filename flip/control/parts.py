@@ -10,6 +10,7 @@ from flip.addresses.addresses import Addresses
 from flip.agreement.agreement import Agreement
 from flip.checks.health import HealthChecks
 from flip.config import Config
+from flip.control.alarm_registry import AlarmRegistry
 from flip.control.chronicle import Chronicle
 from flip.control.events import EventLog
 from flip.control.moves import Moves
@@ -42,6 +43,7 @@ class NodeParts:
     membership: Membership
     keeper: Keeper
     chronicle: Chronicle
+    alarms: AlarmRegistry
     events: EventLog
     moves: Moves
     grants: Asking

@@ -13,7 +13,6 @@ from flip.control.parts import NodeParts
 from flip.control.troubles import troubles
 from flip.keeper.holdings import Holding
 from flip.keeper.system import SystemKeeper
-from flip.log import LISTED
 from flip.membership.roster import Claims, Member, State
 from flip.membership.service import Membership
 from flip.wire.claims import Phase
@@ -21,7 +20,6 @@ from flip.wire.messages import Record, Status
 from flip.wire.standing import Standing, standing
 
 EVENTS = 20
-STUBBORN = 3  # failures of a `down` hook in a row that an operator has to know of
 
 
 def status(node: NodeParts) -> dict[str, Any]:
@@ -37,7 +35,7 @@ def status(node: NodeParts) -> dict[str, Any]:
     - `health`: 0 is well, more stretches the deadlines of its probes.
     - `guard`: see `flip.guard.interface.Condition`; None where there is none.
     - `troubles`: what is not well, judged by all the rest; see `flip.control.troubles.Trouble`.
-    - `alarms`: sentences that somebody has to act on.
+    - `active_alarms`: see `flip.alarms.Alarm`; `alarms`: the same as text.
     - `traffic`: counters of datagrams.
     """
     config, membership, keeper = node.config, node.membership, node.keeper
@@ -69,6 +67,7 @@ def status(node: NodeParts) -> dict[str, Any]:
         "voting": grants.voting(node),
         "guard": node.guard.condition._asdict() if node.guard is not None else None,
         "alarms": alarms(node),
+        "active_alarms": [alarm.plain() for alarm in node.alarms.active()],
         "journal": {"path": node.journal.path, "error": node.journal.error},
         "traffic": dict(membership.protocol.traffic),
         "events": [
@@ -284,55 +283,6 @@ def why_waiting(node: NodeParts, keeper: SystemKeeper, datum: str) -> str | None
     return "its turn comes"
 
 
-def _absences(membership: Membership) -> list[str]:
-    """What members, and witnesses, that are not there mean for an operator."""
-    alarms = [
-        f"an operator confirmed that {id} is off: it counts as down until it returns"
-        for id in membership.roster.others
-        if id in membership.roster.confirmed
-    ]
-    witness = membership.witness
-    if witness is not None and witness.missing:
-        why = f" ({witness.trouble})" if witness.trouble else ""
-        alarms.append(
-            f"no witness answers{why}: if a server dies now, there may be no quorum to take over"
-        )
-    return alarms
-
-
 def alarms(node: NodeParts) -> list[str]:
-    """Sentences that somebody has to act on."""
-    alarms = [*node.chronicle.alarms.values(), node.keeper.difference.alarm]
-    alarms += node.keeper.distress.alarms.values()
-    alarms += (system.quarantine.alarm for system in node.keeper.systems.values())
-    alarms += _absences(node.membership)
-    stuck = [
-        f"{system}: {datum} is left from an older configuration and cannot be released"
-        f" ('flip release {system} {datum} --force' drops the claim): {error}"
-        for (system, datum), error in node.keeper.leftovers.errors.items()
-    ]
-    stuck += [
-        f"{name}: {datum} cannot be released, and nobody else may take it until its down hook ends"
-        f" well, or 'flip release {name} {datum} --force' is typed; the hook: {holding.error}"
-        for name, keeper in node.keeper.systems.items()
-        for datum, holding in keeper.holdings.items()
-        if holding.phase is Phase.RELEASING
-        and holding.failures >= STUBBORN
-        and not keeper.system.exclusive
-    ]
-    stuck += grants.alarms(node)
-    alarms += stuck[:LISTED]
-    if len(stuck) > LISTED:
-        alarms.append(f"{len(stuck) - LISTED} more data points cannot be released")
-    if node.config.joining and not (node.agreement and node.agreement.trouble):
-        alarms.append(
-            "this server knows no more than its key and addresses, and no other has told it the"
-            " rest yet"
-        )
-    if node.agreement is not None:
-        alarms.append(node.agreement.trouble)
-    if node.journal.error:
-        alarms.append(f"the journal cannot be trusted: {node.journal.error}")
-    if node.journal.trouble:
-        alarms.append(node.journal.trouble)
-    return [alarm for alarm in alarms if alarm]
+    """Return the active alarms as text."""
+    return [str(alarm) for alarm in node.alarms.active()]

@@ -6,42 +6,67 @@ people, monitoring and metrics are told the same.
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from flip.alarms import Alarm, AlarmCode, AlarmFields, Severity, with_remedy
+from flip.control.answer import legacy_alarms
 from flip.log import few
 from flip.membership.member import OPERATOR
 
 NAMED = 5  # data points, or members, that a sentence names
-OUTCAST = ("was taken out of the cluster", "does not listen to this server")
 STARTING = 10.0  # seconds that a node may take to find the others
-GRAVE = "may be served TWICE"  # of all alarms, only this one is about data that is lost by waiting
 Answer = Mapping[str, Any]
 
-
-class Severity(enum.IntEnum):
-    """How bad it is; the numbers are the exit statuses of monitoring plugins."""
-
-    OK = 0
-    WARNING = 1  # somebody has something to do, but all data is served
-    CRITICAL = 2  # it is not, or nobody would take over what fails next
+# The `kind` field predates the codes; for all others it is "alarm".
+KINDS: Mapping[str, str] = {
+    AlarmCode.STARTING: "starting",
+    AlarmCode.STOPPING: "leaving",
+    AlarmCode.NO_QUORUM: "no-quorum",
+    AlarmCode.NOT_READY: "not-settled",
+    AlarmCode.NODE_DOWN: "down",
+    AlarmCode.NODE_STOPPED: "left",
+    AlarmCode.NODE_UNREACHABLE: "unreached",
+    AlarmCode.SYNC_FAILED: "tcp",
+    AlarmCode.NODE_SLOW: "slow",
+    AlarmCode.UNSERVED: "unserved",
+    AlarmCode.SPLIT_BRAIN: "twice",
+    AlarmCode.CHECK_FAILED: "check",
+    AlarmCode.NOT_ELIGIBLE: "not-eligible",
+    AlarmCode.HOOK_FAILED: "failed",
+}
+OUTCAST = (AlarmCode.NODE_REMOVED, AlarmCode.NODE_REJECTED)
+# These already explain why a system's hooks fail or the node is not eligible for it.
+ROOT_CAUSES = (
+    AlarmCode.QUARANTINED,
+    AlarmCode.NO_HEALTHY_NODE,
+    AlarmCode.RELEASE_FAILED,
+    AlarmCode.LEASE_EXPIRED,
+    AlarmCode.UNCLASSIFIED,
+)
 
 
 class Trouble(NamedTuple):
-    """One thing that is not well.
+    """An entry of the `troubles` field: an alarm under the names that this field has.
 
-    :ivar kind: one word for programs.
-    :ivar cure: what to do; empty where the text says it, None where it passes by itself.
+    :ivar text: the message.
+    :ivar cure: the remedy; None if the condition clears without one.
     """
 
     kind: str
     severity: Severity
     text: str
     cure: str | None = ""
+    code: str = AlarmCode.UNCLASSIFIED.value
+    subject: str = ""
 
     def __str__(self) -> str:
-        return f"{self.text}. {self.cure}" if self.cure else self.text
+        return with_remedy(self.text, self.cure)
+
+    @property
+    def line(self) -> str:
+        """The message, the remedy, and the code to look up."""
+        return str(self) if self.code == AlarmCode.UNCLASSIFIED else f"{self} [{self.code}]"
 
     def plain(self) -> dict[str, str | None]:
         """As JSON has it, with the severity as a word."""
@@ -50,12 +75,23 @@ class Trouble(NamedTuple):
 
 def troubles(status: Answer) -> list[Trouble]:
     """What is not well, by a node's answer to ``flip status``, the worst first; empty: all is."""
-    found = [
+    observed = (
         *_contact_troubles(status),
         *_data_troubles(status),
         *_member_troubles(status),
         *_own_troubles(status),
-        *_alarms(status),
+    )
+    alarms = (*map(Alarm.plain, observed), *_active(status), *map(Alarm.plain, _slowness(status)))
+    found = [
+        Trouble(
+            KINDS.get(alarm["code"], "alarm"),
+            Severity[alarm["severity"].upper()],
+            alarm["message"],
+            alarm["remedy"],
+            alarm["code"],
+            alarm["subject"],
+        )
+        for alarm in alarms
     ]
     return sorted(found, key=lambda trouble: -trouble.severity)
 
@@ -68,7 +104,7 @@ def severity(found: Sequence[Trouble]) -> Severity:
 def headline(status: Answer, found: Sequence[Trouble]) -> str:
     """One line: that all is well, or the worst trouble with its cure."""
     if found:
-        return str(found[0])
+        return found[0].line
     points = sum(system["points"] for system in status.get("data", {}).values())
     served = f", and all {points} data points are served" if points else ""
     return f"all is well: {there(status)} of {len(status['members'])} servers are there{served}"
@@ -105,26 +141,25 @@ def _away(status: Answer) -> list[str]:
     return [id for id in _absent(status) if OPERATOR not in status["members"][id]["votes"]]
 
 
-def _contact_troubles(status: Answer) -> Iterator[Trouble]:
+def _contact_troubles(status: Answer) -> Iterator[Alarm]:
     """Whether this node can act."""
     if _is_outcast(status):
         return
     if status["status"] in ("leaving", "left"):
-        yield Trouble("leaving", Severity.WARNING, "this node is being stopped", None)
+        yield Alarm(AlarmCode.STOPPING, "this node is being stopped")
     elif _starts(status):
         text = "this node has just started, and waits until it has heard the others"
-        yield Trouble("starting", Severity.WARNING, text, None)
+        yield Alarm(AlarmCode.STARTING, text)
     elif not status["in_touch"]:
         yield _no_quorum(status)
     elif not status["settled"]:
         text = "this node has yet to hear some servers out, and takes nothing over until it has"
-        cure = "If that lasts: is TCP open between the servers?"
-        yield Trouble("not-settled", Severity.WARNING, text, cure)
+        yield Alarm(AlarmCode.NOT_READY, text)
 
 
 def _is_outcast(status: Answer) -> bool:
     """Whether nobody listens to this node: an alarm says so, and that the others are well."""
-    return any(why in alarm for alarm in status["alarms"] for why in OUTCAST)
+    return any(alarm["code"] in OUTCAST for alarm in _active(status))
 
 
 def _starts(status: Answer) -> bool:
@@ -136,42 +171,40 @@ def _starts(status: Answer) -> bool:
     return not status["settled"] and status["uptime"] < STARTING and not lost
 
 
-def _no_quorum(status: Answer) -> Trouble:
+def _no_quorum(status: Answer) -> Alarm:
     away, everybody = _away(status), len(status["members"])
     reached, needed = everybody - len(away), status.get("needed", status["quorum"])
     if not away or reached >= needed:
         text = "no quorum: this node waits for fresh answers, and takes nothing over until then"
-        return Trouble("no-quorum", Severity.CRITICAL, text, None)
+        return Alarm(AlarmCode.NO_QUORUM, text)
     text = (
         f"no quorum: this node reaches {reached} of {everybody} servers, itself included, and needs"
         f" {needed}. It takes nothing over"
     )
     cure = (
-        f"Start flip on {few(away, NAMED)}, or mend the network to there. Only if they are off for"
-        f" good: flip confirm-down {' '.join(away)}"
+        f"Start flip on {few(away, NAMED)}, or restore the network. Only if they are permanently"
+        f" lost, run 'flip confirm-down {' '.join(away)}'"
     )
-    return Trouble("no-quorum", Severity.CRITICAL, text, cure)
+    return Alarm(AlarmCode.NO_QUORUM, text, action=cure)
 
 
-def _data_troubles(status: Answer) -> Iterator[Trouble]:
+def _data_troubles(status: Answer) -> Iterator[Alarm]:
     """Whether each data point is served, and once."""
     if _starts(status) or _is_outcast(status):
         return  # it does not know yet
     for name, system in status.get("data", {}).items():
         if system["unserved"] and status["in_touch"]:
             text = f"{name}: nobody serves {few(system['unserved'], NAMED)}"
-            cure = "FAILED and WAITING say why, here or on the other servers"
-            yield Trouble("unserved", Severity.CRITICAL, text, cure)
+            yield Alarm(AlarmCode.UNSERVED, text, name, name)
         elif system["unserved"]:
             text = f"{name}: nobody that this node reaches serves {few(system['unserved'], NAMED)}"
-            yield Trouble("unserved", Severity.CRITICAL, text)
+            yield Alarm(AlarmCode.UNSERVED, text, name, name, "Restore the quorum")
         if system["twice"]:
             text = f"{name}: two servers have {few(system['twice'], NAMED)}"
-            cure = "One lets go by itself when they hear each other"
-            yield Trouble("twice", Severity.WARNING, text, cure)
+            yield Alarm(AlarmCode.SPLIT_BRAIN, text, name, name)
 
 
-def _member_troubles(status: Answer) -> Iterator[Trouble]:
+def _member_troubles(status: Answer) -> Iterator[Alarm]:
     """Who is not there. Without a quorum that is said already."""
     if not status["in_touch"]:
         return
@@ -182,57 +215,53 @@ def _member_troubles(status: Answer) -> Iterator[Trouble]:
     if down:
         text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{after}"
         cure = f"Start flip on {few(down, NAMED)}"
-        yield Trouble("down", Severity.WARNING, text, cure)
+        yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=cure)
     elif left and after:
         text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{after}"
         cure = f"Start flip on {few(left, NAMED)}"
-        yield Trouble("left", Severity.WARNING, text, cure)
+        yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=cure)
     for id, seconds in unreached(status).items():
         text = f"{id} has not answered this node {_since(seconds)}"
-        yield Trouble("unreached", Severity.WARNING, text, None)
+        yield Alarm(AlarmCode.NODE_UNREACHABLE, text, id)
     for id, member in members.items():
         if member["sync"]["error"] and id not in away:
             text = f"{id}: no sync over TCP: {member['sync']['error']}"
-            cure = "Open TCP on the same port as UDP"
-            yield Trouble("tcp", Severity.WARNING, text, cure)
+            yield Alarm(AlarmCode.SYNC_FAILED, text, id)
 
 
-def _own_troubles(status: Answer) -> Iterator[Trouble]:
+def _own_troubles(status: Answer) -> Iterator[Alarm]:
     """Why this node cannot serve what it should."""
+    explained = {alarm["system"] for alarm in _active(status) if alarm["code"] in ROOT_CAUSES}
     for name, system in status["systems"].items():
-        check, alarmed = system["check"], any(f"{name}: " in one for one in status["alarms"])
+        check, alarmed = system["check"], name in explained
         if check is not None and check["fit"] is False:
             text = f"{name}: the health check fails on this server: {check['reason']}"
-            cure = "Mend what it checks"
-            yield Trouble("check", Severity.WARNING, text, cure)
+            yield Alarm(AlarmCode.CHECK_FAILED, text, name, name)
         elif status["settled"] and system["standing"] in ("failing", "unfit") and not alarmed:
             text = f"{name}: this server is given no data: {system['ineligible']}"
-            yield Trouble("not-eligible", Severity.WARNING, text)
+            yield Alarm(AlarmCode.NOT_ELIGIBLE, text, name, name)
         elif system["failed"] and not alarmed:
             datum, reason = next(iter(system["failed"].items()))
             count = len(system["failed"])
             text = f"{name}: a hook fails here for {datum} (of {count} that fail): {reason}"
-            cure = "Mend it, then: flip retry"
-            yield Trouble("failed", Severity.WARNING, text, cure)
+            yield Alarm(AlarmCode.HOOK_FAILED, text, name, name)
 
 
-def _alarms(status: Answer) -> Iterator[Trouble]:
-    """What the node itself has an alarm for: its text has the cure."""
-    for alarm in status["alarms"]:
-        severity = Severity.CRITICAL if GRAVE in alarm else Severity.WARNING
-        yield Trouble("alarm", severity, alarm)
-    journal = status["journal"]
-    if journal["error"] and not any(journal["error"] in alarm for alarm in status["alarms"]):
-        text = f"journal {journal['path']}: {journal['error']}"
-        yield Trouble("alarm", Severity.WARNING, text)
+def _active(status: Answer) -> list[AlarmFields]:
+    """Return the alarms of the node's registry."""
+    if "active_alarms" in status:
+        return list(status["active_alarms"])
+    return [alarm.plain() for alarm in legacy_alarms(status)]
+
+
+def _slowness(status: Answer) -> Iterator[Alarm]:
     # Whom nobody answers takes that for its own fault, too: it would only distract.
     answered = any(
         member["reachable"] and id != status["id"] for id, member in status["members"].items()
     )
     if status["health"] and status["in_touch"] and answered:
         text = f"this node is slow itself (health {status['health']}; 0 is well)"
-        cure = "Is the host busy, or its network bad?"
-        yield Trouble("slow", Severity.WARNING, text, cure)
+        yield Alarm(AlarmCode.NODE_SLOW, text)
 
 
 def _after(reached: int, needed: int) -> str:

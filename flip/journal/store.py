@@ -53,6 +53,7 @@ class About(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar target: the member that has it now.
     :ivar reason: why, in one word that stays the same when texts change.
     :ivar unserved: for how many seconds nobody had it, as far as this node can know.
+    :ivar code: of an alarm, as are `severity` and `subject`; see `flip.alarms`.
     """
 
     system: str | None = None
@@ -61,6 +62,9 @@ class About(msgspec.Struct, frozen=True, omit_defaults=True):
     target: str | None = None
     reason: str | None = None
     unserved: float | None = None
+    code: str | None = None
+    severity: str | None = None
+    subject: str | None = None
 
 
 NOTHING = About()

@@ -137,11 +137,7 @@ class Quarantine:
         """What an operator has to know, empty while this node is not kept out."""
         if self._cause is None:
             return ""
-        name = self._system.name
-        return (
-            f"{name}: {self._cause}, so others serve its data; {self._prospect()}."
-            f" Mend it, then type 'flip retry {name}'"
-        )
+        return f"{self._system.name}: {self._cause}, so others serve its data; {self._prospect()}"
 
     @property
     def lasts(self) -> bool:

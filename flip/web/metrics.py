@@ -19,10 +19,10 @@ from prometheus_client.core import (
 )
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
 
+from flip.alarms import Severity
 from flip.control.events import Follower
 from flip.control.moves import TAKEN
 from flip.control.parts import NodeParts
-from flip.control.troubles import Severity
 from flip.durations import BOUNDS, Durations
 from flip.journal.journal import Event
 from flip.membership.roster import State
@@ -152,6 +152,11 @@ def _node(status: Status) -> Iterator[Any]:
             word = severity.name.lower()
             told.add_metric([word], found[word])
     yield told
+    labels = ["code", "severity", "subject"]
+    active = GaugeMetricFamily("flip_alarm", "1 while the alarm is active.", labels=labels)
+    for trouble in status["troubles"]:
+        active.add_metric([trouble[label] for label in labels], 1)
+    yield active
 
 
 def _members(members: Mapping[str, Status]) -> Iterator[Any]:

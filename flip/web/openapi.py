@@ -19,6 +19,8 @@ class TroubleFields(TypedDict):
     severity: Literal["warning", "critical"]
     text: str
     cure: str | None
+    code: str
+    subject: str
 
 
 class StatusAnswer(NodeStatus):

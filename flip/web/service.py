@@ -17,6 +17,7 @@ from twisted.internet.interfaces import IAddress, IDelayedCall, IReactorTime
 from twisted.internet.protocol import ServerFactory
 from twisted.internet.tcp import Port
 
+from flip.alarms import AlarmCode
 from flip.config.values import Http
 from flip.control.parts import NodeParts
 from flip.errors import CannotListen
@@ -57,17 +58,16 @@ class WebService(Service):
         self._retry = None
         if self._http is None:
             return
-        alarms = self._running().chronicle.alarms
+        alarms = self._running().alarms
         try:
             self._door = self._listen(self._http)
         except CannotListen as error:
             text = f"this node cannot be read over HTTP: {error}"
-            if alarms.get("http") != text:
-                self._running().chronicle.alarm("http", text)
+            alarms.set(AlarmCode.HTTP_UNAVAILABLE, text)
             self._retry = self._reactor.callLater(RETRY, self._open)
         else:
             self._door.site.begin()
-            alarms.pop("http", None)
+            alarms.set(AlarmCode.HTTP_UNAVAILABLE, None)
 
     def _listen(self, http: Http) -> _Door:
         door = _Door(self._reactor, *self._site(http))
@@ -130,7 +130,7 @@ class WebService(Service):
         if self._retry is not None:
             self._retry.cancel()
             self._retry = None
-            self._running().chronicle.alarms.pop("http", None)
+            self._running().alarms.set(AlarmCode.HTTP_UNAVAILABLE, None)
         door, self._door = self._door, None
         return succeed(None) if door is None else door.close()
 

@@ -81,7 +81,7 @@ class AddressesCase(SynchronousTestCase):
             together=self.journal.batch,
             note=lambda kind, text: self.notes.append(kind),
             ended=lambda kind, text: self.notes.append(kind),
-            trouble=self.troubles.append,
+            trouble=lambda code, message, subject="": self.troubles.append(message),
         )
         hooks = {
             one.name: dict.fromkeys(("alive", "down", "verify"), ADDRESS)

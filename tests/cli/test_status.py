@@ -145,7 +145,7 @@ class ShowTests(SynchronousTestCase):
         lines = self.shown()
         assert_that(lines[0], starts_with("ALARM no quorum: this node reaches 1 of 3 servers"))
         alarm = " ".join(line.strip() for line in lines[: lines.index("")])
-        assert_that(alarm, ends_with("Only if they are off for good: flip confirm-down flip flip2"))
+        assert_that(alarm, ends_with("run 'flip confirm-down flip flip2' [no-quorum]"))
         assert_that(self.line("flip1 is"), contains_string("NOT IN TOUCH with a quorum 2 of 3"))
         words = self.words("flip  ")
         assert_that(words, equal_to("flip NOT REACHED - 33 s ago before: 192.168.0.1"))
@@ -157,7 +157,10 @@ class ShowTests(SynchronousTestCase):
 
     def test_passing(self) -> None:
         """What passes by itself is no alarm."""
-        assert_that(self.shown()[0], equal_to("WAIT flip2 has not answered this node for 7 s"))
+        assert_that(
+            self.shown()[0],
+            equal_to("WAIT flip2 has not answered this node for 7 s [node-unreachable]"),
+        )
 
     def test_alarms(self) -> None:
         """Alarms come before the tables, the journal's and bad health with them."""

@@ -96,7 +96,7 @@ class SurvivorTests(ClusterTestCase):
         confirm(world, "flip", "flip1")
         said = status(world["flip"].running_node.parts)
         text = "an operator confirmed that flip1 is off: it counts as down until it returns"
-        assert_that(said["alarms"], has_item(text))
+        assert_that([alarm["message"] for alarm in said["active_alarms"]], has_item(text))
         texts = [event["text"] for event in said["events"] if event["kind"] == "confirmed-down"]
         assert_that(texts, has_item("alice (as root) confirmed here that flip1 is off"))
         assert_that(said["members"]["flip1"]["state"], equal_to("down"))

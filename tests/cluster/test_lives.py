@@ -303,8 +303,8 @@ class DoubleTests(ClusterTestCase):
             del world.machines["twin"]
             world.run(SETTLING)
             self.expect(world, ALL_ACTIVE)
-            alarms = world["flip1"].running_node.parts.chronicle.alarms
-            assert_that(alarms["double"], starts_with("another process runs as flip1"))
+            (alarm,) = world["flip1"].running_node.parts.alarms.active()
+            assert_that(alarm.message, starts_with("another process runs as flip1"))
             rises = world["flip1"].running_node.parts.membership.own.record.incarnation
             world.run(30)
             assert_that(

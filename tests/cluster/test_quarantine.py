@@ -49,7 +49,7 @@ class HookTests(QuarantineCase):
         """Whoever serves well is left in peace."""
         world = self.broken()
         assert_that(self.moves(world, 20 * RETRY), equal_to(0))
-        (alarm,) = (world["flip1"].running_node.parts.keeper.systems["ip"].quarantine.alarm,)
+        (alarm,) = map(str, world["flip1"].running_node.parts.alarms.active())
         assert_that(alarm, contains_string("flip retry ip"))
 
     def test_some_data(self) -> None:

@@ -198,11 +198,3 @@ class ChronicleTests(SynchronousTestCase):
         self.membership.become(in_touch=False, settled=False)
         ((_, text),) = self.news()
         assert_that(text, contains_string("it waits for fresh answers"))
-
-    def test_alarm(self) -> None:
-        """An alarm is logged as critical, and stays for status."""
-        with capturedLogs() as logs:
-            self.chronicle.alarm("double", "two of me")
-        assert_that(logs[0]["log_level"], equal_to(LogLevel.critical))
-        assert_that(self.chronicle.alarms, equal_to({"double": "two of me"}))
-        assert_that(self.news(), equal_to([("double", "two of me")]))

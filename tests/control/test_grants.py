@@ -101,7 +101,7 @@ class GrantsTests(ClusterTestCase):
             has_item(
                 matches_regexp(
                     r"^ip: this node is granted nothing by flip2 \(silent for \d+ s\);"
-                    r" 2 of 3 voters are left, and 2 are needed$"
+                    r" 2 of 3 voters are left, and 2 are needed"
                 )
             ),
         )
@@ -147,7 +147,7 @@ class GrantsTests(ClusterTestCase):
         world.run(1)
         assert_that(
             ask(world, "flip")["alarms"],
-            has_item(contains_string(f"ip: {ONE} cannot be released; its lease is renewed")),
+            has_item(contains_string(f"ip: {ONE} cannot be released, so no other node")),
         )
 
     def test_down_fails_and_the_lease_ends(self) -> None:

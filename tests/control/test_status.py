@@ -123,8 +123,7 @@ class TroubleTests(ClusterTestCase):
         world.run(5)
         found = ask(world, "flip")
         assert_that(found["witness"]["reached"], equal_to(False))
-        text = "no witness answers: if a server dies now, there may be no quorum to take over"
-        assert_that(found["alarms"], equal_to([text]))
+        assert_that(found["active_alarms"], has_item(has_entries(code="witness-unreachable")))
         assert_that(found["in_touch"], equal_to(True))
 
     def test_no_witness(self) -> None:

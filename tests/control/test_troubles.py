@@ -8,6 +8,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to, starts_with
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.alarms import Alarm, AlarmCode
 from flip.control.troubles import Severity, headline, severity, troubles
 from tests.cli.test_status import MEMBER, STATUS
 from tests.cluster.case import ONE, TWO, ClusterTestCase
@@ -71,9 +72,12 @@ class ClusterTroubleTests(ClusterTestCase):
         (found,) = troubles(ask(world, "flip"))
         text = "flip1 is down. If one more server fails, nobody takes over its data"
         cure = "Start flip on flip1"
-        assert_that(found, equal_to(("down", Severity.WARNING, text, cure)))
+        assert_that(found, equal_to(("down", Severity.WARNING, text, cure, "node-down", "flip1")))
         plain = {"kind": "down", "severity": "warning", "text": text, "cure": cure}
-        assert_that(ask(world, "flip")["troubles"], equal_to([plain]))
+        assert_that(
+            ask(world, "flip")["troubles"],
+            equal_to([plain | {"code": "node-down", "subject": "flip1"}]),
+        )
 
     def test_served_by_nobody(self) -> None:
         """A hook that fails everywhere leaves a data point without a server."""
@@ -151,11 +155,24 @@ class AnswerTroubleTests(SynchronousTestCase):
         ip = self.status["systems"]["ip"]
         ip["failed"] = {"192.168.0.3": "alive: exit status 1", "192.168.0.4": "the same"}
         text = "ip: a hook fails here for 192.168.0.3 (of 2 that fail): alive: exit status 1"
-        assert_that(self.told(), equal_to([f"{text}. Mend it, then: flip retry"]))
+        assert_that(self.told(), equal_to([f"{text}. Fix the hook, then run 'flip retry'"]))
         self.status["alarms"] = ["ip: alive kept failing here, so others serve its data"]
         assert_that(self.told(), equal_to(self.status["alarms"]))
         ip["check"] = {"fit": False, "for": 3.0, "reason": "refused"}
         assert_that(self.told()[0], contains_string("health check fails on this server: refused"))
+
+    def test_codes_decide(self) -> None:
+        """Severity and suppression follow from the code, whatever the message says."""
+        alarms = [
+            Alarm(AlarmCode.RELEASE_FAILED, "the hook said: may be served TWICE"),
+            Alarm(AlarmCode.LEASE_EXPIRED, "x"),
+            Alarm(AlarmCode.NODE_REMOVED, "y"),
+        ]
+        self.status |= {"in_touch": False, "active_alarms": [one.plain() for one in alarms]}
+        found = [(one.code, one.severity) for one in troubles(self.status)]
+        assert_that(
+            found, equal_to([("lease-expired", 2), ("release-failed", 1), ("node-removed", 1)])
+        )
 
     def test_outcast(self) -> None:
         """Who was taken out is not told to take all others for dead."""

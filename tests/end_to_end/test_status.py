@@ -42,7 +42,7 @@ class LostQuorumTests(DaemonTestCase):
         assert_that(told.returncode, equal_to(0))
         text = " ".join(told.stdout.split())
         assert_that(text, starts_with("ALARM no quorum: this node reaches 1 of 3 servers"))
-        assert_that(text, contains_string("flip confirm-down flip1 flip2"))
+        assert_that(" ".join(text.split()), contains_string("flip confirm-down flip1 flip2"))
         for id in ("flip1", "flip2"):
             (line,) = (line for line in told.stdout.splitlines() if line.startswith(f"{id} "))
             assert_that(line, contains_string("NOT REACHED"))

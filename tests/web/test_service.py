@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config.values import Http
 from flip.errors import CannotListen
 from flip.web.service import MOST_NEW, REST, RETRY, WINDOW, WebService
+from tests.alarms import Alarms
 from tests.web.asking import Client, get
 
 ROOT = Path(__file__).parent.parent.parent
@@ -47,11 +48,9 @@ class WebServiceTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.reactor = PortReactor()
-        self.told: list[str] = []
-        self.alarms: dict[str, str] = {}
-        chronicle = SimpleNamespace(alarms=self.alarms, alarm=self.alarm)
+        self.alarms = Alarms()
         self.parts: Any = SimpleNamespace(
-            chronicle=chronicle, config=SimpleNamespace(id="flip"), membership=SimpleNamespace()
+            alarms=self.alarms, config=SimpleNamespace(id="flip"), membership=SimpleNamespace()
         )
         self.following: list[object] = []
         self.parts.events = SimpleNamespace(follow=self.follow)
@@ -61,10 +60,6 @@ class WebServiceTests(SynchronousTestCase):
         """As `EventLog.follow`."""
         self.following.append(observer)
         return SimpleNamespace(stop=lambda: self.following.remove(observer))
-
-    def alarm(self, kind: str, text: str) -> None:
-        self.alarms[kind] = text
-        self.told.append(text)
 
     def service(self, http: Http | None) -> WebService:
         service = WebService(self.reactor, http, lambda: self.parts)
@@ -87,8 +82,7 @@ class WebServiceTests(SynchronousTestCase):
         self.reactor.taken.add(HERE.place)
         self.service(HERE)
         self.reactor.pump([RETRY] * 3)
-        assert_that(len(self.told), equal_to(1))
-        assert_that(self.alarms["http"], contains_string("port 2280"))
+        assert_that(self.alarms["http-unavailable"], contains_string("port 2280"))
         self.reactor.taken.clear()
         self.reactor.advance(RETRY)
         assert_that(self.alarms, empty())

@@ -1,0 +1,146 @@
+"""The catalog of alarms: each has a stable code, a severity and a remedy.
+
+Codes are a public interface, listed in docs/troubleshooting.md. Messages and remedies are prose:
+they may change, and no logic may depend on them.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import NamedTuple, Protocol, TypedDict
+
+
+class Severity(enum.IntEnum):
+    """The urgency of an alarm; the values are the exit statuses of monitoring plugins."""
+
+    OK = 0
+    WARNING = 1  # an operator must act, but all data points are served
+    CRITICAL = 2  # a data point is not served or is at risk, or failover is impossible
+
+
+WARNING, CRITICAL = Severity.WARNING, Severity.CRITICAL
+
+
+class AlarmCode(enum.StrEnum):
+    """A kind of alarm.
+
+    :ivar remedy: the default action; None if the condition clears without one.
+    """
+
+    severity: Severity
+    remedy: str | None
+
+    def __new__(
+        cls, code: str, severity: Severity = WARNING, remedy: str | None = None
+    ) -> AlarmCode:
+        member = str.__new__(cls, code)
+        member._value_, member.severity, member.remedy = code, severity, remedy
+        return member
+
+    # Membership
+    STARTING = "starting", WARNING, None
+    STOPPING = "stopping", WARNING, None
+    NO_QUORUM = "no-quorum", CRITICAL, None
+    NOT_READY = "not-ready", WARNING, "If this persists, check that TCP is open between the nodes"
+    NODE_DOWN = "node-down", WARNING, "Start flip on that node"
+    NODE_STOPPED = "node-stopped", WARNING, "Start flip on that node"
+    NODE_UNREACHABLE = "node-unreachable", WARNING, None
+    NODE_CONFIRMED_DOWN = "node-confirmed-down", WARNING, "Restart that node, or remove it"
+    SYNC_FAILED = "sync-failed", WARNING, "Open TCP on the same port as UDP"
+    WITNESS_UNREACHABLE = "witness-unreachable", WARNING, "Check that this node can ping it"
+    DUPLICATE_ID = "duplicate-id", WARNING, "Give every node its own ID and address"
+
+    # This host
+    NODE_SLOW = "node-slow", WARNING, "Check the load and the network of this host"
+    REALTIME_DENIED = "realtime-denied", WARNING, "Grant the permission, or unset 'realtime'"
+    HTTP_UNAVAILABLE = "http-unavailable", WARNING, "Free the port, or change 'http.listen'"
+    STATE_UNWRITABLE = "state-unwritable", WARNING, "Check the disk of the state directory"
+    GRANTS_UNWRITABLE = "grants-unwritable", WARNING, "Check the disk of the state directory"
+
+    # Configuration
+    CONFIG_MISMATCH = "config-mismatch", WARNING, "Deploy the same file on all nodes and reload"
+    CONFIG_UNCOMMITTED = "config-uncommitted", WARNING, "Apply the edit, or undo it"
+    REVISION_UNUSABLE = "revision-unusable", WARNING, "Fix the cause on this host"
+    NODE_REMOVED = "node-removed", WARNING, "It no longer serves anything; stop it"
+    NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a member, then 'flip join' here"
+    JOIN_INCOMPLETE = "join-incomplete", WARNING, "Check that UDP and TCP reach the other nodes"
+
+    # Data points
+    UNSERVED = "unserved", CRITICAL, "See FAILED and WAITING in 'flip status' on each node"
+    SPLIT_BRAIN = "split-brain", WARNING, "Restore the network between them; one then releases"
+    CHECK_FAILED = "check-failed", WARNING, "Fix the service that it checks"
+    NOT_ELIGIBLE = "not-eligible", WARNING, "Fix the cause on this host"
+    NO_HEALTHY_NODE = "no-healthy-node", WARNING, "Fix the service, or its health check"
+    HOOK_FAILED = "hook-failed", WARNING, "Fix the hook, then run 'flip retry'"
+    QUARANTINED = "quarantined", WARNING, "Fix the cause, then run 'flip retry'"
+    RELEASE_FAILED = "release-failed", WARNING, "Fix the down hook, then run 'flip retry'"
+
+    # Addresses
+    KERNEL_UNAVAILABLE = "kernel-unavailable", WARNING, "Run 'flip check' as the daemon's user"
+    ADDRESS_NOT_RENEWED = "address-not-renewed", WARNING, "Check the interface"
+    ADDRESS_UNMANAGED = "address-unmanaged", WARNING, "Keep VIPs out of the host's network setup"
+    ROUTE_FAILED = "route-failed", WARNING, "Correct 'routes' or 'rules', or the host's network"
+
+    # Exclusive systems
+    LEASE_EXPIRED = "lease-expired", CRITICAL, "Stop the resource on this host immediately"
+    VOTERS_UNREACHABLE = "voters-unreachable", WARNING, "Start them, or restore the network"
+    VOTER_HOLD_DOWN = "voter-hold-down", WARNING, "Wait until that time has passed"
+    GUARD_UNAVAILABLE = "guard-unavailable", WARNING, "Check the memory and load of this host"
+
+    UNCLASSIFIED = "unclassified", WARNING, ""  # reported by a version that has no codes
+
+
+class AlarmFields(TypedDict):
+    """An alarm in JSON. A newer node may report a code that this version does not know."""
+
+    code: str
+    severity: str
+    subject: str
+    system: str | None
+    message: str
+    remedy: str | None
+
+
+class Alarm(NamedTuple):
+    """A condition that needs an operator; its code and subject identify it.
+
+    :ivar subject: a node ID, a system, or ``SYSTEM/DATA``; empty for this node as a whole.
+    :ivar system: the affected system, if there is exactly one.
+    :ivar action: replaces the code's remedy, for example to give an exact command.
+    """
+
+    code: AlarmCode
+    message: str
+    subject: str = ""
+    system: str | None = None
+    action: str | None = None
+
+    @property
+    def remedy(self) -> str | None:
+        """The action to take; None if the condition clears without one."""
+        return self.code.remedy if self.action is None else self.action
+
+    def __str__(self) -> str:
+        return with_remedy(self.message, self.remedy)
+
+    def plain(self) -> AlarmFields:
+        """Return the JSON representation."""
+        return {
+            "code": self.code.value,
+            "severity": self.code.severity.name.lower(),
+            "subject": self.subject,
+            "system": self.system,
+            "message": self.message,
+            "remedy": self.remedy,
+        }
+
+
+class ReportAlarm(Protocol):
+    """A callback that raises an alarm, or clears it if `message` is None."""
+
+    def __call__(self, code: AlarmCode, message: str | None, subject: str = "") -> None: ...
+
+
+def with_remedy(message: str, remedy: str | None) -> str:
+    """Join a message and its remedy into one line."""
+    return f"{message.removesuffix('.')}. {remedy}" if remedy else message
