@@ -35,6 +35,7 @@ from flip.control.commands import commands
 from flip.control.server import ControlService
 from flip.control.whereabouts import directories
 from flip.errors import FlipError
+from flip.escaping import escape_text
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import Journal
@@ -107,7 +108,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
     try:
         loaded, page = start(options["config"], options["id"], lambda: secrets.token_hex(8))
     except FlipError as error:
-        print(error, file=sys.stderr)
+        print(escape_text(str(error)), file=sys.stderr)
         raise SystemExit(BAD_CONFIGURATION) from None
     log.set_level(loaded.config.log_level)
     output = Output()

@@ -29,6 +29,7 @@ BASE = {
     "flip.descriptors",
     "flip.durations",
     "flip.errors",
+    "flip.escaping",
     "flip.log",
     "flip.version",
 }
@@ -44,6 +45,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.descriptors": set(),
     "flip.durations": set(),
     "flip.errors": set(),
+    "flip.escaping": set(),
     "flip.log": set(),
     "flip.version": set(),
     "flip.config": set(),

@@ -19,6 +19,7 @@ from twisted.internet.interfaces import (
 )
 from twisted.internet.protocol import Protocol
 from twisted.python.failure import Failure
+from twisted.web._newclient import ParseError
 from twisted.web.client import URI, Agent, BrowserLikePolicyForHTTPS, ResponseFailed
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory, IResponse
@@ -28,6 +29,7 @@ import flip
 from flip.checks.deadline import within
 from flip.checks.tcp import described, endpoint, quiet
 from flip.config import Check
+from flip.config.redaction import redact_urls
 from flip.errors import CheckFailed
 
 LONGEST_BODY = 65536  # bytes that are read, to leave the connection in good manners
@@ -43,6 +45,7 @@ class HttpProbe:
     def __init__(self, reactor: Any, check: Check) -> None:
         self._reactor = reactor
         self._check = check
+        self._redacted_url = redact_urls(check.target)
         self._agent = Agent.usingEndpointFactory(
             reactor, _Endpoints(reactor, FAREWELL * check.timeout)
         )
@@ -59,15 +62,21 @@ class HttpProbe:
         response.deliverBody(_Ignored())
         if response.code != self._check.expect:
             answer = f"answered {response.code}, not {self._check.expect}"
-            raise CheckFailed(f"{self._check.target}: {answer}")
+            raise CheckFailed(f"{self._redacted_url}: {answer}")
 
     def _failed(self, failure: Failure) -> None:
         if failure.check(ResponseFailed):
             reasons = cast(ResponseFailed, failure.value).reasons
-            reason = "; ".join(one.getErrorMessage().rstrip(".") for one in reasons)
+            reason = "; ".join(map(_reason, reasons))
         else:
             reason = described(failure)
-        raise CheckFailed(f"{self._check.target}: {reason}")
+        raise CheckFailed(f"{self._redacted_url}: {reason}")
+
+
+def _reason(failure: Failure) -> str:
+    if failure.check(ParseError):  # its message quotes the response, which may echo the URL
+        return "the response is not valid HTTP"
+    return failure.getErrorMessage().rstrip(".")
 
 
 @implementer(IAgentEndpointFactory)

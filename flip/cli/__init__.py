@@ -8,9 +8,12 @@ import io
 import os
 import sys
 from collections.abc import Sequence
+from typing import NoReturn
 
 import flip
+from flip.cli.streams import escaped_output
 from flip.errors import FlipError
+from flip.escaping import escape_text
 
 # Each command and its module in this package, in the order of the help.
 COMMANDS = {
@@ -80,20 +83,28 @@ def _run(argv: Sequence[str] | None) -> int:
         if args.run is None:
             parser.print_help()
             return 0
-        code: int = args.run(args)
+        with escaped_output():
+            code: int = args.run(args)
     except SystemExit as end:  # argparse's, and that of a bad configuration
         if args.command == "health" and end.code == MISTYPED:
             return UNKNOWN
         return end.code if isinstance(end.code, int) else 0
     except FlipError as error:
-        print(f"flip {args.command}: {error}", file=sys.stderr)
+        print(escape_text(f"flip {args.command}: {error}"), file=sys.stderr)
         return FAILED
     return code
 
 
+class _Parser(argparse.ArgumentParser):
+    """Escapes the arguments that an error quotes; argparse may colour the rest of its output."""
+
+    def error(self, message: str) -> NoReturn:
+        super().error(escape_text(message))
+
+
 def command_line() -> argparse.ArgumentParser:
     """What may be typed."""
-    parser = argparse.ArgumentParser(
+    parser = _Parser(
         prog="flip",
         description="Keeps every data point of a cluster on exactly the node that should have it.",
         epilog="A node is run by twistd: twistd -n flip -c FILE",

@@ -10,6 +10,7 @@ from typing import Any
 from flip.cli.arguments import BAD_CONFIGURATION, add_node, control_socket, load_json
 from flip.cli.page import when
 from flip.errors import ControlUnavailable
+from flip.escaping import escape_line
 
 REFUSED, UNKNOWN, OVERTAKEN = 1, 3, 4
 SUMMED_UP = 4  # changes of a revision, in its line
@@ -163,6 +164,7 @@ def _explain(answer: dict[str, Any]) -> None:
 
 
 def show(args: argparse.Namespace) -> int:
+    from flip.config.places import printable
     from flip.control.client import request
 
     if args.history:
@@ -174,7 +176,8 @@ def show(args: argparse.Namespace) -> int:
         file, number = answer["file"], answer["revision"]
         own = "no revision yet: each server goes by its own file"
         print(f"# revision {number}" if number else f"# {own}", file=sys.stderr)
-    print(json.dumps(file, indent=2, ensure_ascii=False))
+    for line in json.dumps(file, indent=2, ensure_ascii=False).split("\n"):
+        print(printable(line))  # JSON's own escapes, so that the output can be applied again
     return 0
 
 
@@ -192,7 +195,8 @@ def _list(revisions: list[dict[str, Any]]) -> int:
 
     for one in revisions:
         learnt = when(one["time"], "%Y-%m-%d %H:%M:%S")
-        print(f"{one['number']:>4}  {learnt}  {few(one['changes'], SUMMED_UP) or 'nothing'}")
+        changes = escape_line(few(one["changes"], SUMMED_UP))
+        print(f"{one['number']:>4}  {learnt}  {changes or 'nothing'}")
     if not revisions:
         print("No revision yet: each server goes by its own file.", file=sys.stderr)
     return 0
@@ -202,15 +206,15 @@ def _describe(answer: dict[str, Any]) -> None:
     from flip.log import few
 
     for change in answer["changes"]:
-        print(change)
+        print(escape_line(change))
     for doubt in answer.get("doubts", ()):
-        print(f"warning: {doubt}")
+        print(f"warning: {escape_line(doubt)}")
     ways: dict[tuple[str, str | None, str | None], list[str]] = {}
     for one in answer["moves"]:
         ways.setdefault((one["system"], one["source"], one["target"]), []).append(one["datum"])
     for (system, source, target), data in ways.items():
         way = f"{source or 'nobody'} to {target or 'nobody'}"
-        print(f"{system}: {few(data, 5)} ({len(data)}): from {way}")
+        print(f"{system}: {escape_line(few(data, 5))} ({len(data)}): from {way}")
     if not answer["moves"]:
         print("No data point moves.")
 

@@ -9,6 +9,7 @@ import sys
 from typing import TYPE_CHECKING, Any, TextIO
 
 from flip.cli.page import Cell, Page
+from flip.cli.streams import unescaped
 
 if TYPE_CHECKING:
     from flip.demo.audience import Moment
@@ -50,7 +51,7 @@ class Screen:
     """Tells the story on a terminal, or as plain text."""
 
     def __init__(self, file: TextIO) -> None:
-        self._file = file
+        self._file = unescaped(file)
         self._page = Page(file)
         self._live = file.isatty() and os.environ.get("TERM", "dumb") != "dumb"
         self._is_waiting = False

@@ -10,6 +10,9 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import NamedTuple, TextIO
 
+from flip.cli.streams import unescaped
+from flip.escaping import escape_line
+
 NARROWEST = 8  # columns that a table's column keeps when it is cut
 GAP = "  "
 HOME, CLEAR_LINE, CLEAR_REST = "\x1b[H", "\x1b[K", "\x1b[J"  # as all terminals have it
@@ -35,7 +38,7 @@ class Page:
 
     def __init__(self, file: TextIO | None = None) -> None:
         # Also None, where there is no output at all (`>&-`): print then prints nothing.
-        self._file = sys.stdout if file is None else file
+        self._file = unescaped(sys.stdout if file is None else file)
         terminal = self._file is not None and self._file.isatty()
         self._styled = terminal and os.environ.get("TERM", "dumb") != "dumb"
         self.width = shutil.get_terminal_size().columns
@@ -121,10 +124,7 @@ def _total(widths: Sequence[int]) -> int:
 def _printable(cell: Cell | str) -> Cell:
     """Without anything that could move the cursor or break the line: hooks print what they like."""
     cell = Cell(cell) if isinstance(cell, str) else cell
-    if cell.text.isprintable():
-        return cell
-    text = "".join(char if char.isprintable() else repr(char)[1:-1] for char in cell.text)
-    return cell._replace(text=text)
+    return cell if cell.text.isprintable() else cell._replace(text=escape_line(cell.text))
 
 
 def _cut(text: str, width: int) -> str:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from flip.cli.streams import unescaped
 from flip.simulation.observer import WorldObserver
 
 if TYPE_CHECKING:
@@ -44,7 +46,7 @@ def _bar(unit: str, silent: bool) -> Iterator[Progress]:
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
-    console = Console(stderr=True)
+    console = Console(file=unescaped(sys.stderr), stderr=True)
     columns = BarColumn(), MofNCompleteColumn(), unit, TimeRemainingColumn()
     silent = silent or not console.is_terminal
     bar = Progress(*columns, console=console, transient=True, disable=silent)

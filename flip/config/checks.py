@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
-from urllib.parse import SplitResult, quote, urlsplit, urlunsplit
+from urllib.parse import quote, urlsplit
 
 from flip.config.parts import Parts, Section
 from flip.config.places import Misfit, shown
@@ -163,7 +163,7 @@ def _faults(parts: Parts, path: tuple[str, ...], given: Section) -> Iterator[Mis
     if "http" in given:
         reason = _unusable(given["http"])
         if reason:
-            yield Misfit((*path, "http"), f"{reason}: {shown(given['http'])}")
+            yield Misfit((*path, "http"), reason)
 
 
 def _answer(path: tuple[str, ...], given: Section, kind: str) -> Iterator[Misfit]:
@@ -183,29 +183,30 @@ def _answer(path: tuple[str, ...], given: Section, kind: str) -> Iterator[Misfit
 
 
 def _unusable(url: str) -> str:
-    """What is wrong with a URL, if anything."""
+    """Return the problem with a URL, if any, without quoting parts that may be secret."""
     try:
         parts = urlsplit(url)
         port = parts.port
-    except ValueError as error:
-        return str(error)
+    except ValueError:
+        return f"expected a valid host (an IPv6 address in brackets) and a port from 1 to {PORTS}"
     strange = next((sign for sign in url if not "!" <= sign <= "~"), None)
     if strange is not None:
         what = "blank" if strange == " " else shown(strange)
-        return f"a URL has no {what} in it; write {shown(_quoted(parts))}"
+        return f"a URL has no {what} in it; {_replacement(strange, parts.hostname or '')}"
     if not parts.hostname:
         return "this URL names no host"
     if port == 0:
         return f"expected a port from 1 to {PORTS}"
     if parts.username is not None:
-        return "a URL with a password in it would be written to logs; check with a hook instead"
+        return "a URL with a password in it is not supported; check with a hook instead"
     return ""
 
 
-def _quoted(parts: SplitResult) -> str:
-    """A URL as it has to be written."""
-    host = parts.netloc.strip()
-    with suppress(UnicodeError):  # it is no name in any alphabet
-        host = host.encode("idna").decode("ascii")
-    path, query, fragment = (quote(part, safe="!$%&'()*+,;=:@/?~") for part in parts[2:])
-    return urlunsplit((parts.scheme, host, path, query, fragment))
+def _replacement(character: str, host: str) -> str:
+    """Say how to write a character that is not allowed in a URL."""
+    if character.lower() in host and not character.isascii():
+        with suppress(UnicodeError):  # not a valid international name either
+            return f"write the host as {shown(host.encode('idna').decode('ascii'))}"
+    if character in host or not character.isprintable():
+        return "remove it"
+    return f"write {shown(quote(character))} instead"

@@ -18,6 +18,7 @@ from flip.config import data_doubts
 from flip.config.address_words import sweep
 from flip.config.known_keys import everybody_knows
 from flip.config.places import JsonPath, Misfit, shown
+from flip.config.redaction import redact_urls
 from flip.config.values import Config, Problem, System
 from flip.config.vocabulary import ONE_OWNER
 
@@ -247,7 +248,7 @@ def paths(config: Config, host: Host) -> Iterator[Misfit]:
         if system.check is not None and system.check.kind == "run":
             given.append((("cluster", "system", name, "check", "run"), f"/{system.check.target}"))
     for path, text in given:
-        found = _EXPANDED.search(text)
+        found = _EXPANDED.search(redact_urls(text))
         if found:
             cure = "write the whole path"
             if path[0] in own:

@@ -134,7 +134,9 @@ def _repeated(path: JsonPath, value: list[Any]) -> Iterator[Misfit]:
 
 def _found(path: JsonPath, value: Any) -> str:
     """The value, if it is no secret."""
-    if path[:1] != ("key",):
+    # A check's URL may hold a token, also if it is malformed or in the wrong setting.
+    url = "check" in path and isinstance(value, str) and any(char in value for char in "/?@")
+    if path[:1] != ("key",) and not url:
         return shown(value)
     if isinstance(value, str):
         return "this text" if value else '""'

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from json import JSONDecodeError
 
 from flip.config.encoding import TEXT
+from flip.config.redaction import URL_IN_JSON
 from flip.config.values import Problem
 
 EXCERPT = 100  # characters of a line that are shown
@@ -273,8 +274,8 @@ def _code(sign: str) -> str:
 
 
 def _excerpt(text: str, position: int) -> str:
-    """The line, without the key, and a mark under the place."""
-    shown = _SECRET.sub(_mask, text)
+    """The line, without the key or secrets in URLs, and a mark under the place."""
+    shown = URL_IN_JSON.sub(_mask, _SECRET.sub(_mask, text))
     start = shown.rfind("\n", 0, position) + 1
     end = shown.find("\n", position)
     line = shown[start : len(shown) if end < 0 else end]

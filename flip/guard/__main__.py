@@ -83,8 +83,10 @@ def _be_ordinary(niceness: int, limits: tuple[int, int]) -> None:
 
 def _say(node: str, text: str) -> None:
     """Write to standard error, by a thread: whoever reads that, or a disk, may stand still."""
+    from flip.escaping import escape_text
+
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S%z")
-    for line in text.splitlines():
+    for line in escape_text(text).splitlines():
         _errors().put(f"{stamp} [flip-guard {node}] {line}\n")
 
 

@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from constantly import NamedConstant
 from twisted.logger import LogEvent, LogLevel, eventAsText
 
+from flip.escaping import escape_text
+
 # Those of syslog, which journald reads at the beginning of a line: "<3>".
 SEVERITIES = {
     LogLevel.debug: 7,
@@ -17,6 +19,8 @@ SEVERITIES = {
     LogLevel.error: 3,
     LogLevel.critical: 2,
 }
+# Fields from which observers, including legacy ones, build a text instead of from `log_format`.
+_TEXT_FIELDS = {"log_failure", "log_flattened", "log_text", "failure", "format", "message", "why"}
 
 
 def as_object(event: LogEvent) -> str:
@@ -31,6 +35,23 @@ def as_object(event: LogEvent) -> str:
         "text": text,
     }
     return f"{json.dumps(fields)}\n"
+
+
+def escaped(event: LogEvent) -> LogEvent:
+    """Copy an event for an observer that formats it itself, escaping unprintable characters.
+
+    They can be in any nested value or in a traceback, so such an event is formatted here.
+    """
+    text = eventAsText(event, includeTimestamp=False, includeSystem=False)
+    safe = escape_text(text)
+    if safe == text:
+        return dict(event)
+    fields = {
+        name: escape_text(value) if type(value) is str else value
+        for name, value in event.items()
+        if name not in _TEXT_FIELDS
+    }
+    return fields | {"log_format": safe.replace("{", "{{").replace("}", "}}")}
 
 
 def with_severity(text: str, event: LogEvent) -> str:

@@ -29,7 +29,8 @@ from twisted.logger import (
 from twisted.python import logfile
 from zope.interface import implementer
 
-from flip.process.lines import as_object, is_journal, with_severity
+from flip.escaping import escape_text
+from flip.process.lines import as_object, escaped, is_journal, with_severity
 from flip.process.sinks import LogFile, SharedStream
 from flip.process.spool import Spool
 
@@ -98,7 +99,7 @@ class Output:
                 return self._written(observer, stream, file.encoding, journal=journal)
         # Somebody else's: even what it does with an event may take for ever.
         publisher = LogPublisher(observer)  # takes care of its exceptions
-        return self._add(Spool(partial(_publish, publisher), _gap), _encodable)
+        return self._add(Spool(partial(_publish, publisher), _gap), escaped)
 
     def _written(
         self,
@@ -114,8 +115,8 @@ class Output:
             sink.write("".join(lines).encode(encoding, "backslashreplace"))
 
         def made(event: LogEvent) -> str:
-            text = as_object(event) if self.json else observer.formatEvent(event)
-            return with_severity(text, event) if text and journal else text or ""
+            text = as_object(event) if self.json else escape_text(observer.formatEvent(event) or "")
+            return with_severity(text, event) if text and journal else text
 
         self.files.append(sink)
         return self._add(Spool(write, lambda *gap: made(_gap(*gap))), made)
@@ -139,14 +140,6 @@ class _Spooled(Generic[T]):
         item = self._make(event)
         if item:
             self._spool.put(item)
-
-
-def _encodable(event: LogEvent) -> LogEvent:
-    """The same event without signs that are no text, for which syslog would drop the line."""
-    return {
-        name: value.encode("utf-8", "backslashreplace").decode() if type(value) is str else value
-        for name, value in event.items()
-    }
 
 
 def _publish(publisher: LogPublisher, events: Sequence[LogEvent]) -> None:

@@ -41,6 +41,8 @@ def find_hook(hook: str, *, base: Path, hook_dir: Path | None, path: str) -> Hoo
         refused.append(f"{place} {reason}")
         if meant and os.path.isfile(place):
             break
+    if "://" in hook:  # not quoted, because a URL may contain a token
+        raise HookNotFound("Give the name or path of a program, not a URL or a command line.")
     raise HookNotFound(f"{hook!r}: {'; '.join(refused) or 'no file can have this name'}.")
 
 

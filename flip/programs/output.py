@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
+from flip.escaping import escape_line
+
 STDOUT, STDERR = 1, 2
 CHUNK = 65536  # bytes per read: what a pipe holds on Linux
 FREE_BYTES = 1 << 20  # read as fast as they come; what follows is read at leisure
@@ -104,5 +106,4 @@ class Lines:
 
 def _readable(line: bytes) -> str:
     """Text that cannot move a terminal's cursor or forge a line of the log."""
-    text = line.decode("utf-8", "backslashreplace")
-    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
+    return escape_line(line.decode("utf-8", "backslashreplace"))

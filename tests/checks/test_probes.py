@@ -307,7 +307,18 @@ class HttpTests(ProbeCase):
         self.connect()
         self.protocol.dataReceived(b"SSH-2.0-OpenSSH_9.2\r\n\r\n")
         self.protocol.connectionLost(Failure(ConnectionDone()))
-        assert_that(self.reason(look), contains_string("http://127.0.0.1:8080/health?a=b: "))
+        assert_that(self.reason(look), contains_string("http://127.0.0.1:8080/...: "))
+
+    def test_url_is_redacted(self) -> None:
+        """A failure names neither path nor query, even if the service echoes the request."""
+        for response, reason in (
+            (b"HTTP/1.1 403 Forbidden", "answered 403, not 200"),
+            (b"GET /health?a=b HTTP/1.1", "the response is not valid HTTP"),
+        ):
+            look = self.look()
+            self.connect()
+            self.protocol.dataReceived(response + b"\r\n\r\n")
+            assert_that(self.reason(look), equal_to(f"http://127.0.0.1:8080/...: {reason}"))
 
     def test_endless_body(self) -> None:
         """A body is read for good manners only, and not for ever."""

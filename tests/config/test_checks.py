@@ -115,14 +115,14 @@ class CheckTests(ConfigurationCase):
             ("ftp://a/", "expected a URL"),
             ("http://", "this URL names no host"),
             ("http:///path", "this URL names no host"),
-            ("http://a:99999/", "Port out of range"),
+            ("http://a:99999/", "expected a valid host"),
             ("http://a:0/", "expected a port from 1"),
             ("http://me:secret@a/", "a URL with a password"),
-            ("http://[::1/", "Invalid IPv6 URL"),
-            ("http://a/b c", 'a URL has no blank in it; write "http://a/b%20c"'),
-            ("http://a/b%20ü?c=ü", 'a URL has no "ü" in it; write "http://a/b%20%C3%BC?c=%C3%BC"'),
-            ("http://bücher.example:80/", 'a URL has no "ü" in it; write "http://xn--bcher-kva.'),
-            ("http://a/\n", 'a URL has no "\\n" in it; write "http://a/"'),
+            ("http://[::1/", "expected a valid host"),
+            ("http://a/b c", 'a URL has no blank in it; write "%20" instead'),
+            ("http://a/b%20ü?c=ü", 'a URL has no "ü" in it; write "%C3%BC" instead'),
+            ("http://bücher.example:80/", 'a URL has no "ü" in it; write the host as "xn--bcher'),
+            ("http://a/\n", 'a URL has no "\\n" in it; remove it'),
         ):
             self.check(http=bad)
             (problem,) = self.problems()

@@ -267,6 +267,17 @@ class WatchTests(GuardTestCase):
         self.assertIn("ip: down a b says: bye", said)
         self.assertIn("ip: down a b done in", said)
 
+    def test_escapes_its_log(self) -> None:
+        """Its own log lines escape control characters in a data point."""
+        point = ("ip", "a\x1b[2J")
+        down = HookCall(self.call("down", DONE).hook, "down", *point, "{}", "me", LIMIT, point[1:])
+        self.send(Arm(((point, now() + LIMIT),), (down,)), GuardPing(1))
+        self.until(GuardPong)
+        self.lose()
+        self.process.wait(LIMIT)
+        self.assertIn(r"a\x1b[2J", self.errors.read_text())
+        self.assertNotIn("\x1b", self.errors.read_text())
+
     def test_errors_stand_still(self) -> None:
         """Nobody reads what it says when the daemon is gone: it lets go, and ends."""
         self.errors = self.directory / "stuck"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import json
 import os
 import sys
 import threading
@@ -16,18 +17,22 @@ from hamcrest import assert_that, contains_string, equal_to, has_length
 from twisted.logger import (
     FilteringLogObserver,
     ILogObserver,
+    LegacyLogObserverWrapper,
     LogBeginner,
     Logger,
     LogPublisher,
     textFileLogObserver,
 )
+from twisted.python.failure import Failure
 from twisted.python.logfile import LogFile
+from twisted.python.syslog import SyslogObserver
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.process.output import Output
 from flip.process.spool import LIMIT
 
 LONG = 30.0  # seconds that nothing here takes
+CONTROLS = "{x}\x1b[2J\x9b\r\0"
 
 
 class OutputTests(SynchronousTestCase):
@@ -114,6 +119,46 @@ class OutputTests(SynchronousTestCase):
         goes_on.set()
         self.output.finish()
         assert_that([event["log_format"] for event in events], equal_to(["one", "\\udcff"]))
+
+    def log_controls(self) -> None:
+        """Log control characters in a string, in an object and in a traceback."""
+        self.log.info("{name} {path}", name=CONTROLS, path=Path(CONTROLS))
+        self.log.failure("failed", Failure(ValueError(CONTROLS)))
+        self.output.finish()
+
+    def assert_escaped(self, text: str) -> None:
+        assert_that(text.count(r"{x}\x1b[2J\x9b\r\x00"), equal_to(3), text)
+        assert_that(text.replace("\n", "").replace("\t", "").isprintable(), repr(text))
+
+    def test_controls_in_stream(self) -> None:
+        there = self.standard_output("utf-8")
+        self.begin(lambda: textFileLogObserver(sys.stdout))
+        self.log_controls()
+        self.assert_escaped(os.read(there, 4096).decode())
+
+    def test_controls_in_syslog(self) -> None:
+        lines = []
+        self.patch(SyslogObserver, "openlog", lambda *_: None)
+        self.patch(SyslogObserver, "syslog", lambda _, priority, line: lines.append(line))
+        self.begin(lambda: LegacyLogObserverWrapper(SyslogObserver("flip").emit))
+        self.log_controls()
+        self.assert_escaped("\n".join(lines))
+
+    def test_controls_in_other_observers(self) -> None:
+        file = io.StringIO()
+        self.begin(lambda: FilteringLogObserver(textFileLogObserver(file), []))
+        self.log_controls()
+        self.assert_escaped(file.getvalue())
+
+    def test_controls_in_json(self) -> None:
+        """JSON has its own escapes, so programs get the exact text."""
+        there = self.standard_output("utf-8")
+        self.output.json = True
+        self.begin(lambda: textFileLogObserver(sys.stdout))
+        self.log_controls()
+        line = os.read(there, 4096).decode().split("\n")[0]
+        assert_that(line.isprintable())
+        assert_that(json.loads(line)["text"], equal_to(f"{CONTROLS} {CONTROLS}"))
 
     def test_twist(self) -> None:
         """It starts the services before the log."""

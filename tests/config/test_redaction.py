@@ -1,0 +1,54 @@
+"""Secrets in the URL of a health check stay out of messages."""
+
+from hamcrest import assert_that, contains_string, equal_to, not_
+
+from flip.config.redaction import redact_urls
+from tests.cli.case import CommandCase
+
+TOKEN = "Zq81"
+
+
+class RedactionTests(CommandCase):
+    """`redact_urls`, and the errors of `flip check`."""
+
+    def assert_refused_without_token(self):
+        assert_that(self.flip("check", "-c", str(self.path), "--id", "flip"), equal_to(2))
+        assert_that(self.out.getvalue() + self.err.getvalue(), not_(contains_string(TOKEN)))
+
+    def test_parts(self):
+        """Only the scheme, host and port remain."""
+        for url, redacted in (
+            ("http://a:81", "http://a:81"),
+            ("http://a/", "http://a/"),
+            (f"https://[::1]:81/ping/{TOKEN}", "https://[::1]:81/..."),
+            (f'http://a/?q={{"to":"b@c"}}&t={TOKEN}', "http://a/..."),
+            (f"http://a?{TOKEN}", "http://a..."),
+            (f"http://a#{TOKEN}", "http://a..."),
+            (f"http://{TOKEN}:1@a/", "http://..."),
+        ):
+            assert_that(redact_urls(url), equal_to(redacted))
+
+    def test_invalid_check(self):
+        """A URL that is malformed, or in the wrong setting, is not quoted."""
+        url = f"http://a/?t={TOKEN}"
+        for check in (
+            url,
+            {"tcp": url},
+            {"run": f"curl -f {url}%C3"},
+            {"http": f"{url} x"},
+            {"http": url * 200},
+            {"http": f"a/?t={TOKEN}"},
+            {"http": f"http://me:{TOKEN}@a/"},
+            {"http": f"http://me:{TOKEN}/x@a/"},
+            {"http": f"http://a:0/{TOKEN}"},
+        ):
+            self.description["cluster"]["system"]["ip"]["check"] = check
+            self.write()
+            self.assert_refused_without_token()
+
+    def test_syntax_error(self):
+        """The excerpt of a line with invalid JSON masks the URL, and shows what follows it."""
+        for url in (f"http://a/x y?t={TOKEN}", rf"http:\/\/a\/{TOKEN}"):
+            self.path.write_text(f'{{"http":"{url}","rise":2,,}}')
+            self.assert_refused_without_token()
+        assert_that(self.err.getvalue(), contains_string('****","rise":2'))
