@@ -11,6 +11,7 @@ import shlex
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from unittest import mock
 
 from hamcrest import (
@@ -236,8 +237,9 @@ class StoryTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.page = (ROOT / "docs" / "tutorial.md").read_text()
-        self.folder = Path(self.mktemp())
-        self.folder.mkdir()
+        folder = TemporaryDirectory()  # short enough for a socket, wherever the checkout is
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
         for language, name in (("json", "flip.json"), ("sh", "point.sh")):
             (text,) = re.findall(rf"^```{language}\n(.*?)^```$", self.page, re.M | re.S)
             (self.folder / name).write_text(text)

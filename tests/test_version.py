@@ -7,13 +7,14 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
-from unittest import SkipTest, mock
+from unittest import mock
 
 from hamcrest import assert_that, equal_to, matches_regexp
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip
 from flip.version import NEXT, find
+from tests.required import require
 
 ROOT = Path(__file__).parent.parent
 
@@ -22,8 +23,7 @@ class FindTests(SynchronousTestCase):
     """Each build has a version of its own, wherever it came from."""
 
     def setUp(self) -> None:
-        if shutil.which("git") is None:
-            raise SkipTest("git is not installed")
+        require("git")
         self.root = Path(self.mktemp())
         self.root.mkdir()
 

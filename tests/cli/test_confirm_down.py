@@ -18,6 +18,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import confirm_down, main
+from tests.waiting import LIMIT
 
 
 class Terminal(StringIO):
@@ -46,7 +47,7 @@ class ConfirmDownTests(SynchronousTestCase):
         with socket.socket(socket.AF_UNIX) as listening:
             listening.bind(str(self.path))
             listening.listen()
-            listening.settimeout(5)
+            listening.settimeout(LIMIT)
 
             def serve() -> None:
                 connection, _ = listening.accept()
@@ -63,7 +64,7 @@ class ConfirmDownTests(SynchronousTestCase):
             if not self.asked:
                 with socket.socket(socket.AF_UNIX) as end:
                     end.connect(str(self.path))
-            server.join(5)
+            server.join(LIMIT)
         return code, out.getvalue(), errors.getvalue()
 
     def request(self, *ids: str, force: bool = True) -> dict[str, Any]:

@@ -286,8 +286,9 @@ def tail(log: Path, lines: int = 25) -> str:
 def prepare() -> None:
     """Between fork and exec: what a test starts ends with it, whatever happens (Linux only).
 
-    It heeds Ctrl-C, too, which all that a shell runs in the background ignores.
+    It also gets SIGINT and SIGHUP, which tests run in the background or by nohup ignore.
     """
-    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    for number in (signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, signal.SIG_DFL)
     if _prctl is not None and sys.platform == "linux":
         _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)

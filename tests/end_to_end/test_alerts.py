@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from shutil import which
 from signal import SIGTERM
-from unittest import SkipTest
 
 from hamcrest import assert_that, empty, equal_to
 
@@ -13,6 +11,7 @@ from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.processes import LOOPBACK
 from tests.end_to_end.prometheus import PROGRAM, Prometheus
 from tests.ports import free_ports
+from tests.required import require
 
 PATIENT = {"gossip_interval": 300, "ping_timeout": 1500}  # milliseconds; also on a busy machine
 
@@ -21,8 +20,7 @@ class AlertTests(DaemonTestCase):
     """Three nodes, and what somebody is told who looks at nothing but alerts."""
 
     def setUp(self) -> None:
-        if which(PROGRAM) is None:
-            raise SkipTest(f"there is no {PROGRAM}: apt install {PROGRAM}")
+        require(PROGRAM)
         self.nodes = self.cluster(**PATIENT)
         self.ports = dict(zip(IDS, free_ports(LOOPBACK, len(IDS)), strict=True))
 

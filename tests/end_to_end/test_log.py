@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import subprocess
 from pathlib import Path
@@ -13,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.end_to_end.alone import Alone
 from tests.matchers import not_
+from tests.required import require
 
 PIPE = 1 << 16  # bytes that a pipe takes without a reader
 LEAVING = 200.0  # seconds
@@ -95,9 +95,7 @@ class LogTests(SynchronousTestCase):
 
     def test_logrotate(self) -> None:
         """The file in etc/ does what it says, with the real logrotate."""
-        logrotate = shutil.which("logrotate", path=f"{os.environ['PATH']}:/usr/sbin")
-        if logrotate is None:
-            self.skipTest("needs logrotate")
+        require("logrotate")
         log, pidfile, rules = (self.node.root / name for name in ("flip.log", "pid", "rules"))
         text = EXAMPLE.read_text()
         for theirs, ours in (("/var/log/flip.log", log), ("/run/flip.pid", pidfile)):
@@ -107,7 +105,7 @@ class LogTests(SynchronousTestCase):
         process = self.node.start("-n", f"--pidfile={pidfile}", f"--logfile={log}")
         self.await_line(log, "alive p1 done")
         state = self.node.root / "rotated"
-        words = [logrotate, "--force", "--state", str(state), str(rules)]
+        words = ["logrotate", "--force", "--state", str(state), str(rules)]
         done = subprocess.run(words, capture_output=True, text=True, check=False)
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
         self.await_line(log, "the log goes on here")

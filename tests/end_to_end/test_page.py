@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from shutil import which
 from typing import Any
-from unittest import SkipTest
 
 from hamcrest import assert_that, equal_to
 
@@ -13,6 +11,7 @@ from tests.end_to_end.browser import PROGRAM, Browser
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.processes import LOOPBACK
 from tests.ports import free_ports
+from tests.required import require
 
 PATIENT = {"gossip_interval": 300, "ping_timeout": 1500}  # milliseconds; also on a busy machine
 MARKUP = "<u>loud"  # a name that a browser would show underlined, were it not taken as text
@@ -37,8 +36,7 @@ class BrowserTests(DaemonTestCase):
     """What people see at / of a node's port."""
 
     def setUp(self) -> None:
-        if which(PROGRAM) is None:
-            raise SkipTest(f"there is no {PROGRAM}: apt install {PROGRAM}")
+        require(PROGRAM)
         self.nodes = self.cluster(**PATIENT)
         self.nodes.system["data"].append(MARKUP)
         ports = free_ports(LOOPBACK, len(IDS))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +11,7 @@ from hamcrest import assert_that, empty, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.end_to_end.exclusive import ExclusiveCluster, now, numbers, overlaps
+from tests.required import require
 
 SECONDS = 1.0  # more than three times the ping_timeout
 # Loaded before the C library: both calls take as long as a file says, once it is there.
@@ -37,10 +37,11 @@ int fdatasync(int fd) { take_long(); return syscall(SYS_fdatasync, fd); }
 class SlowDiskTests(SynchronousTestCase):
     """Voters of an exclusive system, which have to wait for their disks."""
 
-    if not sys.platform.startswith("linux") or shutil.which("gcc") is None:
-        skip = "needs Linux and gcc, to make a disk slow"
+    if not sys.platform.startswith("linux"):
+        skip = "needs Linux, to make a disk slow"
 
     def setUp(self) -> None:
+        require("gcc")
         directory = Path(self.mktemp())
         directory.mkdir()
         library, self.slowness = directory.resolve() / "waits.so", directory.resolve() / "seconds"

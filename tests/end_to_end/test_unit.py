@@ -5,7 +5,6 @@ from __future__ import annotations
 import configparser
 import json
 import shlex
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config.realtime import USUAL
 from flip.tap import BAD_CONFIGURATION, Options
 from tests.end_to_end.processes import BIN
+from tests.required import require
 
 UNIT = Path(__file__).parents[2] / "etc" / "flip@.service"
 RULE = UNIT.parent / "polkit" / "50-flip.rules"
@@ -54,8 +54,7 @@ class UnitTests(SynchronousTestCase):
 
     def test_verified(self) -> None:
         """systemd has nothing to say against it."""
-        if shutil.which("systemd-analyze") is None:
-            self.skipTest("needs systemd-analyze")
+        require("systemd-analyze")
         directory = Path(self.mktemp())
         directory.mkdir()
         copy = directory / "flip@node.service"
@@ -82,9 +81,7 @@ class RuleTests(SynchronousTestCase):
 
     def test_rule(self) -> None:
         """It may start and stop the instances of the named templates, and nobody else may more."""
-        node = shutil.which("node")
-        if node is None:
-            self.skipTest("needs node, to run the rule")
+        require("node")
         asked = [
             ("flip", "manage-units", "worker@emea-1.service", "start"),
             ("flip", "manage-units", "worker@emea-1.service", "stop"),
@@ -103,5 +100,7 @@ class RuleTests(SynchronousTestCase):
             "  {user}));",
             "console.log(JSON.stringify(found));",
         ))  # fmt: skip
-        run = subprocess.run([node, "-"], input=script, capture_output=True, text=True, check=True)
+        run = subprocess.run(
+            ["node", "-"], input=script, capture_output=True, text=True, check=True
+        )
         assert_that(json.loads(run.stdout), equal_to([1, 1, 0, 0, 0, 0, 0, 0]))

@@ -7,8 +7,6 @@ import select
 import signal
 import socket
 import sys
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -22,8 +20,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.guard.link import LIMIT, ProcessLink
 from flip.guard.messages import Begin, GuardPing, GuardPong, Report, encode
-
-PATIENCE = 10.0  # seconds for a process on a busy machine
+from tests import waiting
+from tests.programs.sessions import expected_session
+from tests.waiting import wait_until
 
 
 class Transport(StringTransport):
@@ -46,7 +45,7 @@ class AdoptingReactor(Clock):
     def adoptStreamConnection(self, fd: int, family: int, factory: Factory) -> None:
         self.end = socket.socket(fileno=os.dup(fd))
         self.end.setblocking(True)
-        self.end.settimeout(PATIENCE)
+        self.end.settimeout(waiting.LIMIT)
         protocol: Any = factory.buildProtocol(None)
         self.transport = Transport()
         protocol.makeConnection(self.transport)
@@ -73,18 +72,12 @@ class ProcessLinkTests(SynchronousTestCase):
         """The process ends, whatever the test has done; nobody else waits for it."""
         if not self.link._reaped:
             os.kill(self.link.pid, signal.SIGKILL)
-            self.wait(self.ended)
+            wait_until(self.ended, "the process ends")
 
     def ended(self, link: ProcessLink | None = None) -> bool:
         link = link or self.link
         link.reapProcess()
         return link._reaped
-
-    def wait(self, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + PATIENCE
-        while not condition():
-            assert time.monotonic() < deadline
-            time.sleep(0.005)
 
     def pass_on(self) -> None:
         """What was written so far goes to the guard."""
@@ -105,7 +98,8 @@ class ProcessLinkTests(SynchronousTestCase):
 
     def test_session(self) -> None:
         """It leads a session of its own, without a terminal: no Ctrl-C reaches it."""
-        assert_that(os.getsid(self.link.pid), equal_to(self.link.pid))
+        assert_that(os.getpgid(self.link.pid), equal_to(self.link.pid))
+        assert_that(os.getsid(self.link.pid), equal_to(expected_session(self.link.pid)))
 
     def test_descriptors(self) -> None:
         """It has its standard streams and what it opened itself, nothing of the daemon's."""
@@ -127,7 +121,7 @@ class ProcessLinkTests(SynchronousTestCase):
         links = [os.readlink(file) for file in files.iterdir() if int(file.name) > 2]
         assert_that(pipe in links, equal_to(False))
         os.kill(other.pid, signal.SIGKILL)
-        self.wait(lambda: self.ended(other))
+        wait_until(lambda: self.ended(other), "the process ends")
 
     def test_closed(self) -> None:
         """The guard sees the end of the connection, and has nothing to stay for."""
@@ -137,7 +131,7 @@ class ProcessLinkTests(SynchronousTestCase):
         self.reactor.end.shutdown(socket.SHUT_RDWR)
         self.link.connectionLost(Failure(ConnectionDone()))
         self.successResultOf(closing)
-        self.wait(self.ended)
+        wait_until(self.ended, "the process ends")
         assert_that((self.losses, self.reactor.getDelayedCalls()), equal_to((1, [])))
 
     def test_closed_in_vain(self) -> None:
@@ -150,15 +144,15 @@ class ProcessLinkTests(SynchronousTestCase):
         """SIGKILL ends a guard that is stopped; the connection shows it."""
         os.kill(self.link.pid, signal.SIGSTOP)
         self.link.kill()
-        self.wait(self.ended)
+        wait_until(self.ended, "the process ends")
         assert_that(self.reactor.transport.aborted, equal_to(False))  # its last words are heard
-        readable, _, _ = select.select([self.reactor.end], [], [], PATIENCE)
+        readable, _, _ = select.select([self.reactor.end], [], [], waiting.LIMIT)
         assert_that(readable and self.reactor.end.recv(1), equal_to(b""))
 
     def test_kill_twice(self) -> None:
         """A number that is nobody's any more is not signalled."""
         self.link.kill()
-        self.wait(self.ended)
+        wait_until(self.ended, "the process ends")
         self.link.kill()
         self.link.kill_group(self.link.pid)
 

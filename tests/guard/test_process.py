@@ -206,15 +206,15 @@ class HookTests(GuardTestCase):
     def test_timeout(self) -> None:
         """TERM and KILL for the whole group, within the timeout."""
         script = "trap '' TERM; sleep 60 & echo $!; wait; sleep 60"
-        self.send(Run(1, self.call("down", script, timeout=0.4)))
         began = now()
+        self.send(Run(1, self.call("down", script, timeout=4)))
         reports = self.until(Ended)
         took = now() - began
         (pid,) = (int(r.line) for r in reports if isinstance(r, Said))
         ended = reports[-1]
         assert isinstance(ended, Ended)
-        self.assertIn("no end within 0.4 s: terminated, then killed", ended.failure or "")
-        assert_that(took, greater_than(0.39))
+        self.assertIn("no end within 4 s: terminated, then killed", ended.failure or "")
+        assert_that(took, greater_than(3.99))
         self.wait(lambda: not _runs(pid))
 
     def test_background(self) -> None:
@@ -244,6 +244,7 @@ class WatchTests(GuardTestCase):
     def test_deadline(self) -> None:
         """`down` runs by itself, on time, and before it dies an `alive` that hangs."""
         pid = self.hold("sleep 60", DONE)
+        self.await_line("alive")
         deadline = now() + 0.3
         self.send(Arm(((POINT, deadline),), ()))
         reports = self.until(LetGo)

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from hamcrest import assert_that, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from models.check import ALL, Check, Outcome, chosen, missing, read, run
+from models.check import ALL, Check, Outcome, chosen, read, run
+from tests.required import require
 
 COMPLETE = """
 State-vector 132 byte, depth reached 151669, errors: 0
@@ -62,8 +63,7 @@ class ModelTests(SynchronousTestCase):
 
 def _test(check: Check) -> Callable[[ModelTests], None]:
     def test(self: ModelTests) -> None:
-        if missing():
-            self.skipTest(f"needs {' and '.join(missing())}: apt install spin gcc")
+        require("spin", "gcc")
         assert_that(run(check).outcome, equal_to(check.expected))
 
     test.__doc__ = f"{check.model}: {check.meaning}."

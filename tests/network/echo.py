@@ -53,6 +53,7 @@ def ask(address: str, port: int) -> list[list[object]]:
     """Ask until SIGTERM; see the module for the result."""
     stopped: list[int] = []
     signal.signal(signal.SIGTERM, lambda number, frame: stopped.append(number))
+    print(flush=True)  # ready; JSON ignores the empty line
     asked: list[list[object]] = []
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.setblocking(False)

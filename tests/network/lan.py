@@ -17,6 +17,7 @@ from flip.demo.story import IDS
 from tests.end_to_end.processes import Cluster
 from tests.network import echo
 from tests.network.namespaces import Host, Lan
+from tests.waiting import LIMIT
 
 HOME = {"flip": "10.77.0.101", "flip1": "10.77.0.102"}  # who has which address when all is well
 PORT = 7  # echo's
@@ -140,10 +141,11 @@ class LanCluster(Cluster):
         asker = self.client.popen(*words, stdout=subprocess.PIPE)
         answers = Answers()
         try:
-            time.sleep(0.3)  # it starts
+            assert asker.stdout is not None
+            asker.stdout.readline()  # it has started
             yield answers
             time.sleep((LAST + 1) * echo.PERIOD)
         finally:
             asker.send_signal(signal.SIGTERM)
-            printed, _ = asker.communicate(timeout=10)
+            printed, _ = asker.communicate(timeout=LIMIT)
         answers.extend(Answer(*one) for one in json.loads(printed))

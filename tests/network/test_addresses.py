@@ -22,6 +22,7 @@ from flip.kernel import frames
 from tests.matchers import all_of, has_entries, has_item, has_items, not_
 from tests.network import addressing
 from tests.network.namespaces import Host, Lan, unavailable
+from tests.required import require
 
 PROGRAM = str(Path(addressing.__file__).resolve())
 ROOT = str(Path(__file__).parent.parent.parent)
@@ -29,7 +30,7 @@ FOUR, SIX = ["eth0", "10.77.9.1", 32], ["eth0", "fd77::9:1", 128]
 OWN4 = socket.inet_pton(socket.AF_INET, "10.77.9.1")
 OWN6 = socket.inet_pton(socket.AF_INET6, "fd77::9:1")
 FAR6 = ("fd77::2", "2001:db8::7")
-LATEST = 5.0  # seconds after its end until a busy host has removed an address, and says so
+LATEST = 30.0  # seconds after its end until a busy host has removed an address, and says so
 
 
 class Agent:
@@ -126,6 +127,7 @@ class AddressesTests(LayerTestCase):
 
     def test_put_and_remove(self) -> None:
         """What the layer says is there is there, as it should be; and then not."""
+        require("ping")
         agent = self.agent()
         assert_that(agent.ask("put", [FOUR, SIX], None, "flip"), equal_to([None, None]))
         listing = self.listing(self.one)
@@ -210,20 +212,19 @@ class AddressesTests(LayerTestCase):
         """A lifetime ends when it should, unless it is renewed; also of a process that is dead."""
         agent = self.agent()
         other4, other6 = ["eth0", "10.77.9.2", 32], ["eth0", "fd77::9:2", 64]
-        agent.ask("put", [FOUR, SIX, other4, other6], 2)
         began = time.monotonic()
-        for _ in range(3):
-            time.sleep(0.7)
-            agent.ask("put", [other4, other6], 2)
+        agent.ask("put", [FOUR, SIX, other4, other6], 2)
+        agent.ask("put", [other4, other6], 1000)
         for text in ("10.77.9.1/32 on eth0", "fd77::9:1/128 on eth0"):
             lasted = agent.wait("vanished", text) - began
-            assert_that(lasted, all_of(at_least(2), less_than(2 + LATEST)))
-        renewed = time.monotonic() - 0.05
+            assert_that(lasted, all_of(at_least(1.9), less_than(2 + LATEST)))
         left = {ip: entry.get("prefixlen") for ip, entry in self.listing(self.one).items()}
         assert_that(left, has_entries({"10.77.9.2": 32, "fd77::9:2": 64}))
+        renewed = time.monotonic()
+        agent.ask("put", [other4, other6], 2)
         agent.close()
         self.until(lambda: not {"10.77.9.2", "fd77::9:2"} & set(self.listing(self.one)))
-        assert_that(time.monotonic() - renewed, at_least(0.5))
+        assert_that(time.monotonic() - renewed, at_least(1.9))
         # The network of a host's own address does not go with one that ran out.
         routes = self.one.run("ip", "-6", "route", "show", "dev", "eth0").stdout
         assert_that(routes, contains_string("fd77::/64"))

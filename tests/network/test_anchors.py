@@ -7,6 +7,7 @@ import json
 from hamcrest import assert_that, empty, equal_to
 
 from tests.network.test_addresses import LayerTestCase
+from tests.required import require
 
 ANCHOR, OTHER = "127.128.0.1", "127.128.0.2"
 MANY = [["eth0", f"10.77.9.{n}", 32] for n in range(1, 34)]  # in bulk, and a few that are left
@@ -46,6 +47,7 @@ class AnchorTests(LayerTestCase):
 
     def test_end_together(self) -> None:
         """They answer, and end with the anchor's lifetime; observers hear of that."""
+        require("ping")
         self.assert_tied(ANCHOR)
         self.two.run("ip", "route", "add", "10.77.9.0/24", "dev", "eth0")
         self.two.run("ping", "-c1", "-w30", "10.77.9.20")

@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 from hamcrest import assert_that, contains_string, equal_to, has_item, has_items, less_than
 from twisted.trial.unittest import SynchronousTestCase
@@ -19,26 +20,24 @@ from flip.kernel import frames
 from flip.programs.hooks import OWN
 from tests.matchers import all_of, contains_exactly, not_
 from tests.network.namespaces import Host, Lan, unavailable
+from tests.waiting import wait_until
 
 CONFIG = json.dumps({"interface": "eth0"})
 ADDRESS, ADDRESS6 = "10.77.0.100", "fd77::100"
 # Sends one datagram to each address: then the host knows their hardware addresses.
 ASK = """\
-import socket, sys, time
+import socket, sys
 for address in sys.argv[1:]:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     socket.socket(family, socket.SOCK_DGRAM).sendto(b"x", (address, 9))
-time.sleep(0.1)
 """
-# Prints what comes from others: gratuitous ARP, and advertisements.
-HEAR = """\
+# Prints "ready", then every frame that arrives.
+CAPTURE = """\
 import socket
-hear = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
+capture = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
+print("ready", flush=True)
 while True:
-    frame, sender = hear.recvfrom(2048)
-    told = frame[12:14] == b"\\x08\\x06" or frame[12:14] == b"\\x86\\xdd" and frame[54] == 136
-    if told and sender[2] != socket.PACKET_OUTGOING:
-        print(frame.hex(), flush=True)
+    print(capture.recv(2048).hex(), flush=True)
 """
 SOURCE = """\
 import socket, sys
@@ -77,6 +76,45 @@ class IpHooksTests(SynchronousTestCase):
 
     def ask(self, *addresses: str) -> None:
         self.neighbour.run(sys.executable, "-ISc", ASK, *addresses)
+        wait_until(lambda: all(map(self.neighbour.neighbour, addresses)), f"{addresses} resolve")
+
+    def stop_repeats(self) -> None:
+        """Kill the processes that repeat announcements."""
+        for pid in self.announcing(self.one) + self.announcing(self.two):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+    def await_owner(self, address: str, host: Host) -> None:
+        """Wait until the neighbour has the MAC address of `host` for `address`."""
+        self.stop_repeats()  # the first announcement must be enough
+        mac = host.mac()
+        wait_until(lambda: self.neighbour.neighbour(address) == mac, f"{address} is at {mac}")
+
+    def record(self, host: Host, *words: str) -> Path:
+        """Start a program, and return the file that receives its output."""
+        path = Path(self.mktemp())
+        with path.open("w") as output:
+            host.popen(*words, stdout=output)
+        return path
+
+    def capture(self) -> Path:
+        """Capture the neighbour's frames from now on."""
+        path = self.record(self.neighbour, sys.executable, "-ISc", CAPTURE)
+        wait_until(path.read_text, "the capture starts")
+        return path
+
+    def await_frames(self, capture: Path, expected: set[str]) -> None:
+        """Wait for frames, given in hex. Kernels send others of their own at any time."""
+        wait_until(lambda: expected <= set(capture.read_text().split()), f"{expected} arrive")
+
+    def sync_monitor(self, events: Path, marker: str) -> None:
+        """Wait until `ip monitor` is listening and has printed all earlier events."""
+
+        def printed() -> bool:
+            self.one.run("ip", "addr", "replace", marker, "dev", "lo")
+            return marker in events.read_text()
+
+        wait_until(printed, f"ip monitor prints {marker}")
 
     def test_up_and_down(self) -> None:
         """An address comes and goes, alone without a prefix length; both ways twice is once."""
@@ -99,46 +137,37 @@ class IpHooksTests(SynchronousTestCase):
         for datum, address in ((ADDRESS, ADDRESS), (ADDRESS6, ADDRESS6)):
             self.done(self.one, "up", datum)
             self.ask(address)
-            assert_that(self.neighbour.neighbour(address), equal_to(self.one.mac()))
+            self.await_owner(address, self.one)
             self.done(self.one, "down", datum)
             self.done(self.two, "up", datum)
-            assert_that(self.neighbour.neighbour(address), equal_to(self.two.mac()))
+            self.await_owner(address, self.two)
 
     def test_announced_again(self) -> None:
         """Somebody who heard nothing at first does so later; not of what is gone by then."""
-        self.ask(ADDRESS, ADDRESS6)
         for datum in (ADDRESS, ADDRESS6):
             self.done(self.one, "up", datum)
-        watch = self.neighbour.popen(sys.executable, "-ISc", HEAR, stdout=subprocess.PIPE)
-        assert watch.stdout is not None
-        heard = {watch.stdout.readline().strip().decode() for _ in range(3)}
+        capture = self.capture()
         own = {frames.gratuitous_request, frames.gratuitous_reply}
         mac = bytes.fromhex(self.one.mac().replace(":", ""))
         expected = {make(mac, socket.inet_aton(ADDRESS)).hex() for make in own}
         own6 = socket.inet_pton(socket.AF_INET6, ADDRESS6)
         expected.add(frames.unsolicited_advertisement(mac, own6, False).hex())
-        assert_that(heard, equal_to(expected))
+        self.await_frames(capture, expected)
         self.done(self.one, "down", ADDRESS)
         self.done(self.one, "down", ADDRESS6)
-        deadline = time.monotonic() + 20
-        while self.announcing(self.one):
-            assert_that(time.monotonic(), less_than(deadline), "they end by themselves")
-            time.sleep(0.1)
+        wait_until(lambda: not self.announcing(self.one), "the announcer exits")
 
     def test_made_by_the_kernel(self) -> None:
         """A header that the kernel makes is the one that Ethernet has."""
-        watch = self.neighbour.popen(sys.executable, "-ISc", HEAR, stdout=subprocess.PIPE)
-        assert watch.stdout is not None
+        capture = self.capture()
         script = (
             "import socket; from flip.kernel import headless\n"
             "sock = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)\n"
-            "for _ in range(100):\n"
-            "    headless.send(sock.fileno(), 'eth0', b'\\xff' * 6, 0x0806, b'\\2' * 28)\n"
-            "    __import__('time').sleep(0.1)"
+            "headless.send(sock.fileno(), 'eth0', b'\\xff' * 6, 0x0806, b'\\2' * 28)"
         )
-        self.one.popen(sys.executable, "-c", script, cwd=OWN.parent.parent)
+        self.one.run(sys.executable, "-c", script, cwd=OWN.parent.parent)
         frame = "ff" * 6 + self.one.mac().replace(":", "") + "0806" + "02" * 28
-        assert_that(watch.stdout.readline().strip().decode(), equal_to(frame))
+        self.await_frames(capture, {frame})
 
     def test_last_word(self) -> None:
         """`up` for an address that is there announces it again (a partition healed)."""
@@ -147,15 +176,11 @@ class IpHooksTests(SynchronousTestCase):
             self.done(host, "up", ADDRESS6)
         self.ask(ADDRESS, ADDRESS6)
         for host in (self.two, self.one):
-            for pid in self.announcing(self.one if host is self.two else self.two):
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(
-                        pid, signal.SIGKILL
-                    )  # both have it here: one would contradict the other
+            self.stop_repeats()  # both have it here: one would contradict the other
             self.done(host, "up", ADDRESS)
             self.done(host, "up", ADDRESS6)
             for address in (ADDRESS, ADDRESS6):
-                assert_that(self.neighbour.neighbour(address), equal_to(host.mac()))
+                self.await_owner(address, host)
 
     def test_gateway_learns(self) -> None:
         """A gateway that ignores gratuitous packets is asked something, and so remembers."""
@@ -164,7 +189,7 @@ class IpHooksTests(SynchronousTestCase):
         for address in (ADDRESS, ADDRESS6):
             assert_that(self.neighbour.neighbour(address), equal_to(None))
             self.done(self.one, "up", address)
-            assert_that(self.neighbour.neighbour(address), equal_to(self.one.mac()))
+            self.await_owner(address, self.one)
 
     def three(self) -> list[str]:
         """Three addresses of one subnet; the kernel ties the latter two to the first."""
@@ -188,15 +213,16 @@ class IpHooksTests(SynchronousTestCase):
         self.one.run("ip", "addr", "del", f"{self.one.address}/24", "dev", "eth0")
         self.one.run("ip", "route", "add", "default", "via", "10.78.0.254")
         self.one.run("sh", "-c", "echo 0 > /proc/sys/net/ipv4/conf/eth0/promote_secondaries")
-        watch = self.one.popen("ip", "monitor", "addr", stdout=subprocess.PIPE, text=True)
+        events = self.record(self.one, "ip", "monitor", "addr")
+        self.sync_monitor(events, "192.0.2.1/32")
         self.done(self.one, "down", first, *READ_ONLY)
         addresses = self.one.addresses()
         assert_that(addresses, all_of(has_items(*others), not_(has_item(first))))
         listing = self.one.run("ip", "-o", "addr", "show", "dev", "eth0").stdout
         assert_that(listing, contains_string("10.78.0.255 scope global secondary dynamic eth0:x"))
         assert_that(self.one.run("ip", "route").stdout, contains_string("default via 10.78.0.254"))
-        watch.terminate()
-        gone = [line for line in watch.communicate()[0].splitlines() if "Deleted" in line]
+        self.sync_monitor(events, "192.0.2.2/32")
+        gone = [line for line in events.read_text().splitlines() if "Deleted" in line]
         assert_that(gone, contains_exactly(contains_string(first)))
 
     def test_up_and_down_without_sysctl(self) -> None:

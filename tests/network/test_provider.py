@@ -18,6 +18,7 @@ from tests.end_to_end.exclusive import numbers
 from tests.network import idle
 from tests.network.addresses import DATA, FOUR, STEADY, AddressLan
 from tests.network.namespaces import Host, unavailable
+from tests.required import require
 
 LEASE = 2.0  # seconds, the shortest
 LATE = 1.1  # seconds by which a kernel may be late
@@ -49,6 +50,7 @@ class LifeTests(AddressTestCase):
 
     def test_life(self) -> None:
         """A crash, a return, a clean stop, and a life that was killed in the middle."""
+        require("ping")
         cluster = self.cluster_with()
         self.crash_and_return(cluster)
         self.stop(cluster)
@@ -61,7 +63,7 @@ class LifeTests(AddressTestCase):
         gone = cluster.addresses("flip1")
         assert_that(len(gone), equal_to(2))
         for ip in gone:
-            client.run("ping", "-c1", "-w2", ip)
+            client.run("ping", "-c1", "-w60", ip)
             assert_that(client.neighbour(ip), equal_to(host.mac()))
         at = time.time()
         cluster.kill("flip1")

@@ -11,6 +11,7 @@ from flip.demo.story import IDS
 from flip.demo.workplace import TRACEBACK
 from tests.network.addresses import DATA, STEADY, AddressLan
 from tests.network.namespaces import unavailable
+from tests.required import require
 
 FOUR, SIX = "10.77.0.101", "fd77::101"  # both are flip1's, by the plan
 FAR = {FOUR: "10.88.0.1", SIX: "fd88::1"}  # clients behind a router
@@ -54,6 +55,7 @@ class RouteTests(SynchronousTestCase):
     skip = unavailable()
 
     def setUp(self) -> None:
+        require("ping")
         self.cluster = RoutesLan(config=CONFIG, **STEADY)
         self.addCleanup(self.cluster.close)
         self.cluster.__enter__()

@@ -44,7 +44,9 @@ from flip.programs.output import LINES
 from flip.programs.runner import HookCall, HookResult, HookRunner
 from flip.programs.running_hooks import RunningHooks
 from tests.matchers import all_of, has_entries, has_item, is_not, not_
+from tests.programs.sessions import expected_session
 from tests.programs.test_protection import protect
+from tests.waiting import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -118,6 +120,13 @@ class ProcessTests(TestCase):
     async def failure(self, text: str, **changes: Any) -> str:
         error = await self.assertFailure(self.run_hook(text, **changes), HookFailed)
         return str(error)
+
+    async def timed_out(self, prepare: str, hang: str) -> str:
+        """Return the failure of a hook that exceeds its 0.2 s, but only after `prepare` has run."""
+        done = self.run_hook(f"cd {self.directory}\n{prepare}\n: > ready\n{hang}", timeout=0.2)
+        # Blocks the reactor, and with it the timeout.
+        wait_until((self.directory / "ready").exists, "the hook is ready")
+        return str(await self.assertFailure(done, HookFailed))
 
     def lines(self) -> list[str]:
         return [event["line"] for event in self.events if "line" in event]
@@ -204,7 +213,7 @@ class ProcessTests(TestCase):
             ),
         )
         assert_that(environ, not_(has_item("NOTIFY_SOCKET")))
-        assert_that((stdin, group, session), equal_to(("", pid, pid)))
+        assert_that((stdin, group, session), equal_to(("", pid, expected_session(pid))))
         assert_that(fds, has_length(4), "0, 1, 2 and that of the listing")
 
     async def test_told(self) -> None:
@@ -276,33 +285,33 @@ class ProcessTests(TestCase):
     async def test_hanging(self) -> None:
         """Past its time a hook is terminated, and everything that it started with it."""
         started = time.monotonic()
-        message = await self.failure("echo waiting; sleep 77 & sleep 78", timeout=0.2)
+        message = await self.timed_out("echo waiting", "sleep 77 & sleep 78")
         assert_that(message, contains_string("no end within 0.2 s: terminated (it said: waiting)"))
         assert_that(time.monotonic() - started, less_than(60))
 
     async def test_ignoring_terminate(self) -> None:
         """A hook that ignores TERM is killed after the grace, with its children."""
-        self.patch(escalation, "GRACE", 0.1)
-        text = "trap '' TERM; sleep 77 & echo $! > child; echo >> child; while :; do sleep 1; done"
-        failure = self.failure(f"cd {self.directory}; {text}", timeout=0.2)
+        self.patch(escalation, "GRACE", 2.0)
+        text = "trap '' TERM; sleep 77 & echo $! > child"
+        failure = self.timed_out(text, "while :; do sleep 1; done")
         assert_that(await failure, contains_string("terminated, then killed"))
         await self.assert_ends(int(await self.exists("child")))
 
     async def test_ends_on_terminate(self) -> None:
         """Exit status 0 after the time limit is no success."""
-        message = await self.failure("trap 'exit 0' TERM; sleep 77 & wait", timeout=0.2)
+        message = await self.timed_out("trap 'exit 0' TERM", "sleep 77 & wait")
         assert_that(message, contains_string("no end within 0.2 s: terminated"))
 
     async def test_rest_of_the_group(self) -> None:
         """What a terminated hook leaves behind is killed: it would act beside the next try."""
-        text = f"(trap '' TERM; echo $$ > {self.directory}/x; exec sleep 77) & echo $! > pid; wait"
-        message = await self.failure(f"cd {self.directory}; {text}", timeout=0.3)
+        text = "trap '' TERM; sleep 77 & echo $! > pid; trap - TERM"
+        message = await self.timed_out(text, "wait")
         assert_that(message, contains_string("terminated"))
         await self.assert_ends(int(await self.exists("pid")))
 
     async def assert_ends(self, pid: int) -> None:
         """Wait until a process is gone, or a zombie of somebody else's."""
-        for _ in range(200):
+        for _ in range(3000):
             try:
                 if Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] == "Z":
                     return

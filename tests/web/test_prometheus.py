@@ -6,12 +6,11 @@ import json
 import re
 import subprocess
 from pathlib import Path
-from shutil import which
 
 from hamcrest import assert_that, empty, equal_to, greater_than
-from twisted.trial.unittest import SkipTest
 
 from tests.cluster.case import ClusterTestCase
+from tests.required import require
 from tests.web.test_metrics import figures
 
 FOLDER = Path(__file__).parent.parent.parent / "etc" / "prometheus"
@@ -36,8 +35,7 @@ class PrometheusTests(ClusterTestCase):
 
     def test_rules(self) -> None:
         """Prometheus understands them, and they do what flip.test.yml says."""
-        if which("promtool") is None:
-            raise SkipTest("there is no promtool: apt install prometheus")
+        require("promtool")
         command = ["promtool", "test", "rules", "flip.test.yml"]
         ended = subprocess.run(command, cwd=FOLDER, capture_output=True, text=True)
         assert_that(ended.returncode, equal_to(0), ended.stdout + ended.stderr)
