@@ -5,21 +5,39 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
+LOWEST := $(VENV)/lowest
+# HTTP, and the other code that relies on details of a library.
+LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
+	tests.config.test_shape tests.cli.test_page
 COUNT ?= 10000
 RUNS ?= 4
 PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
-.PHONY: help demo test schedules quiet models lint types format bench failover clean
+.PHONY: help demo test test-slow test-all test-lowest
+.PHONY: schedules quiet models lint types format bench failover clean
 
 help:            ## what there is to make
-	@grep -E '^[a-z]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
+	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
 
 demo: $(STAMP)   ## the README's story with real processes, sockets and hooks
 	$(BIN)/flip demo
 
-test: $(STAMP)   ## all tests, by several processes at once (WORKERS)
+test: $(STAMP)   ## unit and cluster tests and a few real failovers, in WORKERS processes
+	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.quick
+
+test-slow: $(STAMP)  ## the tests that `make test` leaves out
+	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow
+
+test-all: $(STAMP)  ## all tests
 	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests
+
+test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions that setup.py allows
+	$(PYTHON) -m venv --clear $(LOWEST)
+	$(BIN)/python -m tests.lowest > $(LOWEST)/requirements.txt
+	$(LOWEST)/bin/pip install --quiet --disable-pip-version-check -r $(LOWEST)/requirements.txt -e .
+	$(LOWEST)/bin/flip demo
+	PYTHONPATH=. $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_TESTS)
 
 schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; and a tenth with changes
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)

@@ -52,10 +52,10 @@ setup(
         "msgspec>=0.18",
         "prometheus_client>=0.20",
         "rich>=13",
-        "service-identity",
+        "service-identity>=23.1",
     ],
     extras_require={
-        "https": ["pyOpenSSL"],
+        "https": ["pyOpenSSL>=24"],
         # Exactly these: a new version of what judges the code must not fail a change to it.
         "dev": [
             "PyHamcrest==2.1.0",
@@ -64,6 +64,7 @@ setup(
             "mypy-zope==1.0.17",
             "ruff==0.17.7",
             "pyOpenSSL==26.5.1",
+            "setuptools>=64",  # tests run setup.py; not in a new venv since Python 3.12
             "types-jsonschema==4.26.0.20261006",
         ],
     },

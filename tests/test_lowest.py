@@ -1,0 +1,25 @@
+"""The versions that `make test-lowest` installs."""
+
+from hamcrest import assert_that, calling, equal_to, raises
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.lowest import lowest
+
+
+class LowestTests(SynchronousTestCase):
+    """`lowest`."""
+
+    def test_pins(self):
+        """Dependencies and extras get their lower bound, whatever developers use."""
+        declared = [
+            "Twisted<99,>=24.3",
+            'pyOpenSSL>=24; extra == "https"',
+            'pyOpenSSL==26.5.1; extra == "dev"',
+            'PyHamcrest==2.1.0; extra == "dev"',
+        ]
+        pins = ["Twisted==24.3", "pyOpenSSL==24", "PyHamcrest==2.1.0"]
+        assert_that(list(lowest(declared)), equal_to(pins))
+
+    def test_no_bound(self):
+        """A dependency without a lower bound is an error: its oldest release would be allowed."""
+        assert_that(calling(list).with_args(lowest(["rich<99"])), raises(ValueError, "rich has no"))

@@ -1,0 +1,26 @@
+"""The division of the tests between `make test` and `make test-slow`."""
+
+from hamcrest import assert_that, empty, equal_to, has_item
+from twisted.trial.runner import TestLoader
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.suites import REAL_FAILOVERS, flatten
+
+
+def load(name):
+    return TestLoader().loadByName(name, recurse=True)
+
+
+class SuiteTests(SynchronousTestCase):
+    """The suites, loaded as trial loads them."""
+
+    def test_division(self):
+        """Every test is in exactly one suite, and the quick one has its real failovers."""
+        quick, slow = (
+            [test.id() for test in flatten(load(f"tests.suites.{name}"))]
+            for name in ("quick", "slow")
+        )
+        assert_that(len(quick) + len(slow), equal_to(load("tests").countTestCases()))
+        assert_that(set(quick) & set(slow), empty())
+        assert_that(set(REAL_FAILOVERS) - set(quick), empty())
+        assert_that(quick, has_item(self.id()))
