@@ -25,7 +25,7 @@ from hamcrest import (
 from flip.demo.cluster import environment
 from flip.demo.story import ALL_ACTIVE, FLIP1_BACK, FLIP1_KILLED, IDS
 from tests.end_to_end.case import UNNOTICED, DaemonTestCase
-from tests.end_to_end.processes import Cluster
+from tests.end_to_end.processes import Cluster, prepare
 from tests.matchers import all_of, has_entries, not_
 
 ONE, TWO = "192.168.0.1", "192.168.0.2"
@@ -319,6 +319,7 @@ class TwistdTests(DaemonTestCase):
         environ = environment(os.environ)
         pid, terminal = pty.fork()
         if pid == 0:
+            prepare()
             os.execve(words[0], words, environ)
         self.addCleanup(_kill, pid)
         os.set_blocking(terminal, False)
