@@ -49,7 +49,7 @@ setup(
         "Twisted>=24.3",
         "cryptography>=42",
         "jsonschema>=4.18",
-        "msgspec>=0.18",
+        "msgspec>=0.18.6",
         "prometheus_client>=0.20",
         "rich>=13",
         "service-identity>=23.1",

@@ -17,7 +17,6 @@ from prometheus_client.core import (
     HistogramMetricFamily,
     InfoMetricFamily,
 )
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
 
 from flip.alarms import Severity
 from flip.control.events import Follower
@@ -29,6 +28,8 @@ from flip.membership.roster import State
 from flip.web.response import Response
 
 Status = Mapping[str, Any]
+# prometheus_client has no name for it that means the same in all supported versions.
+TEXT_FORMAT = b"text/plain; version=0.0.4; charset=utf-8"
 DROPPED = "dropped_"  # begins the counters of packets that were refused
 LOST = ("unsent", "unreceived", "passed_over", "unheard")  # for other reasons
 
@@ -83,7 +84,7 @@ class Metrics:
     def page(self) -> Response:
         """All of them as text."""
         body = generate_latest(self._registry)
-        return Response(body, type=CONTENT_TYPE_PLAIN_0_0_4.encode())
+        return Response(body, type=TEXT_FORMAT)
 
     def begin(self) -> None:
         """Count what moves from now on."""

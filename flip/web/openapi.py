@@ -23,7 +23,9 @@ class TroubleFields(TypedDict):
     subject: str
 
 
-class StatusAnswer(NodeStatus):
+# `_schemas` adds the fields of NodeStatus. This is not a subclass because, on Python 3.14, msgspec
+# cannot resolve the annotations that a TypedDict inherits from a different module.
+class StatusAnswer(TypedDict):
     troubles: list[TroubleFields]
 
 
@@ -102,7 +104,6 @@ RANGES = (
 
 def document() -> dict[str, Any]:
     """All of it, as JSON has it."""
-    _, schemas = msgspec.json.schema_components(ANSWERS, ref_template=REFERENCE)
     return {
         "openapi": "3.1.0",
         "info": {
@@ -132,8 +133,16 @@ def document() -> dict[str, Any]:
             "/metrics": _path("Figures for Prometheus.", _text("text/plain")),
             "/": _path("A page for people.", _text("text/html")),
         },
-        "components": {"schemas": schemas},
+        "components": {"schemas": _schemas()},
     }
+
+
+def _schemas() -> dict[str, Any]:
+    _, schemas = msgspec.json.schema_components((NodeStatus, *ANSWERS), ref_template=REFERENCE)
+    status, base = schemas["StatusAnswer"], schemas.pop("NodeStatus")
+    status["properties"] = base["properties"] | status["properties"]
+    status["required"] = sorted(base["required"] + status["required"])
+    return schemas
 
 
 def _where() -> dict[str, Any]:
