@@ -53,8 +53,9 @@ class HttpProbe:
 
     def look(self) -> Deferred[None]:
         """Fails with `CheckFailed`: no connection, no answer, or another status."""
-        url = self._check.target.encode("ascii")
-        answered = self._agent.request(b"GET", url, self._headers, None)
+        uri = URI.fromBytes(self._check.target.encode("ascii"))
+        uri.path = uri.path or b"/"  # Twisted adds it only if there is no query
+        answered = self._agent.request(b"GET", uri.toBytes(), self._headers, None)
         done = within(self._reactor, self._check.timeout, answered)
         return done.addCallbacks(self._judge, self._failed)
 

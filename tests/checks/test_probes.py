@@ -263,6 +263,11 @@ class HttpTests(ProbeCase):
         self.look().addErrback(lambda failure: None)
         assert_that(self.logged(), empty())
 
+    def test_without_a_path(self):
+        """A URL with a query and no path requests the root."""
+        HttpProbe(self.reactor, check("http", "http://127.0.0.1:8080?a=/b#c", 200)).look()
+        assert_that(self.connect().value().decode(), contains_string("GET /?a=/b HTTP/1.1"))
+
     def test_quiet_within_tls(self) -> None:
         """Nor is what TLS wraps its own factory around."""
         inner = Factory()
