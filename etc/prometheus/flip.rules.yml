@@ -5,6 +5,8 @@
 #     - job_name: flip
 #       static_configs: [{targets: ["web1:2280", "web2:2280", "web3:2280"]}]
 #
+# Scrape each cluster as a separate job, named "flip" or "flip-NAME".
+#
 # Each server sees the cluster for itself, so what is wrong with the cluster is said by several:
 # these rules say it once. A server that reaches no quorum is believed about the others only while
 # none does: else an alert would end as the quorum is lost. `flip status` on any server says what to do.
@@ -49,12 +51,18 @@ groups:
         annotations:
           summary: "{{ $value }} servers of {{ $labels.job }} are down"
 
+      # The excluded codes are routine, or have their own rules. Older nodes report only a count.
       - alert: FlipAlarm
-        expr: flip_alarms > 0
+        expr: |
+          flip_alarm{code!~"starting|stopping|no-quorum|node-down|node-stopped|node-unreachable|node-slow|unserved|split-brain"}
+          or (flip_alarms > 0 unless on (job, instance) flip_alarm)
         for: 1m
-        labels: {severity: warning}
+        labels: {severity: '{{ or $labels.severity "warning" }}'}
         annotations:
-          summary: "flip on {{ $labels.instance }} has {{ $value }} alarms"
+          summary: >-
+            flip on {{ $labels.instance }} has
+            {{ with $labels.code }}the alarm {{ . }}{{ else }}{{ $value }} alarms{{ end }}
+            {{- with $labels.subject }} for {{ . }}{{ end }}
           description: "flip status on that server says what to do."
 
       - alert: FlipHooksFail
@@ -70,9 +78,26 @@ groups:
         annotations:
           summary: "flip on {{ $labels.instance }} is slow itself: is that server busy?"
 
+      # A target is a node if its job is named so, or if it exported flip's metrics. ALERTS keeps
+      # that knowledge for as long as the outage lasts.
       - alert: FlipGone
-        expr: up{job="flip"} == 0
+        expr: |
+          up == 0 and on (job, instance) (
+            up{job=~"flip([-_].*)?"} or last_over_time(flip_in_touch[1d]) or ALERTS{alertname="FlipGone"}
+          )
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "flip on {{ $labels.instance }} cannot be asked"
+
+      # No node is left to report the outage. If service discovery has dropped all targets, this
+      # fires for one day.
+      - alert: FlipClusterGone
+        expr: |
+          group by (job) (last_over_time(flip_in_touch[1d]) or ALERTS{alertname="FlipGone"})
+          unless on (job) flip_in_touch
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "no node of {{ $labels.job }} can be scraped"
+          description: "The whole cluster is down, or Prometheus cannot reach it."

@@ -113,3 +113,43 @@ tests:
           - exp_labels: {job: flip, severity: warning}
             exp_annotations: {summary: "1 servers of flip are down"}
       - {eval_time: 15m, alertname: FlipSlow}
+
+  # Whole clusters are lost: "db" dies, "flip-new" never starts, and service discovery drops
+  # "cloud". The job "flip" is healthy, and "printer" is not flip.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="db", instance="a"}', values: "1x4 0x1500"}
+      - {series: 'flip_in_touch{job="db", instance="a"}', values: "1x4 stale"}
+      - {series: 'up{job="flip-new", instance="a"}', values: "0x15"}
+      - {series: 'flip_in_touch{job="cloud", instance="a"}', values: "1x4 stale"}
+      - {series: 'flip_in_touch{job="flip", instance="a"}', values: "1x15"}
+      - {series: 'up{job="printer", instance="a"}', values: "0x15"}
+    promql_expr_test:
+      - expr: group by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="FlipGone", job="db"}', value: 1}
+          - {labels: '{alertname="FlipGone", job="flip-new"}', value: 1}
+          - {labels: '{alertname="FlipClusterGone", job="db"}', value: 1}
+          - {labels: '{alertname="FlipClusterGone", job="flip-new"}', value: 1}
+          - {labels: '{alertname="FlipClusterGone", job="cloud"}', value: 1}
+      - expr: count by (job) (ALERTS{alertstate="firing"})
+        eval_time: 25h
+        exp_samples: [{labels: '{job="db"}', value: 2}]
+
+  # An alarm is one alert, with its code, subject and severity.
+  - interval: 15s
+    input_series:
+      - {series: 'flip_alarms{job="flip", instance="a"}', values: "1x10"}
+      - series: 'flip_alarm{job="flip", instance="a", code="lease-expired", severity="critical", subject="db/main"}'
+        values: "1x10"
+      - series: 'flip_alarm{job="flip", instance="a", code="node-stopped", severity="warning", subject="b"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: FlipAlarm
+        exp_alerts:
+          - exp_labels: {job: flip, instance: a, code: lease-expired, severity: critical, subject: db/main}
+            exp_annotations:
+              summary: "flip on a has the alarm lease-expired for db/main"
+              description: "flip status on that server says what to do."

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import accumulate
+from itertools import accumulate, product
 from typing import Any
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
@@ -23,6 +23,7 @@ from flip.control.events import Follower
 from flip.control.moves import TAKEN
 from flip.control.parts import NodeParts
 from flip.durations import BOUNDS, Durations
+from flip.errors import WireError
 from flip.journal.journal import Event
 from flip.membership.roster import State
 from flip.web.response import Response
@@ -32,6 +33,15 @@ Status = Mapping[str, Any]
 TEXT_FORMAT = b"text/plain; version=0.0.4; charset=utf-8"
 DROPPED = "dropped_"  # begins the counters of packets that were refused
 LOST = ("unsent", "unreceived", "passed_over", "unheard")  # for other reasons
+
+# Every counter is exported from zero: increase() misses the first sample of a new series.
+DROP_COUNTERS = (*LOST, *(DROPPED + error.__name__ for error in WireError.__subclasses__()))
+HOOK_OUTCOMES = tuple(product(("alive", "down"), (True, False)))
+MOVE_REASONS = (
+    "back", "check", "configuration", "confirmed-down", "division", "double", "down", "drained",
+    "failing", "fit", "isolated", "link", "restarted", "returned", "stopped", "undrained", "unfit",
+    "vacant",
+)  # fmt: skip
 
 
 class MoveCounter:
@@ -48,8 +58,12 @@ class MoveCounter:
             self._moves[about.system, about.reason or ""] += len(about.data)
             self._unserved[about.system] += (about.unserved or 0.0) * len(about.data)
 
-    def families(self) -> Iterator[Any]:
-        """What was counted."""
+    def families(self, systems: Iterable[str] = ()) -> Iterator[Any]:
+        """Yield the counters, including those of `systems` that are still zero."""
+        for system in systems:
+            self._unserved.setdefault(system, 0.0)
+            for reason in MOVE_REASONS:
+                self._moves.setdefault((system, reason), 0)
         moves = CounterMetricFamily(
             "flip_moves", "Data points that a server took.", labels=["system", "reason"]
         )
@@ -106,7 +120,7 @@ class Metrics:
         yield from _node(status)
         yield from _members(status["members"])
         yield from _data(status)
-        yield from self._moves.families()
+        yield from self._moves.families(node.config.systems)
         yield from _traffic(status["traffic"])
         yield _durations(
             "flip_probe_round_trip_seconds",
@@ -118,13 +132,14 @@ class Metrics:
             "By how much the node's own timer was late, which rings at least twice a second.",
             {(): node.membership.pulse.lateness},
         )
+        no_runs = dict.fromkeys(HOOK_OUTCOMES, Durations())
         yield _durations(
             "flip_hook_duration_seconds",
             "Hooks that have ended.",
             {
                 (name, event, "ok" if well else "failed"): took
                 for name, keeper in node.keeper.systems.items()
-                for (event, well), took in keeper.durations.items()
+                for (event, well), took in {**no_runs, **keeper.durations}.items()
             },
             ("system", "event", "result"),
         )
@@ -206,7 +221,7 @@ def _traffic(traffic: Mapping[str, int]) -> Iterator[Any]:
     family = CounterMetricFamily(
         "flip_datagrams_dropped", "Datagrams that came to nothing.", labels=["reason"]
     )
-    for key, count in traffic.items():
+    for key, count in {**dict.fromkeys(DROP_COUNTERS, 0), **traffic}.items():
         if key.startswith(DROPPED) or key in LOST:
             family.add_metric([_snake(key.removeprefix(DROPPED))], count)
     yield family

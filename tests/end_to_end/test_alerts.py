@@ -68,7 +68,7 @@ class AlertTests(DaemonTestCase):
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
 
     def test_failover(self) -> None:
-        """Two servers die, one after the other, and a hook fails: somebody has to come.
+        """The servers die, one after the other, and a hook fails: somebody has to come.
 
         Here an alert comes when something has lasted for a second, not for minutes.
         """
@@ -79,6 +79,8 @@ class AlertTests(DaemonTestCase):
         self.await_alerts(prometheus, *seen)
         self.nodes.kill("flip2")
         self.await_alerts(prometheus, *seen, "FlipNoQuorum")
+        self.nodes.kill("flip")
+        self.await_alerts(prometheus, "FlipClusterGone")
 
     def test_planned(self) -> None:
         """Nobody is called for what somebody does on purpose, with the rules as they are.

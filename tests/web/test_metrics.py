@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from importlib.util import find_spec
+from inspect import getsource
 from unittest import mock
 
 from hamcrest import assert_that, close_to, contains_string, equal_to, greater_than
 from twisted.trial.unittest import SkipTest
 
+from flip.control import causes, moves
 from flip.durations import BOUNDS, Durations
 from flip.journal.journal import About
 from flip.simulation.world import World
@@ -97,6 +100,18 @@ class MetricsTests(ClusterTestCase):
         assert_that(found['flip_moves_total{reason="down",system="ip"}'], equal_to(2))
         assert_that(found['flip_unserved_seconds_total{system="ip"}'], equal_to(3))
         site.close()
+
+    def test_counters_start_at_zero(self):
+        """A series exists before its first occurrence, so increase() counts that one."""
+        reasons = re.findall(r'Cause\(\s*"([^"]+)"', getsource(causes) + getsource(moves))
+        self.assertIn("down", reasons)
+        names = (
+            *(f'flip_moves_total{{reason="{reason}",system="ip"}}' for reason in reasons),
+            'flip_unserved_seconds_total{system="ip"}',
+            'flip_hook_duration_seconds_count{event="down",result="failed",system="ip"}',
+            'flip_datagrams_dropped_total{reason="unauthentic_packet"}',
+        )
+        assert_that(figures(self.story(), "flip"), has_entries(dict.fromkeys(names, 0)))
 
     def test_missing(self) -> None:
         """Without the library the rest can be read, and it is said what to install."""

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from hamcrest import assert_that, empty, equal_to, greater_than
 
+from flip.alarms import AlarmCode
 from tests.cluster.case import ClusterTestCase
 from tests.required import require
 from tests.web.test_metrics import figures
 
 FOLDER = Path(__file__).parent.parent.parent / "etc" / "prometheus"
-OF_EVENTS = {"flip_datagrams_dropped_total", "flip_moves_total", "flip_unserved_seconds_total"}
 NAME = re.compile(r"\bflip_[a-z_]+")
 
 
@@ -24,18 +24,53 @@ class PrometheusTests(ClusterTestCase):
     def test_names(self) -> None:
         """Each metric that they use is one of a node."""
         world = self.story()
+        world["flip1"].kill()  # for an alarm
+        world.run(10)
         known = {name.partition("{")[0] for name in figures(world, "flip")}
         dashboard = json.loads((FOLDER / "grafana.json").read_text())
         shown = [one["expr"] for panel in dashboard["panels"] for one in panel["targets"]]
         rules = (FOLDER / "flip.rules.yml").read_text()
         used = set(NAME.findall(" ".join([*shown, rules])))
         assert_that(len(used), greater_than(10))
-        # Nothing has moved or been dropped yet.
-        assert_that(used - known - OF_EVENTS, empty())
+        assert_that(used - known, empty())
+
+    def test_codes(self):
+        """The alarm codes that the rules name exist."""
+        [codes] = re.findall(r'code!~"(.*?)"', (FOLDER / "flip.rules.yml").read_text())
+        assert_that({*codes.split("|")} - {*AlarmCode}, empty())
+
+    def promtool(self, file):
+        require("promtool")
+        ended = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
+        assert_that(ended.returncode, equal_to(0), ended.stdout + ended.stderr)
 
     def test_rules(self) -> None:
         """Prometheus understands them, and they do what flip.test.yml says."""
-        require("promtool")
-        command = ["promtool", "test", "rules", "flip.test.yml"]
-        ended = subprocess.run(command, cwd=FOLDER, capture_output=True, text=True)
-        assert_that(ended.returncode, equal_to(0), ended.stdout + ended.stderr)
+        self.promtool(FOLDER / "flip.test.yml")
+
+    def test_dashboard_in_an_outage(self):
+        """The top row adds up all clusters, with or without a quorum, and keeps no old value."""
+        metrics = ("flip_in_touch", "flip_unserved", "flip_members", "flip_alarms", "up")
+        nodes = {
+            'job="no-quorum",instance="a"': (0, 2, 1, 1, 1),
+            'job="no-quorum",instance="dead"': ("_", "_", "_", "_", 0),
+            'job="partitioned",instance="a"': (1, 1, 1, 0, 1),
+            'job="partitioned",instance="minority"': (0, 9, 9, 0, 1),
+        }
+        series = [
+            {"series": f'{name}{{{labels},system="ip",state="down"}}', "values": str(value)}
+            for labels, values in nodes.items()
+            for name, value in zip(metrics, values, strict=True)
+        ]
+        panels = json.loads((FOLDER / "grafana.json").read_text())["panels"]
+        targets = [panel["targets"][0] for panel in panels if panel["type"] == "stat"]
+        assert_that({target.get("instant") for target in targets}, equal_to({True}))
+        queries = [
+            {"expr": target["expr"].replace("$job", ".+"), "eval_time": at, "exp_samples": samples}
+            for target, value in zip(targets, (3, 2, 2, 1, 1), strict=True)
+            for at, samples in (("1m", [{"labels": "{}", "value": value}]), ("10m", []))
+        ]
+        file = Path(self.mktemp())
+        test = {"interval": "1m", "input_series": series, "promql_expr_test": queries}
+        file.write_text(json.dumps({"tests": [test]}))
+        self.promtool(file)
