@@ -29,6 +29,8 @@ CLICK = f"""
     .find((bar) => bar.dataset.about.includes("{MARKUP}"))
     ?.dispatchEvent(new MouseEvent("click", {{bubbles: true}}))
 """
+BARS = 'document.querySelectorAll("#picture .point").length'
+LOADING = '!document.getElementById("loading").hidden'
 NOTHING = {"headline": "", "troubles": "", "members": {}}  # before it is loaded
 
 
@@ -73,5 +75,21 @@ class BrowserTests(DaemonTestCase):
         self.nodes.kill("flip1")
         everything = [*DATA, MARKUP]
         self.await_page("not well", "flip1 is down", flip=everything, flip1=[], flip2=[])
+        self.assertIn("node-down", self.browser.value(SHOWN)["troubles"])
         self.nodes.wait(lambda: "flip has it since" in self.explained(), 30, self.explained)
         assert_that(self.browser.value('document.querySelectorAll("u").length'), equal_to(0))
+
+    def test_no_history_without_events(self):
+        """The timeline stays empty, and says why, until the events have loaded."""
+        browser = self.browser
+        self.nodes.wait(lambda: browser.value(BARS), 30, "the timeline is drawn")
+        browser.tell("Network.enable")
+        browser.tell("Network.setBlockedURLs", urls=["*/v1/events*"])
+        browser.value("window.previous = true")
+        browser.tell("Page.reload")
+        owners = '!window.previous && document.querySelectorAll("#members .data li").length'
+        self.nodes.wait(lambda: browser.value(owners), 30, "the status is shown")
+        browser.value("draw()")
+        assert_that((browser.value(BARS), browser.value(LOADING)), equal_to((0, True)))
+        browser.tell("Network.setBlockedURLs", urls=[])
+        self.nodes.wait(lambda: browser.value(f"{BARS} && !{LOADING}"), 30, "the events load")

@@ -7,14 +7,26 @@ const HERE = new Set(["alive", "seen", "restarted"]);
 const CUT = new Set(["out-of-touch", "isolated"]);
 const MOVES = new Set(["taken", "released", "unserved"]);
 const known = []; // events, oldest first
+let truncated = false; // older events exist, but are not in `known`
 
 function learn(event) {
   known.push(event);
-  if (known.length > MOST_KNOWN) known.shift();
+  if (known.length > MOST_KNOWN) {
+    known.shift();
+    truncated = true;
+  }
+}
+
+// Whether the events have caught up with the status. Until then, the current owners would appear
+// to have been the owners all along.
+function hasHistory() {
+  const newest = status.events.at(-1);
+  return !newest || known.some((event) => event.time >= newest.time);
 }
 
 // Before this moment nobody has told this node anything.
 function dawn(now) {
+  if (truncated) return known[0].time;
   const began = now - status.uptime;
   return known.length && known[0].time < began - 1 ? known[0].time : began;
 }

@@ -83,6 +83,7 @@ function show(troubles) {
 
 function trouble(one) {
   const made = element("li", one.text, one.severity);
+  made.append(element("code", one.code, "dim"));
   if (one.cure) made.append(element("div", one.cure, "dim"));
   return made;
 }
@@ -180,7 +181,7 @@ function tell(event) {
   const time = element("time", today ? when.toLocaleTimeString() : when.toLocaleString());
   time.dateTime = when.toISOString();
   const made = element("li");
-  made.append(time, element("span", event.text));
+  made.append(time, element("span", event.code ? `${event.text} [${event.code}]` : event.text));
   $("events").prepend(made);
   if ($("events").childElementCount > MOST_EVENTS) $("events").lastChild.remove();
 }
@@ -196,14 +197,17 @@ async function recall() {
   const { events: last } = await read("last=50");
   const earlier = [];
   let which = `since=${Math.floor(Date.now() / 1000) - 3600}`;
-  for (let page = 0; last.length && page < MOST_PAGES; page++) {
+  let complete = !last.length;
+  for (let page = 0; !complete && page < MOST_PAGES; page++) {
     const { events, after } = await read(which);
     const missing = events.filter((event) => event.id < last[0].id);
     earlier.push(...missing);
-    if (!missing.length || missing.length < events.length) break;
+    complete = !missing.length || missing.length < events.length;
     which = `after=${after}`;
   }
-  [...earlier, ...last].forEach(tell);
+  // A history with a gap would show wrong owners, so it starts after the gap.
+  truncated = !complete;
+  (complete ? [...earlier, ...last] : last).forEach(tell);
   drawSoon();
 }
 
@@ -213,6 +217,7 @@ async function follow() {
     const source = new EventSource(`v1/events?after=${lastEvent}`);
     source.onmessage = (message) => {
       tell(JSON.parse(message.data));
+      if (!$("loading").hidden) drawSoon();
       again(200);
     };
     source.onerror = () => {

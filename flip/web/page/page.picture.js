@@ -37,6 +37,8 @@ function draw() {
   const picture = $("picture");
   const width = picture.clientWidth;
   if (!status || !width) return;
+  $("loading").hidden = hasHistory();
+  if (!hasHistory()) return;
   // The clock here may be behind the node's.
   const now = Math.max(Date.now() / 1000, known.at(-1)?.time ?? 0);
   const first = dawn(now);
@@ -266,7 +268,7 @@ function aboutDatum(system, datum) {
   const last = moves.find((event) => event.kind === "taken");
   const isKnown = last && owners.includes(last.to);
   const since = isKnown ? ` since ${moment(last)}` : ", for longer than this page looks back";
-  const has = `${owners.join(" and ")} ${owners.length > 1 ? "have" : "has"} it${since}`;
+  const has = `${owners.join(" and ")} ${owners.length > 1 ? "have" : "has"} it${hasHistory() ? since : ""}`;
   const latest = moves.slice(0, 5).map((event) => `${moment(event)}: ${event.text}`);
   const isNext = heir.system === system && heir.datum === datum && heir.id && !owners.includes(heir.id);
   const next = isNext && (owners.length ? `${heir.id} is next` : `${heir.id} should have it`);
