@@ -54,6 +54,7 @@ class AlarmCode(enum.StrEnum):
     NODE_SLOW = "node-slow", WARNING, "Check the load and the network of this host"
     REALTIME_DENIED = "realtime-denied", WARNING, "Grant the permission, or unset 'realtime'"
     HTTP_UNAVAILABLE = "http-unavailable", WARNING, "Free the port, or change 'http.listen'"
+    TLS_UNUSABLE = "tls-unusable", WARNING, "Install valid TLS files; no restart is needed"
     STATE_UNWRITABLE = "state-unwritable", WARNING, "Check the disk of the state directory"
     GRANTS_UNWRITABLE = "grants-unwritable", WARNING, "Check the disk of the state directory"
 

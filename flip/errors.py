@@ -123,6 +123,25 @@ class CannotListen(FlipError):
     """A socket cannot be opened."""
 
 
+class TlsFileUnusable(CannotListen):
+    """A TLS file cannot be used.
+
+    :ivar setting: the setting of `http` that names the file.
+    """
+
+    def __init__(self, setting: str, details: str) -> None:
+        super().__init__(details)
+        self.setting = setting
+
+
+class TlsFileUnreadable(TlsFileUnusable):
+    """A TLS file cannot be read."""
+
+
+class TlsFileInvalid(TlsFileUnusable):
+    """A TLS file is invalid."""
+
+
 class JournalUnreadable(FlipError):
     """The journal on disk cannot be read."""
 

@@ -7,6 +7,7 @@ import json
 import os
 import socket
 import sys
+from contextlib import suppress
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +16,7 @@ from flip.cli.arguments import BAD_CONFIGURATION, add_config
 from flip.cli.page import Cell, Page
 from flip.config import Config, Problem, load
 from flip.config.places import Misfit
-from flip.errors import ConfigError
+from flip.errors import ConfigError, TlsFileInvalid, TlsFileUnreadable
 from flip.process import places
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ def run(args: argparse.Namespace) -> int:
     try:
         config = load(args.config, id=args.id)
         hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
+        _validate_tls(config)
     except ConfigError as error:
         if args.json:
             _print_json(args.config, config, {}, error.problems)
@@ -87,7 +89,32 @@ def _warnings(config: Config) -> list[Problem]:
         warnings += _strangers(config)
     warnings += _not_permitted(config)
     warnings += _refused(config)
+    with suppress(ConfigError):  # `run` reports it as an error
+        warnings += _validate_tls(config)
     return warnings
+
+
+def _validate_tls(config: Config) -> list[Problem]:
+    """Load the TLS files as the daemon does, and return warnings.
+
+    An unreadable file is only a warning: the daemon may run on a different host or as root.
+
+    :raises ConfigError: the content of a file is invalid.
+    """
+    if config.http is None or config.http.tls is None:
+        return []
+    try:
+        from flip.web.tls import Credentials
+    except ModuleNotFoundError:
+        return [Misfit(("http", "certificate"), "TLS needs: pip install pyOpenSSL").problem]
+    try:
+        problem = Credentials(config.http.tls).problem()
+    except TlsFileUnreadable as error:
+        return [Misfit(("http", error.setting), f"cannot be read here: {error.details}").problem]
+    except TlsFileInvalid as error:
+        invalid = Misfit(("http", error.setting), error.details).problem
+        raise ConfigError(str(config.path), (invalid,)) from error
+    return [] if problem is None else [Misfit(("http", "certificate"), problem).problem]
 
 
 def _refused(config: Config) -> list[Problem]:

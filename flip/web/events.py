@@ -7,6 +7,7 @@ the connection says which one was the last.
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from contextlib import suppress
 
 from twisted.internet.defer import Deferred
@@ -42,10 +43,20 @@ def events(
         raise BadRequest(f"There is no {name!r}, only: {', '.join(FIELDS)}.")
     which = {name: _number(name, value) for name, value in asked.items()}
     last = request.getHeader(b"Last-Event-ID")
-    after = which.get("after") if last is None else _number("Last-Event-ID", last)
+    start = which if last is None else {"after": _number("Last-Event-ID", last)}
     if request.method == b"GET" and STREAM in (request.getHeader(b"Accept") or b""):
-        return EventStream(clock, node.events, None if after is None else int(after))
+        return EventStream(clock, node.events, _position(node.events, start))
     return read_events(node.events, clock, which or {"last": PAGE}).addCallback(in_json)
+
+
+def _position(log: EventLog, which: Mapping[str, float]) -> int | None:
+    """Return the event ID that a stream starts after, with the precedence of `read_events`."""
+    if "last" in which:
+        recent = log.last(int(which["last"]))
+        return recent[0].id - 1 if recent else None
+    if "since" in which:
+        return log.since(which["since"])
+    return int(which["after"]) if "after" in which else None
 
 
 def _number(name: str, text: bytes) -> float:
@@ -81,6 +92,7 @@ class EventStream:
         self._request, self._connection = request, connection
         connection.stay()
         request.setHeader(b"Content-Type", STREAM)
+        request.setHeader(b"X-Accel-Buffering", b"no")  # nginx would hold events back
         request.notifyFinish().addBoth(lambda _: self.stopProducing())
         self._follower = self._events.follow(self._tell, self._after)
         request.registerProducer(self, True)

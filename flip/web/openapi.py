@@ -51,6 +51,9 @@ EventFields = TypedDict(
         "to": NotRequired[str],
         "reason": NotRequired[str],
         "unserved": NotRequired[float],
+        "code": NotRequired[str],
+        "severity": NotRequired[str],
+        "subject": NotRequired[str],
     },
 )
 
@@ -112,7 +115,7 @@ def document() -> dict[str, Any]:
             "description": "One node of a cluster, and what it knows of the others. Read-only."
             " Answers may have more fields than are listed here.",
         },
-        "servers": [{"url": "/"}],
+        "servers": [{"url": ".."}],  # relative to this document, so valid under any prefix
         "paths": {
             "/v1/status": _path("All that flip status --json has.", _json("StatusAnswer")),
             "/v1/health": _path(

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from socket import SHUT_RD
 from typing import Any
 
 from twisted.application.service import Service
@@ -20,10 +21,10 @@ from twisted.internet.tcp import Port
 from flip.alarms import AlarmCode
 from flip.config.values import Http
 from flip.control.parts import NodeParts
-from flip.errors import CannotListen
+from flip.errors import CannotListen, TlsFileUnusable
 from flip.log import Logger
 
-RETRY = 10.0  # seconds until a port that somebody else has is tried again
+RETRY = 10.0  # seconds between attempts to listen, and between checks of the TLS files
 
 # A request takes half a millisecond of the processor, with TLS more; to send somebody away takes
 # little, but may be asked for without end.
@@ -52,22 +53,34 @@ class WebService(Service):
     def startService(self) -> None:
         """Listen; if that cannot be, the node has an alarm, and serves all the same."""
         super().startService()
-        self._open()
+        if self._http is not None:
+            self._maintain()
 
-    def _open(self) -> None:
-        self._retry = None
-        if self._http is None:
-            return
+    def _maintain(self) -> None:
+        """Listen unless already listening, update the alarms, and repeat while that is needed."""
+        self._cancel_retry()
+        http, unavailable, unusable = self._http, None, None
+        if http is not None and self._door is None:
+            try:
+                self._door = self._listen(http)
+            except TlsFileUnusable as error:
+                unusable = f"this node cannot be read over HTTPS: {error.details}"
+            except CannotListen as error:
+                unavailable = f"this node cannot be read over HTTP: {error}"
+            else:
+                self._door.site.begin()
+        if http is not None and http.tls is not None and self._door is not None:
+            unusable = self._door.entrance.credentials.problem()
         alarms = self._running().alarms
-        try:
-            self._door = self._listen(self._http)
-        except CannotListen as error:
-            text = f"this node cannot be read over HTTP: {error}"
-            alarms.set(AlarmCode.HTTP_UNAVAILABLE, text)
-            self._retry = self._reactor.callLater(RETRY, self._open)
-        else:
-            self._door.site.begin()
-            alarms.set(AlarmCode.HTTP_UNAVAILABLE, None)
+        alarms.set(AlarmCode.HTTP_UNAVAILABLE, unavailable)
+        alarms.set(AlarmCode.TLS_UNUSABLE, unusable)
+        if http is not None and (self._door is None or http.tls is not None):
+            self._retry = self._reactor.callLater(RETRY, self._maintain)
+
+    def _cancel_retry(self) -> None:
+        if self._retry is not None and self._retry.active():
+            self._retry.cancel()
+        self._retry = None
 
     def _listen(self, http: Http) -> _Door:
         door = _Door(self._reactor, *self._site(http))
@@ -98,45 +111,64 @@ class WebService(Service):
 
     @contextmanager
     def moving(self, http: Http | None) -> Iterator[None]:
-        """Listen at another place, too, and after the context only there.
+        """Apply new settings together with the rest of a reload, which runs in the block.
 
-        :raises CannotListen: nobody could; then nothing has changed.
+        If the block raises, the previous settings stay in effect.
+
+        :raises CannotListen: the new settings cannot be used; nothing has changed.
         """
+        self._cancel_retry()
+        try:
+            if http == self._http:
+                yield
+            else:
+                with self._replacing(http):
+                    yield
+                self._http = http
+                if self._door is not None:
+                    self._door.site.begin()
+        finally:
+            if self.running:
+                self._maintain()
+
+    @contextmanager
+    def _replacing(self, http: Http | None) -> Iterator[None]:
         before, door = self._http, self._door
-        if http == before:
-            yield
-            return
         if http and before and door and http.place == before.place:
             successor = self._site(http)
             yield
             door.site.close()
             door.site, door.entrance = successor
-        else:
+            return
+        with ExitStack() as rollback:
+            # A wildcard address conflicts with every other address on the same port.
+            if http and before and door and http.port == before.port:
+                door.suspend()
+                rollback.callback(self._resume, door)
             opened = None if http is None else self._listen(http)
-            try:
-                yield
-            except BaseException:
-                if opened is not None:
-                    opened.close()
-                raise
-            self._forget()
-            self._door = opened
-        self._http = http
-        if self._door is not None:
-            self._door.site.begin()
+            if opened is not None:
+                rollback.callback(opened.close)
+            yield
+            rollback.pop_all()
+        self._close()
+        self._door = opened
 
-    def _forget(self) -> Deferred[None]:
-        """Listen no longer, nor try to."""
-        if self._retry is not None:
-            self._retry.cancel()
-            self._retry = None
-            self._running().alarms.set(AlarmCode.HTTP_UNAVAILABLE, None)
+    def _resume(self, door: _Door) -> None:
+        if door is not self._door:  # the service stopped during the reload
+            return
+        try:
+            door.resume()
+        except OSError:  # the port was taken meanwhile: `_maintain` raises the alarm and retries
+            self._close()
+
+    def _close(self) -> Deferred[None]:
         door, self._door = self._door, None
         return succeed(None) if door is None else door.close()
 
     def stopService(self) -> Deferred[None]:
         super().stopService()
-        return self._forget()
+        self._cancel_retry()
+        return self._close()
 
 
 class _Door(ServerFactory):
@@ -175,11 +207,29 @@ class _Door(ServerFactory):
         self._rest = None
         self.port.startReading()
 
-    def close(self) -> Deferred[None]:
-        """Take no more connections, and end those that there are."""
-        self.site.close()
+    def suspend(self) -> None:
+        """Free the address immediately, and keep established connections.
+
+        `stopListening` would free it only in a later turn of the reactor, and cannot be undone.
+        """
         for call in (self._window, self._rest):
             if call is not None:
                 call.cancel()
         self._window = self._rest = None
+        self.port.stopReading()
+        with suppress(OSError):  # already suspended; or BSD, where the addresses do not conflict
+            self.port.socket.shutdown(SHUT_RD)
+
+    def resume(self) -> None:
+        """Undo `suspend`.
+
+        :raises OSError: a different socket listens at the address now.
+        """
+        self.port.socket.listen(self.port.backlog)
+        self.port.startReading()
+
+    def close(self) -> Deferred[None]:
+        """Stop listening, and abort all connections."""
+        self.site.close()
+        self.suspend()
         return maybeDeferred(self.port.stopListening)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from ipaddress import ip_address
 from pathlib import Path
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from flip.web.metrics import Metrics
 
 METHODS = (b"GET", b"HEAD")
+PROBES = (b"/v1/ready", b"/v1/health")  # also answer OPTIONS, the default of HAProxy's checks
 SCRIPT = b"text/javascript; charset=utf-8"
 FILES = (
     (b"/", "index.html", b"text/html; charset=utf-8"),
@@ -126,7 +127,7 @@ class Site:
 
     def answer(self, request: Request) -> Answered:
         """What a request gets."""
-        if not self._is_meant(request.requestHeaders.getRawHeaders(b"Host", [])):
+        if not self._is_meant(request):
             message = (
                 "This node does not go by that name. Ask by its address, or add the name to"
                 ' "names" of "http" in the configuration.'
@@ -136,17 +137,21 @@ class Site:
         if page is None:
             known = ", ".join(path.decode() for path in self.paths)
             return refusal(HTTPStatus.NOT_FOUND, f"There is nothing here, only: {known}.")
-        if request.method not in METHODS:
-            request.setHeader(b"Allow", b", ".join(METHODS))
+        methods = (*METHODS, b"OPTIONS") if request.path in PROBES else METHODS
+        if request.method not in methods:
+            request.setHeader(b"Allow", b", ".join(methods))
             return refusal(HTTPStatus.METHOD_NOT_ALLOWED, "Here one can only read.")
         return page(request)
 
-    def _is_meant(self, hosts: Sequence[bytes]) -> bool:
+    def _is_meant(self, request: Request) -> bool:
         """Whether a request is for this node.
 
         A web page can have its own name lead here, and a browser would let it read everything.
         With an address in place of a name it cannot.
         """
+        hosts = request.requestHeaders.getRawHeaders(b"Host", [])
+        if not hosts and request.clientproto == b"HTTP/1.0":
+            return True  # Host is optional in HTTP/1.0, and browsers always send it
         if len(hosts) != 1:
             return False
         name = hosts[0].decode("latin-1").lower()

@@ -1,14 +1,19 @@
-"""TLS around what is read over HTTP.
+"""TLS for the HTTP server: loads, validates and renews its certificate and key.
 
-In a module of its own: who does without does not pay for OpenSSL's megabytes.
+Imported on demand, because OpenSSL needs several megabytes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
+from stat import S_ISREG
 from typing import Any
 
+from cryptography.x509 import Certificate, InvalidVersion, load_pem_x509_certificate
 from OpenSSL import SSL
 from twisted.internet.interfaces import IOpenSSLContextFactory
 from twisted.internet.ssl import CertificateOptions
@@ -16,75 +21,116 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from zope.interface import implementer
 
 from flip.config.values import Tls
-from flip.errors import CannotListen
-from flip.log import Logger
+from flip.errors import TlsFileInvalid, TlsFileUnreadable, TlsFileUnusable
 
-_log = Logger()
+# Twisted fails the handshake if a client offers ALPN and none of its protocols is listed.
+PROTOCOLS = (b"http/1.1", b"http/1.0")
+ENCRYPTED = re.compile(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type:\s*4,\s*ENCRYPTED")
 
 
-def secured(site: Any, tls: Tls) -> TLSMemoryBIOFactory:
-    """What connections to a site come to.
+class TlsFactory(TLSMemoryBIOFactory):
+    """Wraps the connections of a site in TLS."""
 
-    :raises CannotListen: a file cannot be used.
+    def __init__(self, site: Any, credentials: Credentials) -> None:
+        super().__init__(credentials, False, site, site.clock)
+        self.credentials = credentials
+
+
+def secured(site: Any, tls: Tls) -> TlsFactory:
+    """Return the factory that serves a site over TLS.
+
+    :raises TlsFileUnusable: a file cannot be read, or its content is invalid.
     """
-    return TLSMemoryBIOFactory(Credentials(tls), False, site, site.clock)
+    return TlsFactory(site, Credentials(tls))
 
 
 @implementer(IOpenSSLContextFactory)
 class Credentials:
-    """Reads the files again when they are others: certificates are renewed.
+    """The last usable version of the TLS files.
 
-    :raises CannotListen: a file cannot be used.
+    :raises TlsFileUnusable: a file cannot be read, or its content is invalid.
     """
 
     def __init__(self, tls: Tls) -> None:
         self._tls = tls
-        self._seen = self._look()
-        self._context = self._read()
+        self._seen = self._versions()
+        self._context, self._certificate = _load(tls)
+        self._error: str | None = None
 
     def getContext(self) -> SSL.Context:
-        """Twisted asks for each connection."""
-        seen = self._look()
-        if seen == self._seen:
-            return self._context
-        self._seen = seen  # what cannot be used is told once
-        try:
-            self._context = self._read()
-        except CannotListen as error:
-            why = error.details
-            _log.warn("new files for TLS cannot be used, the old ones still are: {why}", why=why)
+        """Return the context for a new connection."""
+        if self._versions() != self._seen:
+            self._reload()
         return self._context
 
-    def _look(self) -> list[tuple[int, int] | None]:
-        """What tells whether the files are others."""
+    def problem(self) -> str | None:
+        """Check the files; describe a failed renewal or a certificate that is not valid now."""
+        if self._error is not None or self._versions() != self._seen:
+            self._reload()
+        if self._error is not None:
+            return f"TLS renewal failed, so the previous files stay in use: {self._error}"
+        start, end = self._certificate.not_valid_before_utc, self._certificate.not_valid_after_utc
+        if start <= datetime.now(UTC) <= end:
+            return None
+        return (
+            f"{self._tls.certificate} is valid only from {start:%F %R} to {end:%F %R} UTC,"
+            " so HTTPS clients reject it"
+        )
+
+    def _reload(self) -> None:
+        self._seen = self._versions()
+        try:
+            self._context, self._certificate = _load(self._tls)
+        except TlsFileUnusable as error:
+            self._error = error.details
+        else:
+            self._error = None
+
+    def _versions(self) -> list[tuple[int, int, int] | None]:
         files = (self._tls.certificate, self._tls.private_key, self._tls.clients)
-        return [None if file is None else _identity(file) for file in files]
-
-    def _read(self) -> SSL.Context:
-        tls = self._tls
-        context: SSL.Context = CertificateOptions().getContext()
-        _use(tls.certificate, "certificate", context.use_certificate_chain_file)
-        _use(tls.private_key, "key of this certificate", context.use_privatekey_file)
-        if tls.clients is not None:
-            _use(tls.clients, "certificate of an authority", context.load_verify_locations)
-            context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT)
-        return context
+        return [_version(file) for file in files if file is not None]
 
 
-def _use(file: Path, what: str, use: Callable[[str], None]) -> None:
-    """Have OpenSSL read a file; its own reasons say nothing to people."""
+def _load(tls: Tls) -> tuple[SSL.Context, Certificate]:
+    context: SSL.Context = CertificateOptions(acceptableProtocols=PROTOCOLS).getContext()
+    with _reading("certificate", tls.certificate, "certificate") as pem:
+        context.use_certificate_chain_file(str(tls.certificate))
+        certificate = load_pem_x509_certificate(pem)
+    with _reading("private_key", tls.private_key, f"private key for {tls.certificate}") as pem:
+        if ENCRYPTED.search(pem):  # OpenSSL would block the reactor with a passphrase prompt
+            raise TlsFileInvalid(
+                "private_key",
+                f"{tls.private_key} is encrypted, and a daemon cannot ask for a passphrase."
+                " Decrypt it with 'openssl pkey'",
+            )
+        context.use_privatekey_file(str(tls.private_key))
+        context.check_privatekey()  # loading detects a mismatch only within one key type
+    if tls.clients is not None:
+        with _reading("clients", tls.clients, "CA certificate"):
+            context.load_verify_locations(str(tls.clients))
+        context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT)
+    return context, certificate
+
+
+@contextmanager
+def _reading(setting: str, file: Path, expected: str) -> Iterator[bytes]:
+    """Yield the content of a file, and attribute errors in the block to its setting."""
     try:
-        with file.open("rb"):
-            use(str(file))
+        if not S_ISREG(file.stat().st_mode):  # opening a FIFO would block
+            raise TlsFileInvalid(setting, f"{file} is not a regular file")
+        yield file.read_bytes()
     except OSError as error:
-        raise CannotListen(f"{file}: {error.strerror}") from error
-    except SSL.Error as error:
-        raise CannotListen(f"{file} has no {what}, or not in the form of PEM") from error
+        raise TlsFileUnreadable(setting, f"{file}: {error.strerror}") from error
+    except (SSL.Error, ValueError, InvalidVersion) as error:
+        message = f"{file} has no {expected} in PEM format"
+        if "too small" in str(error) or "too weak" in str(error):
+            message = f"{file} uses a key size or a signature that OpenSSL rejects as too weak"
+        raise TlsFileInvalid(setting, message) from error
 
 
-def _identity(file: Path) -> tuple[int, int] | None:
+def _version(file: Path) -> tuple[int, int, int] | None:
     try:
         found = file.stat()
     except OSError:
         return None
-    return found.st_mtime_ns, found.st_ino
+    return found.st_ctime_ns, found.st_ino, found.st_size

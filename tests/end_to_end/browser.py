@@ -32,7 +32,7 @@ READS, WRITES = 3, 4  # the files that it takes commands from, and answers to
 class Browser:
     """One page in a browser of its own."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, *options: str) -> None:
         self._folder = tempfile.mkdtemp(prefix="flip-browser-")
         theirs, self._commands = os.pipe()
         answers, answering = os.pipe()
@@ -47,7 +47,7 @@ class Browser:
         if os.geteuid() == 0:
             words.append("--no-sandbox")  # it does not start as root otherwise
         self._process = subprocess.Popen(
-            [*words, f"--user-data-dir={self._folder}", "about:blank"],
+            [*words, *options, f"--user-data-dir={self._folder}", "about:blank"],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,

@@ -25,10 +25,13 @@ PATIENCE = 60.0  # seconds for an answer; also on a busy machine
 class Prometheus:
     """Watches nodes that can be read at `ports`; it ends with their cluster."""
 
-    def __init__(self, cluster: Cluster, ports: Collection[int], lasting: str | None) -> None:
+    def __init__(
+        self, cluster: Cluster, ports: Collection[int], lasting: str | None, **job: Any
+    ) -> None:
         """
         :param lasting: for how long something has to be so before there is an alert; None: for as
             long as each rule says.
+        :param job: further settings of the scrape job.
         """
         rules = RULES.read_text()
         if lasting is not None:
@@ -38,7 +41,9 @@ class Prometheus:
         settings = {
             "global": {"scrape_interval": INTERVAL, "evaluation_interval": INTERVAL},
             "rule_files": ["flip.rules.yml"],
-            "scrape_configs": [{"job_name": "flip", "static_configs": [{"targets": targets}]}],
+            "scrape_configs": [
+                {"job_name": "flip", "static_configs": [{"targets": targets}], **job}
+            ],
         }
         # All JSON is YAML.
         (cluster.root / "prometheus.yml").write_text(json.dumps(settings))
@@ -66,9 +71,12 @@ class Prometheus:
 
     def fired(self) -> set[str]:
         """All alerts that there have been."""
-        query = quote('count_over_time(ALERTS{alertstate="firing"}[1h])')
-        found = self._get(f"query?query={query}")["result"]
+        found = self.query('count_over_time(ALERTS{alertstate="firing"}[1h])')
         return {series["metric"]["alertname"] for series in found}
+
+    def query(self, expression: str) -> list[Any]:
+        """Evaluate a PromQL expression."""
+        return self._get(f"query?query={quote(expression)}")["result"]
 
     def _get(self, path: str) -> Any:
         with urlopen(f"{self._url}/{path}", timeout=PATIENCE) as answer:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 import subprocess
 from http.client import HTTPConnection, HTTPResponse
 from typing import Any
@@ -79,3 +80,19 @@ class HttpTests(SynchronousTestCase):
         assert_that(self.get(second, "/v1/ready").status, equal_to(200))
         self.reload(None)
         assert_that(calling(self.get).with_args(second, "/"), raises(ConnectionRefusedError))
+
+    def test_wildcard_on_the_same_port(self):
+        """A reload widens and narrows the address; a refused one leaves the listener working."""
+        [port] = free_ports("0.0.0.0", 1)
+        self.node.configuration["http"] = {"listen": f"{LOOPBACK}:{port}"}
+        self.node.start("-n")
+        self.node.serve()
+        wildcard, second = {"listen": f"0.0.0.0:{port}"}, ("127.0.0.2", port)
+        with socket.create_server(second):
+            assert_that(calling(self.reload).with_args(wildcard), raises(AssertionError, "in use"))
+        assert_that(self.get(port, "/v1/status").status, equal_to(200))
+        self.reload(wildcard)
+        socket.create_connection(second).close()
+        self.reload({"listen": f"{LOOPBACK}:{port}"})
+        self.assertRaises(ConnectionRefusedError, socket.create_connection, second)
+        assert_that(json.load(self.get(port, "/v1/status"))["alarms"], empty())

@@ -115,6 +115,22 @@ class EventsTests(SynchronousTestCase):
         assert_that(self.told(self.follow(last)), equal_to(["b", "c"]))
         assert_that(self.told(self.follow(path=f"/v1/events?after={last}")), equal_to(["b", "c"]))
 
+    def test_stream_start(self):
+        """A stream starts with the events that its query selects, unless it is resumed."""
+        for text in "abc":
+            self.clock.advance(10)
+            self.note(text)
+        second = self.log.last(2)[0]
+        for query, last, expected in (
+            (f"since={second.time - 1}", None, "bc"),
+            ("last=2", None, "bc"),
+            ("last=0", None, ""),
+            ("since=0", second.id, "c"),
+            ("last=3", second.id, "c"),
+        ):
+            client = self.follow(last, f"/v1/events?{query}")
+            assert_that(self.told(client), equal_to([*expected]), query)
+
     def test_silence(self) -> None:
         """Now and then a sign of life goes out, which is no event."""
         client = self.follow()

@@ -7,6 +7,7 @@ from typing import Any
 from hamcrest import assert_that, equal_to, greater_than, has_length
 from jsonschema import Draft202012Validator
 
+from flip.alarms import AlarmCode
 from tests.cluster.case import ClusterTestCase
 from tests.web.asking import Answered, get
 from tests.web.test_site import site_of
@@ -35,6 +36,21 @@ class OpenApiTests(ClusterTestCase):
         """It has all that there is, and nothing else."""
         known = {path.decode() for path in self.site.paths}
         assert_that(self.document["paths"].keys(), equal_to(known))
+
+    def test_alarm_fields(self):
+        """Every field of an alarm is described: in the status, the troubles and the events."""
+        self.world["flip"].running_node.parts.alarms.set(AlarmCode.HOOK_FAILED, "failed", "ip")
+        self.world.run(10)
+        status, events = self.check("/v1/status").json, self.check("/v1/events").json["events"]
+        schemas = self.document["components"]["schemas"]
+        self.assertIn("active_alarms", schemas["StatusAnswer"]["properties"])
+        for name, found in (
+            ("AlarmFields", status["active_alarms"]),
+            ("TroubleFields", status["troubles"]),
+            ("EventFields", events),
+        ):
+            [alarm] = [one for one in found if one.get("code") == "hook-failed"]
+            assert_that(alarm.keys() - schemas[name]["properties"], equal_to(set()), name)
 
     def test_answers(self) -> None:
         """While all is well, and when nothing is."""

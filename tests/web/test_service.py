@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_key, none, not_none
 from twisted.internet.address import IPv4Address
@@ -12,11 +13,12 @@ from twisted.internet.error import CannotListenError
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.values import Http
+from flip.config.values import Http, Tls
 from flip.errors import CannotListen
 from flip.web.service import MOST_NEW, REST, RETRY, WINDOW, WebService
 from tests.alarms import Alarms
 from tests.web.asking import Client, get
+from tests.web.certificates import write_pem
 
 ROOT = Path(__file__).parent.parent.parent
 HERE, THERE = Http("127.0.0.1", 2280), Http("::1", 2281)
@@ -37,6 +39,8 @@ class PortReactor(MemoryReactorClock):
             raise CannotListenError(interface, port, OSError(98, "Address already in use"))
         self.open[place] = factory
         return SimpleNamespace(
+            socket=mock.Mock(),
+            backlog=backlog,
             stopListening=lambda: self.open.pop(place) and None,
             stopReading=lambda: self.resting.add(place),
             startReading=lambda: self.resting.remove(place),
@@ -158,3 +162,39 @@ class WebServiceTests(SynchronousTestCase):
         with service.moving(None):
             pass
         assert_that((self.alarms, self.reactor.getDelayedCalls()), equal_to(({}, [])))
+
+    def test_ready_needs_quorum_and_sync(self):
+        """A node with a quorum is not ready until it has settled."""
+        self.service(HERE)
+        for in_touch, settled, code in ((True, False, 503), (False, True, 503), (True, True, 200)):
+            self.parts.membership = SimpleNamespace(in_touch=in_touch, settled=settled)
+            assert_that(self.code(HERE), equal_to(code))
+
+    def test_port_lost_during_rollback(self):
+        """If the previous address cannot be restored, there is an alarm until it can."""
+        service, wildcard = self.service(HERE), Http("0.0.0.0", HERE.port)
+        self.reactor.taken |= {HERE.place, wildcard.place}
+        self.reactor.open[HERE.place].port.socket.listen.side_effect = OSError
+        self.assertRaises(CannotListen, service.moving(wildcard).__enter__)
+        assert_that(self.alarms, has_key("http-unavailable"))
+        self.reactor.taken.clear()
+        self.reactor.advance(RETRY)
+        assert_that((self.code(HERE), self.alarms), equal_to((200, {})))
+
+    def test_tls_alarm(self):
+        """Unusable TLS files are an alarm until they are fixed, even if no client connects."""
+        file = Path(self.mktemp())
+        service = self.service(Http(*HERE.place, tls=Tls(file, file, None)))
+        for damage, words in (
+            (file.touch, "cannot be read over HTTPS"),
+            (file.unlink, "renewal failed"),
+            (lambda: write_pem(file, "expired", days=(-2, -1)), "is valid only from"),
+        ):
+            damage()
+            self.reactor.advance(RETRY)
+            assert_that(self.alarms["tls-unusable"], contains_string(words))
+            write_pem(file, "a")
+            self.reactor.advance(RETRY)
+            assert_that(self.alarms, empty())
+        service.stopService()
+        assert_that(self.reactor.getDelayedCalls(), empty())

@@ -19,7 +19,7 @@ from flip.web.response import BRIEF, SHARE, AnswerQueue, Response, Sparing
 from flip.web.site import Site
 from tests.cluster.case import ClusterTestCase
 from tests.matchers import has_entries
-from tests.web.asking import get
+from tests.web.asking import Client, get
 
 
 def site_of(world: World, id: str, *names: str) -> Site:
@@ -86,6 +86,18 @@ class SiteTests(ClusterTestCase):
         assert_that(get(site, "/v2").json["error"], contains_string("/v1/status"))
         answer = get(site, "/v1/status", method="POST")
         assert_that((answer.code, answer.headers["Allow"]), equal_to((405, "GET, HEAD")))
+
+    def test_load_balancer(self):
+        """HTTP/1.0 needs no Host header, but one that is present is checked."""
+        site = site_of(self.story(), "flip")
+        for head, code in (
+            (b"GET /v1/ready HTTP/1.0", 200),
+            (b"OPTIONS /v1/ready HTTP/1.0", 200),
+            (b"GET /v1/ready HTTP/1.0\r\nHost: evil.example", 421),
+        ):
+            client = Client(site)
+            client.send(head + b"\r\n\r\n")
+            assert_that(client.answer().code, equal_to(code), head.decode())
 
     def test_names(self) -> None:
         """No web page can have a browser read a node under the name of its own site."""

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import datetime
 import os
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.serialization import PrivateFormat
 from hamcrest import assert_that, contains_string, equal_to, starts_with
 from twisted.internet.interfaces import IOpenSSLContextFactory
 from twisted.internet.protocol import Factory, Protocol
@@ -21,31 +18,10 @@ from zope.interface import implementer
 
 from flip.config.values import Tls
 from flip.errors import CannotListen
+from tests.cli.case import CommandCase
 from tests.web.asking import GET
+from tests.web.certificates import write_pem
 from tests.web.test_connection import Behind
-
-NOON = datetime.datetime(2020, 1, 1, 12)
-
-
-def write_pem(file: Path, name: str) -> None:
-    """A key, and a certificate that vouches for itself."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
-    certificate = (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(subject)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(NOON)
-        .not_valid_after(NOON + datetime.timedelta(days=36500))
-        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .sign(key, SHA256())
-    )
-    file.write_bytes(
-        key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-        + certificate.public_bytes(Encoding.PEM)
-    )
 
 
 class Reader(Protocol):
@@ -87,6 +63,7 @@ class TlsTests(SynchronousTestCase):
         from twisted.protocols.tls import TLSMemoryBIOFactory
 
         context = CertificateOptions().getContext()
+        context.set_alpn_protos([b"h2", b"http/1.1"])  # as ordinary clients do
         shown: list[str] = []
 
         def look(connection: Any, certificate: Any, *others: int) -> bool:
@@ -144,3 +121,46 @@ class TlsTests(SynchronousTestCase):
         for name, why in (("nowhere", ": No such file"), ("empty", " has no certificate")):
             error = self.assertRaises(CannotListen, self.secured, certificate=name)
             assert_that(str(error), contains_string(f"{self.folder / name}{why}"))
+
+
+class CheckTests(CommandCase):
+    """`flip check` loads the TLS files."""
+
+    def setUp(self):
+        super().setUp()
+        self.pem, self.key = (Path(self.mktemp()).absolute() for _ in range(2))
+        self.description["http"] = {"certificate": str(self.pem)}
+        write_pem(self.pem, "server")
+
+    def expect(self, code, words):
+        assert_that(self.flip("check", "-c", self.write()), equal_to(code))
+        assert_that(self.out.getvalue() + self.err.getvalue(), contains_string(words))
+
+    def test_valid(self):
+        self.expect(0, "is good")
+        self.assertNotIn("http.", self.out.getvalue())
+
+    def test_wrong_key(self):
+        """A key that does not match is an error, whether or not its type matches."""
+        self.description["http"]["private_key"] = str(self.key)
+        for key in (None, rsa.generate_private_key(65537, 2048)):
+            write_pem(self.key, "other", key=key)
+            self.expect(2, f"http.private_key: {self.key} has no private key for {self.pem}")
+
+    def test_encrypted_key(self):
+        for encoding in (PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL):
+            write_pem(self.pem, "server", encrypted=encoding)
+            self.expect(2, "is encrypted")
+
+    def test_fifo_does_not_block(self):
+        os.mkfifo(self.key)
+        self.description["http"]["clients"] = str(self.key)
+        self.expect(2, f"http.clients: {self.key} is not a regular file")
+
+    def test_missing_is_a_warning(self):
+        self.pem.unlink()
+        self.expect(0, "warning: http.certificate: cannot be read here")
+
+    def test_not_yet_valid_is_a_warning(self):
+        write_pem(self.pem, "server", days=(1, 2))
+        self.expect(0, "is valid only from")

@@ -1,0 +1,85 @@
+"""curl, Prometheus and Chromium read a real node over HTTPS."""
+
+from base64 import b64encode
+from hashlib import sha256
+
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from hamcrest import assert_that, contains_string, equal_to
+
+from tests.end_to_end.prometheus import Prometheus
+from tests.interop.http_case import HttpCase, curl
+from tests.required import require
+from tests.web.certificates import write_pem
+
+
+class HttpsTests(HttpCase):
+    """One CA has issued the certificates of the node and of its client."""
+
+    def setUp(self):
+        super().setUp()
+        self.ca = write_pem(self.root / "ca.pem", "ca")
+        self.key, _ = write_pem(self.root / "node.pem", "node", issuer=self.ca)
+        write_pem(self.root / "client.pem", "client", issuer=self.ca)
+
+    def get(self, *options):
+        return curl("--cacert", self.root / "ca.pem", *options, f"https://{self.address}/metrics")
+
+    def assert_read(self, *options):
+        done = self.get(*options)
+        assert_that(done.returncode, equal_to(0), f"{options}: {done.stderr}")
+        assert_that(done.stdout, contains_string("flip_in_touch"))
+
+    def assert_scraped(self, **tls):
+        tls["ca_file"] = "ca.pem"
+        prometheus = Prometheus(self.nodes, [self.port], None, scheme="https", tls_config=tls)
+        prometheus.await_start()
+        self.nodes.wait(lambda: prometheus.query("flip_in_touch"), 10, "the node is scraped")
+
+    def test_curl(self):
+        """Each version of TLS and each offer of protocols works."""
+        require("curl")
+        self.start(certificate="node.pem")
+        for version in ("1.2", "1.3"):
+            for protocol in ("--http2", "--http1.1", "--http1.0", "--no-alpn"):
+                self.assert_read("--tls-max", version, protocol)
+
+    def test_curl_after_renewal(self):
+        """An expired certificate is replaced, with a different key type, without a reload."""
+        require("curl")
+        file = self.root / "node.pem"
+        write_pem(file, "node", issuer=self.ca, days=(-2, -1))
+        self.start(certificate="node.pem")
+        assert_that(self.get().stderr, contains_string("expired"))
+        assert_that(self.get("--insecure").stdout, contains_string('code="tls-unusable"'))
+        write_pem(file, "node", issuer=self.ca, key=rsa.generate_private_key(65537, 2048))
+        self.assert_read()
+
+    def test_curl_with_client_certificate(self):
+        """Only a certificate from the configured CA is accepted."""
+        require("curl")
+        write_pem(self.root / "untrusted.pem", "client")
+        self.start(certificate="node.pem", clients="ca.pem")
+        for version in ("1.2", "1.3"):
+            for options in ((), ("--cert", self.root / "untrusted.pem")):
+                assert_that(self.get("--tls-max", version, *options).stdout, equal_to(""))
+            self.assert_read("--tls-max", version, "--cert", self.root / "client.pem")
+
+    def test_prometheus(self):
+        require("prometheus")
+        self.start(certificate="node.pem")
+        self.assert_scraped()
+
+    def test_prometheus_with_client_certificate(self):
+        require("prometheus")
+        self.start(certificate="node.pem", clients="ca.pem")
+        self.assert_scraped(cert_file="client.pem", key_file="client.pem")
+
+    def test_chromium(self):
+        """The page and its event stream work in a browser that trusts the node's key."""
+        require("chromium")
+        self.start(certificate="node.pem")
+        public = self.key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+        pin = b64encode(sha256(public).digest()).decode()
+        trust = f"--ignore-certificate-errors-spki-list={pin}"
+        self.assert_live_page(f"https://{self.address}/", trust)

@@ -1,0 +1,46 @@
+"""Keys and certificates for tests of HTTPS."""
+
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import (
+    BestAvailableEncryption,
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+)
+
+
+def write_pem(file, name, *, key=None, issuer=None, days=(-1, 30), encrypted=None):
+    """Write a key and its certificate for 127.0.0.1; return both, for use as an `issuer`.
+
+    :param issuer: None for a self-signed CA.
+    :param days: the start and the end of the validity, relative to now.
+    :param encrypted: the `PrivateFormat` of a key with a passphrase.
+    """
+    key = key or ec.generate_private_key(ec.SECP256R1())
+    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
+    signer, signer_name = (issuer[0], issuer[1].subject) if issuer else (key, subject)
+    start, end = (datetime.now(UTC) + timedelta(days=offset) for offset in days)
+    names = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
+    certificate = (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(signer_name)
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(start)
+        .not_valid_after(end)
+        .add_extension(x509.BasicConstraints(ca=issuer is None, path_length=None), critical=True)
+        .add_extension(names, critical=False)
+        .sign(signer, SHA256())
+    )
+    encryption = BestAvailableEncryption(b"passphrase") if encrypted else NoEncryption()
+    file.write_bytes(
+        key.private_bytes(Encoding.PEM, encrypted or PrivateFormat.PKCS8, encryption)
+        + certificate.public_bytes(Encoding.PEM)
+    )
+    return key, certificate
