@@ -73,6 +73,7 @@ class AlarmCode(enum.StrEnum):
     NOT_ELIGIBLE = "not-eligible", WARNING, "Fix the cause on this host"
     NO_HEALTHY_NODE = "no-healthy-node", WARNING, "Fix the service, or its health check"
     HOOK_FAILED = "hook-failed", WARNING, "Fix the hook, then run 'flip retry'"
+    STATE_HOOK_FAILED = "state-hook-failed", WARNING, "Fix the program; it is being retried"
     QUARANTINED = "quarantined", WARNING, "Fix the cause, then run 'flip retry'"
     RELEASE_FAILED = "release-failed", WARNING, "Fix the down hook, then run 'flip retry'"
 

@@ -23,6 +23,7 @@ from flip.control.alarm_conditions import derived_alarms
 from flip.control.alarm_registry import AlarmRegistry
 from flip.control.chronicle import Chronicle
 from flip.control.events import EventLog
+from flip.control.local_moves import LocalMoves
 from flip.control.moves import Moves
 from flip.control.parts import NodeParts
 from flip.errors import CannotListen
@@ -37,6 +38,7 @@ from flip.journal.journal import Journal
 from flip.journal.writer import RETRY
 from flip.keeper.departure import RELEASE_LIMIT, leave
 from flip.keeper.keeper import Keeper
+from flip.keeper.state_hooks import StateHooks
 from flip.kernel.interface import Kernel
 from flip.membership.repeat import repeating
 from flip.membership.service import Membership
@@ -46,6 +48,7 @@ from flip.programs.runner import HookProcesses
 from flip.wire.seal import Cipher, Ciphers, Seal
 from flip.wire.standing import Standing
 
+STATE_HOOK_GRACE = 1.0  # seconds for `on_release` if the `down` hooks have used up their time
 UNGUARDED = "it has no guard"
 
 
@@ -183,6 +186,9 @@ class Node(MultiService):
             journal=journal,
             membership=membership,
             keeper=keeper,
+            state_hooks=StateHooks(
+                config.id, self.reactor, self._runner, journal, keeper.ownership, self._alarms.set
+            ),
             chronicle=chronicle,
             alarms=self._alarms,
             events=EventLog(journal, self.reactor),
@@ -211,7 +217,10 @@ class Node(MultiService):
             self._begin_guard(self._guard)
         silence.begin()
         keeper.start()
+        self.parts.state_hooks.start(config, self._hooks)
         self.parts.moves.start()
+        self._local_moves = LocalMoves(config.id, self.reactor, journal, keeper, self.parts.moves)
+        self._local_moves.start()
         health.start()
         if agreement is not None:
             agreement.start()
@@ -256,6 +265,7 @@ class Node(MultiService):
         parts.silence.switch(config)
         parts.granting.voter.switch(config, config.ping_timeout, parts.silence.until)
         self._post.switch(config.max_packet - self._seal.overhead)
+        parts.state_hooks.switch(config, hooks)
         self._switch_systems()
         parts.health.switch(config, prober, before.me.systems)
         parts.membership.switched()
@@ -294,7 +304,9 @@ class Node(MultiService):
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:
+        deadline = self.reactor.seconds() + RELEASE_LIMIT
         left = await leave(self.reactor, self.parts.membership, self.parts.keeper)
+        await self.parts.state_hooks.stop(max(STATE_HOOK_GRACE, deadline - self.reactor.seconds()))
         self.parts.health.stop()
         if self.parts.agreement is not None:
             self.parts.agreement.stop()
@@ -313,6 +325,7 @@ class Node(MultiService):
         await super().stopService()
         self._alarms.stop()
         self.parts.moves.stop()
+        self._local_moves.stop()
         self.parts.events.stop()
         self.journal.close()
 

@@ -21,13 +21,13 @@ from flip.errors import HookFailed
 from flip.journal.journal import Event
 from flip.log import Logger
 from flip.programs.call import EventCall, Hook, HookResult
+from flip.programs.resources import as_variables, describe
 
 PAUSE = 0.05  # seconds after an event in which nothing is told: the hooks that follow begin first
 TIMEOUT = 30.0  # seconds that a program may take; what it asks may be far away
 MOST_WAITING = 100  # events for one program
 MOST_RUNNING = 4
 LAST_WORDS = 3.0  # seconds for what is left to be told when the node has ended
-LONGEST = 65536  # bytes of data points in the environment; Linux allows 131,071 for one variable
 
 _log = Logger()
 
@@ -190,12 +190,11 @@ def variables(event: Event, node: str, missed: int) -> dict[str, str]:
     :param missed: how many events before this one it was not told of.
     """
     about = event.about
-    data = "\n".join(about.data)
     return {
         "FLIP_EVENT": event.kind,
         "FLIP_NODE": node,
         "FLIP_SYSTEM": about.system or "",
-        "FLIP_DATA": data if len(data.encode(errors="replace")) <= LONGEST else "",
+        **as_variables(describe(about.data, about.members or about.data)),
         "FLIP_FROM": about.source or "",
         "FLIP_TO": about.target or "",
         "FLIP_REASON": about.reason or "",

@@ -113,6 +113,8 @@ def _system(name: str, system: Section, common: Mapping[str, Any], parts: Parts)
         failback=checks.failback(system),
         verify=system.get("verify"),
         notify=system.get("notify"),
+        on_acquire=system.get("on_acquire"),
+        on_release=system.get("on_release"),
         check_interval=value("check_interval") / 1000,
         special=points.special(system["data"], config),
         provider=system.get("provider"),

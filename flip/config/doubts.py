@@ -243,7 +243,7 @@ def paths(config: Config, host: Host) -> Iterator[Misfit]:
     given.append((("notify",), f"/{config.notify or ''}"))
     for name in config.me.systems:
         system = config.systems[name]
-        for event in ("alive", "down", "verify", "notify"):
+        for event in ("alive", "down", "verify", "notify", "on_acquire", "on_release"):
             given.append((("cluster", "system", name, event), f"/{getattr(system, event) or ''}"))
         if system.check is not None and system.check.kind == "run":
             given.append((("cluster", "system", name, "check", "run"), f"/{system.check.target}"))

@@ -178,6 +178,21 @@ SYSTEM = (
         "none",
     ),
     Setting(
+        "on_acquire",
+        HOOK,
+        None,
+        "A program that runs after this node has acquired data points, and is retried until it"
+        " succeeds. See [state hooks](notify.md#state-hooks).",
+        "none",
+    ),
+    Setting(
+        "on_release",
+        HOOK,
+        None,
+        "A program that runs after this node has lost data points, with the same guarantees.",
+        "none",
+    ),
+    Setting(
         "notify",
         HOOK,
         None,

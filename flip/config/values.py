@@ -193,6 +193,7 @@ class System:
         until an operator says otherwise.
     :ivar verify: the hook that looks, every `check_interval`, whether a data point is here.
     :ivar notify: the program that is told what happens to it.
+    :ivar on_acquire: and `on_release`, the state hooks.
     :ivar special: the data points that are more than a text, by id.
     :ivar provider: what flip does in place of hooks, None where there are hooks; `alive` and
         `down` are blank then.
@@ -226,6 +227,8 @@ class System:
     provider: str | None = None
     addressing: Addressing | None = None
     homes: Mapping[str, str] = field(default_factory=dict)
+    on_acquire: str | None = None
+    on_release: str | None = None
 
     @cached_property
     def points(self) -> Points:

@@ -32,6 +32,7 @@ class Cause(NamedTuple):
 NOBODY_HAD_IT = Cause("vacant", "nobody had it")
 DIVIDED = Cause("division", "the data was divided anew")
 ISOLATED = Cause("isolated", "it reaches no quorum")
+REANNOUNCED = Cause("reannounced", "another node may have held it in the meantime")
 CONFIGURATION = Cause("configuration", "the configuration was changed")
 WORDS = {
     Standing.RETURNED: Cause("returned", "{} was away, and waits until it is let in"),

@@ -32,9 +32,11 @@ def commands(
     def retry(request: Mapping[str, Any]) -> None:
         if request.get("system") is None:
             running().keeper.retry()
+            running().state_hooks.retry()
         else:
             for system in systems(request):
                 running().keeper.retry(system)
+                running().state_hooks.retry(system)
 
     def drain(request: Mapping[str, Any]) -> Deferred[bool]:
         return running().keeper.failback.drain(systems(request))
@@ -62,7 +64,8 @@ def commands(
                 f"Without this claim another node runs alive for {system}: {datum} at once."
                 " Make sure that nothing of it is left on this node, then repeat with --force."
             )
-        running().keeper.forsake(system, datum)
+        if not running().state_hooks.abandon(system, datum):
+            running().keeper.forsake(system, datum)
 
     def confirm_down(request: Mapping[str, Any]) -> None:
         ids = request.get("ids")

@@ -164,6 +164,7 @@ def plain(event: Event) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "system": about.system,
         "data": list(about.data) or None,
+        "members": list(about.members) or None,
         "from": about.source,
         "to": about.target,
         "reason": about.reason,

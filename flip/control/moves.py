@@ -12,22 +12,21 @@ from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
+from msgspec import structs
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import Config
 from flip.config.vocabulary import ONE_OWNER
-from flip.control.causes import DIVIDED, ISOLATED, Cause, Causes
+from flip.control.causes import DIVIDED, ISOLATED, REANNOUNCED, Cause, Causes
+from flip.control.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.journal.journal import About, Journal
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
 from flip.wire.claims import Phase, differing
 
 GATHER, PAUSE = 1.0, 0.1  # seconds for which events wait for more of the same: at most, at a time
 LATE = 5.0  # seconds without an owner after which that is an event by itself
-SHORTEST = 0.05  # seconds without an owner that are worth a word
-NAMED = 5  # data points in a text
-TAKEN, RELEASED, UNSERVED = "taken", "released", "unserved"  # the kinds of its events
 
 T = TypeVar("T")
 Holders = Callable[[str, str], Mapping[str, Phase]]
@@ -70,6 +69,7 @@ class Moves:
 
     :param holders: who else claims a data point, whatever became of them.
     :param own: why this node must not have data of a system; None: it may.
+    :ivar observers: called with the kind and the details of each event.
     """
 
     def __init__(
@@ -81,7 +81,9 @@ class Moves:
         holders: Holders,
         own: Callable[[str], str | None],
     ) -> None:
+        self.observers: list[Callable[[str, About], None]] = []
         self._me = config.id
+        self._former = config  # has the members of data points that were removed
         self._config = config
         self._clock = clock
         self._membership = membership
@@ -106,7 +108,7 @@ class Moves:
 
     def switch(self, config: Config) -> None:
         """Go by another configuration."""
-        self._config = config
+        self._former, self._config = self._config, config
         for system, losses in self._losses.items():
             configured = self._points(system)
             self._losses[system] = {
@@ -117,15 +119,28 @@ class Moves:
 
     def stop(self) -> None:
         """Tell what is known by now, and nothing more."""
-        for system, losses in self._losses.items():
-            for loss, data in _parts(list(losses), list(losses.values())):
-                over = loss.since is not None and loss.since < math.inf
-                if over and loss.owner == self._me and not loss.released:
-                    self._note(RELEASED, system, data, self._me, None, loss.cause, None)
         self._tell()
         if self._looking is not None:
             self._looking.cancel()
             self._looking = None
+
+    def report_released(self, system: str, members: Mapping[str, str]) -> None:
+        """Report that this node released resources whose next owner is unknown.
+
+        :param members: the data point of each member.
+        """
+        losses = map(self._losses[system].get, members.values())
+        causes = [loss.cause if loss else None for loss in losses]
+        for cause, part in _parts(list(members), causes):
+            data = tuple(dict.fromkeys(members[one] for one in part))
+            about = About(system, data, self._me, members=tuple(part))
+            self._record(RELEASED, about, cause or self._causes.of_plan(system))
+
+    def report_kept(self, system: str, members: Mapping[str, str]) -> None:
+        """Report that this node announced resources again."""
+        data = tuple(dict.fromkeys(members.values()))
+        about = About(system, data, self._me, self._me, members=tuple(members))
+        self._record(TAKEN, about, REANNOUNCED)
 
     def _heed(self, change: Change) -> None:
         try:
@@ -355,11 +370,28 @@ class Moves:
             self._telling = None
         moves, self._moves = self._moves, {}
         for (kind, system, source, target, cause), move in moves.items():
-            about = About(system, tuple(move.data), source, target, cause.reason, move.unserved)
-            text = f"{system}: {_TEXTS[kind](about)}: {cause.text}"
-            log = _log.warn if kind == UNSERVED else _log.info
-            log("{text}", text=text)
-            self._journal.note_event(kind, text, about)
+            data, members = tuple(move.data), self._members(system, move.data)
+            about = About(system, data, source, target, unserved=move.unserved, members=members)
+            self._record(kind, about, cause)
+
+    def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
+        now, before = self._config.systems.get(name), self._former.systems.get(name)
+        members: list[str] = []
+        for datum in data:
+            system = now if now is not None and datum in now.points else before
+            point = system.special.get(datum) if system is not None else None
+            members += point.members if point is not None else (datum,)
+        return tuple(members)
+
+    def _record(self, kind: str, about: About, cause: Cause) -> None:
+        members = () if about.members == about.data else about.members
+        about = structs.replace(about, reason=cause.reason, members=members)
+        text = message(kind, about, cause.text)
+        log = _log.warn if kind == UNSERVED else _log.info
+        log("{text}", text=text)
+        self._journal.note_event(kind, text, about)
+        for observer in self.observers:
+            observer(kind, about)
 
 
 def _turns(had: Claims, has: Claims) -> Iterator[_Turn]:
@@ -389,31 +421,3 @@ def _leaves(member: str, loss: _Loss | None) -> bool:
 
 def _both(one: str, other: str) -> Cause:
     return Cause("double", f"{one} and {other} both had it")
-
-
-def _taken(about: About) -> str:
-    what, gap = _named(about), ""
-    if about.unserved is not None and about.unserved >= SHORTEST:
-        gap = f" after up to {about.unserved:.1f} s without an owner"
-    if about.source is None:
-        return f"{about.target} took {what}"
-    if about.source == about.target:
-        return f"{about.target} has {what} again{gap}"
-    return f"{what} moved from {about.source} to {about.target}{gap}"
-
-
-def _released(about: About) -> str:
-    rest = f", which {about.target} keeps" if about.target is not None else ""
-    return f"{about.source} let go of {_named(about)}{rest}"
-
-
-def _unserved(about: About) -> str:
-    return f"nobody has {_named(about)} for {about.unserved:.0f} s now, last {about.source}"
-
-
-def _named(about: About) -> str:
-    names = few(about.data, NAMED)
-    return names if len(about.data) <= NAMED else f"{len(about.data)} data points ({names})"
-
-
-_TEXTS = {TAKEN: _taken, RELEASED: _released, UNSERVED: _unserved}

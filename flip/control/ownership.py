@@ -9,7 +9,7 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.allocation.wishes import wishes
 from flip.config import Config, System
 from flip.config.vocabulary import ONE_OWNER
-from flip.control.moves import TAKEN
+from flip.control.move_messages import is_takeover
 from flip.control.parts import NodeParts
 from flip.control.status import why_waiting
 
@@ -90,7 +90,7 @@ def _arrival(node: NodeParts, system: System, datum: str, holder: str) -> dict[s
     """The event by which a server got it."""
     for event in reversed(node.journal.events(RECENT)):
         about = event.about
-        if event.kind == TAKEN and about.system == system.name and datum in about.data:
+        if is_takeover(event) and about.system == system.name and datum in about.data:
             if about.target != holder:
                 return None
             return {"time": event.time, "text": event.text, "reason": about.reason}

@@ -20,6 +20,7 @@ from flip.exclusive.silence import Silence
 from flip.guard.interface import Guard
 from flip.journal.journal import Journal
 from flip.keeper.keeper import Keeper
+from flip.keeper.state_hooks import StateHooks
 from flip.membership.service import Membership
 
 
@@ -42,6 +43,7 @@ class NodeParts:
     journal: Journal
     membership: Membership
     keeper: Keeper
+    state_hooks: StateHooks
     chronicle: Chronicle
     alarms: AlarmRegistry
     events: EventLog

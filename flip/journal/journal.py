@@ -10,7 +10,17 @@ from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.journal.disk import Disk
 from flip.journal.register import Elsewhere, Grant, Point, Register
-from flip.journal.store import DOWNS_KEPT, NOTHING, About, Contents, Event, Held, Store, Trust
+from flip.journal.store import (
+    DOWNS_KEPT,
+    NOTHING,
+    About,
+    Contents,
+    Event,
+    Held,
+    ReleaseDuty,
+    Store,
+    Trust,
+)
 from flip.journal.writer import Writer
 
 __all__ = ["About", "Event", "Held", "Journal", "Trust"]
@@ -110,6 +120,11 @@ class Journal:
         """What is held, or may be."""
         return list(self._contents.held.values())
 
+    def members(self, system: str, datum: str) -> tuple[str, ...]:
+        """Return the recorded members of a claimed data point; none if it is not claimed."""
+        held = self._contents.held.get((system, datum))
+        return held.members if held is not None else ()
+
     def hold(self, held: Held) -> None:
         """Insert, or replace what was known of the same system and datum."""
         self._writer.hold((held.system, held.datum), held)
@@ -117,6 +132,18 @@ class Journal:
     def forget(self, system: str, datum: str) -> None:
         """It is held no more."""
         self._writer.hold((system, datum), None)
+
+    @property
+    def release_duties(self) -> tuple[ReleaseDuty, ...]:
+        """The resources for which `on_release` has yet to succeed."""
+        return self._contents.release_duties
+
+    def remember_release_duties(self, duties: Iterable[ReleaseDuty]) -> None:
+        """Replace `release_duties`."""
+        duties = tuple(duties)
+        if duties != self._contents.release_duties:
+            self._contents.release_duties = duties
+            self._writer.write(partial(Store.remember_release_duties, duties=duties))
 
     def grants(self) -> Mapping[Point, Grant]:
         """Whom this node, as a voter, has granted what."""

@@ -45,6 +45,15 @@ class Held(msgspec.Struct, frozen=True):
     members: tuple[str, ...]
 
 
+class ReleaseDuty(NamedTuple):
+    """A resource for which `program`, an `on_release` hook, must run once it is not held."""
+
+    system: str
+    member: str
+    datum: str
+    program: tuple[str, ...]
+
+
 class About(msgspec.Struct, frozen=True, omit_defaults=True):
     """What an event is about, for programs; its text says the same to people.
 
@@ -53,6 +62,7 @@ class About(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar target: the member that has it now.
     :ivar reason: why, in one word that stays the same when texts change.
     :ivar unserved: for how many seconds nobody had it, as far as this node can know.
+    :ivar members: of `data`, where they differ from the IDs.
     :ivar code: of an alarm, as are `severity` and `subject`; see `flip.alarms`.
     """
 
@@ -65,6 +75,7 @@ class About(msgspec.Struct, frozen=True, omit_defaults=True):
     code: str | None = None
     severity: str | None = None
     subject: str | None = None
+    members: tuple[str, ...] = ()
 
 
 NOTHING = About()
@@ -112,6 +123,7 @@ class Contents:
     downs: list[float] = field(default_factory=list)
     drained: tuple[str, ...] = ()
     trust: dict[str, Trust] = field(default_factory=dict)
+    release_duties: tuple[ReleaseDuty, ...] = ()
 
 
 class Store:
@@ -186,6 +198,10 @@ class Store:
         contents.buried = int(facts.get("buried", 0))
         contents.complete = bool(facts.get("complete"))
         contents.drained = tuple(json.loads(facts.get("drained", "[]")))
+        contents.release_duties = tuple(
+            ReleaseDuty(system, member, datum, tuple(program))
+            for system, member, datum, program in json.loads(facts.get("release duties", "[]"))
+        )
         for name, level in facts.items():
             if name.startswith(LEVEL):
                 system = name.removeprefix(LEVEL)
@@ -210,6 +226,7 @@ class Store:
         self.remember("buried", contents.buried)
         self.remember("complete", contents.complete)
         self.remember_drains(contents.drained)
+        self.remember_release_duties(contents.release_duties)
         for time in contents.downs:
             self.note_down(time)
         for system, trust in contents.trust.items():
@@ -231,6 +248,10 @@ class Store:
 
     def remember_drains(self, systems: Sequence[str]) -> None:
         row = ("drained", json.dumps(systems))
+        self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
+
+    def remember_release_duties(self, duties: Sequence[ReleaseDuty]) -> None:
+        row = ("release duties", json.dumps(duties))
         self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
 
     def note_down(self, time: float) -> None:

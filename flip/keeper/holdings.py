@@ -14,6 +14,7 @@ from twisted.internet.interfaces import IDelayedCall
 from flip.config import System
 from flip.config.address_words import OWN
 from flip.journal.journal import Held, Journal
+from flip.keeper.local_ownership import LocalOwnership
 from flip.programs.call import Hook, HookCall
 from flip.wire.claims import Phase, Phases
 
@@ -29,8 +30,14 @@ class Book:
     """
 
     def __init__(
-        self, me: str, system: System, hooks: Mapping[str, Hook], journal: Journal
+        self,
+        me: str,
+        system: System,
+        hooks: Mapping[str, Hook],
+        journal: Journal,
+        ownership: LocalOwnership | None = None,
     ) -> None:
+        self._ownership = ownership or LocalOwnership()
         self.system = system
         self.hooks = hooks
         self.holdings: dict[str, Holding] = {}
@@ -164,12 +171,23 @@ class Book:
             holding.again = False
         holding.stop_waiting()
         self._record(datum, phase)
+        if phase is Phase.UNSURE:
+            self._ownership.lost(self.system.name, datum, self._members(datum))
 
     def hold(self, datum: str) -> None:
         """`alive` ended well for what was being taken."""
         holding = self.holdings[datum]
         holding.phase, holding.fresh, holding.vague = Phase.HELD, False, False
         self._record(datum, Phase.HELD)
+        self.announced(datum)
+
+    def announced(self, datum: str) -> None:
+        """Record that `alive` succeeded for a data point that is held."""
+        self._ownership.acquired(self.system.name, datum, self._members(datum))
+
+    def _members(self, datum: str) -> tuple[str, ...]:
+        """Return the members with which a data point was claimed; none without a claim."""
+        return self._journal.members(self.system.name, datum)
 
     def drop(self, datum: str) -> None:
         """Nothing of it is here, or nothing was done about it: then it is as it was before."""
@@ -181,6 +199,7 @@ class Book:
     def forget(self, datum: str) -> None:
         """It is claimed no more."""
         self._changed[datum] = None
+        self._ownership.lost(self.system.name, datum, self._members(datum))
         self._journal.forget(self.system.name, datum)
 
     def present(self, datum: str) -> tuple[tuple[str, ...], str]:

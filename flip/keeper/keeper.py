@@ -30,6 +30,7 @@ from flip.keeper.holdings import Book
 from flip.keeper.hook_queue import NextTurn
 from flip.keeper.last_word import LastWord
 from flip.keeper.leftovers import Leftovers, Overlap
+from flip.keeper.local_ownership import LocalOwnership
 from flip.keeper.quarantine import Quarantine
 from flip.keeper.readiness import Readiness
 from flip.keeper.system import SystemKeeper
@@ -75,6 +76,7 @@ class Keeper:
         self._stopped = self._in_touch = self._all_due = False
         self._emptied: list[Deferred[None]] = []
         listed = [config.systems[name] for name in hooks]
+        self.ownership = LocalOwnership()
         self.cluster_view = ClusterView(config, membership.roster, membership.contact.reachable)
         self.fitness = Fitness(clock, self._turn, membership, hooks)
         self.readiness = Readiness(
@@ -106,7 +108,7 @@ class Keeper:
         clock, turn, cluster_view, journal = (
             self._clock, self._turn, self.cluster_view, self._journal
         )  # fmt: skip
-        book = Book(self._config.id, system, hooks, journal)
+        book = Book(self._config.id, system, hooks, journal, self.ownership)
         right = self._grants.rights.get(system.name)
         return SystemKeeper(
             book,

@@ -404,6 +404,8 @@ class SystemKeeper:
             if end is End.HELD and holding.phase is Phase.TAKING:
                 self._book.hold(datum)
                 self.quarantine.given_up.pop(datum, None)
+            elif end is End.HELD and holding.phase is Phase.HELD:
+                self._book.announced(datum)
             elif end is End.GONE:
                 gone.append(datum)
                 self._drop(datum, holding)

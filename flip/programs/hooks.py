@@ -55,7 +55,7 @@ def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
     """The hooks of each system that this server lists, or its provider, by event.
 
     "alive" and "down"; and where there is one to look with, "verify" for a data point and
-    "check" for the system.
+    "check" for the system; "on_acquire" and "on_release" where they are set.
 
     :param path: PATH.
     :raises ConfigError: with every one that cannot be found or executed.
@@ -122,6 +122,9 @@ def _wanted(system: System) -> Iterator[tuple[str, tuple[str, ...], str]]:
         yield "down", ("down",), system.down
         if system.verify is not None:
             yield "verify", ("verify",), system.verify
+    for setting, program in (("on_acquire", system.on_acquire), ("on_release", system.on_release)):
+        if program is not None:
+            yield setting, (setting,), program
     if system.check is not None and system.check.kind == "run":
         yield "check", ("check", "run"), system.check.target
 

@@ -54,6 +54,9 @@ class Provider(Runner, Protocol):
 class HookProcesses(Runner, Protocol):
     """Runs hooks, and ends those that must not outlive the process that ran them."""
 
+    def tell(self, call: EventCall) -> Deferred[HookResult]:
+        """Run a program that takes its input from the environment; cancelling kills it."""
+
     def end_former(self) -> None:
         """Kill what a former process of this node left running; before the first `run`."""
 

@@ -136,10 +136,13 @@ def _echo(machine: Machine, reactor: VirtualReactor, life: int) -> SimulatedEcho
 
 def _hooks(system: System) -> dict[str, Hook]:
     """What `flip.programs.hooks.find_hooks` would find."""
-    if system.provider is not None:
-        return dict.fromkeys(("alive", "down", "verify"), Hook(system.provider, ()))
-    programs = {"alive": system.alive, "down": system.down, "verify": system.verify}
-    return {event: Hook(name, (name,)) for event, name in programs.items() if name is not None}
+    programs = {"on_acquire": system.on_acquire, "on_release": system.on_release}
+    found = {}
+    if system.provider is None:
+        programs |= {"alive": system.alive, "down": system.down, "verify": system.verify}
+    else:
+        found = dict.fromkeys(("alive", "down", "verify"), Hook(system.provider, ()))
+    return found | {event: Hook(name, (name,)) for event, name in programs.items() if name}
 
 
 def _overhear(machine: Machine, provider: AddressProvider) -> None:

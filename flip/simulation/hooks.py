@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+import json
+import random
+from collections.abc import Callable, Container
 
 from twisted.internet.defer import Deferred, fail, succeed
 
 from flip.errors import HookFailed
+from flip.log import few
+from flip.programs.call import EventCall
 from flip.programs.runner import HookCall, HookResult, run_group
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 
+FLAKY, FLAKY_TIME = 0.25, 0.3  # failure rate and mean seconds of unreliable state hooks
 NARROWLY = 0.99  # of the time that it has, that a slow hook takes
 
 
@@ -25,6 +30,8 @@ class SimulatedHooks:
         self._machine = machine
         self._reactor = reactor
         self._ended = False
+        # Separate, so that state hooks do not change the durations of other hooks.
+        self._rng = random.Random(f"{machine.world.seed} {machine.id} {machine.world.now}")
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
         if len(call.members) > 1:
@@ -36,16 +43,48 @@ class SimulatedHooks:
             return fail(HookFailed("(not started, flip ends)"))
         machine = self._machine
         begin(machine, call)
-        duration, good = self._fate(call)
-        done: Deferred[HookResult] = Deferred()
+        return self._spawn(*self._fate(call), lambda good: finish(machine, call, good))
+
+    def tell(self, call: EventCall) -> Deferred[HookResult]:
+        """Run a state hook; it takes effect when it succeeds, and is undefined until then."""
+        machine, world, given = self._machine, self._machine.world, json.loads(call.given)
+        resources = [(given["system"], member) for member in given["members"]]
+        calls = machine.state_calls  # a reboot replaces it
+        calls |= dict.fromkeys(resources, f"an incomplete {call.event}")
+
+        def finished(good: bool) -> None:
+            world.note(f"{machine.id}: {call.event} {few(given['members'])}: success {good}")
+            if good and calls is machine.state_calls:
+                calls.update(dict.fromkeys(resources, call.event))
+                if call.event == "acquire":
+                    world.last_acquirer |= dict.fromkeys(resources, machine.id)
+
+        duration = machine.hook_time.draw(self._rng)
+        good = not any((call.event, member) in machine.failing for member in given["members"])
+        if world.now < world.state_hooks_flaky_until:
+            duration, good = self._rng.expovariate(1 / FLAKY_TIME), self._rng.random() > FLAKY
+        return self._spawn(duration, good, finished, killable=True)
+
+    def _spawn(
+        self,
+        duration: float,
+        good: bool,
+        finished: Callable[[bool], None],
+        *,
+        killable: bool = False,
+    ) -> Deferred[HookResult]:
+        machine = self._machine
+        done: Deferred[HookResult] = Deferred((lambda _: end(False)) if killable else None)
 
         def end(good: bool = good) -> None:
             if machine.running_hooks.pop(end, None) is None:
                 return
-            finish(machine, call, good)
+            finished(good)
             self._reactor.deliver(lambda: report(good))
 
         def report(good: bool) -> None:
+            if done.called:
+                return  # cancelled
             if good:
                 done.callback(HookResult(duration))
             else:

@@ -57,6 +57,7 @@ class Machine:
     :ivar node: what the daemon runs, None while there is none; `reactor` is its reactor.
     :ivar failing: (event, datum) whose hook fails; also `hanging` ones, and `slow`
         ones, which end well just before their timeout.
+    :ivar state_calls: by system and member, the last state hook call.
     :ivar host: makes what goes by the revisions that all agree on; None: it knows of none.
     :ivar pids: the process ids that are to be given out.
     :ivar guards_starve: the guards get no processor, nor does one that starts.
@@ -90,6 +91,7 @@ class Machine:
         self.failing: set[tuple[str, str]] = set()
         self.hanging: set[tuple[str, str]] = set()
         self.slow: set[tuple[str, str]] = set()
+        self.state_calls: dict[tuple[str, str], str] = {}
         self.runs: list[tuple[float, str, str]] = []
         self.wall_offset = 0.0
         self.leaving = self.retired = False
@@ -250,6 +252,7 @@ class Machine:
         if self.reactor is not None:
             self._end_daemon(f"{self.id} loses its power", silently=True)
         self.guarded_hooks.clear()
+        self.state_calls = {}
         for name in list(self.processes):
             self.end(name, silently=True)
         self.disk.lose_power(self.rng)

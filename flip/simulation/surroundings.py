@@ -50,6 +50,8 @@ class Surroundings(Generic[M]):
 
     def __init__(self, seed: int, daemon: Callable[[M, VirtualReactor, int], Node]) -> None:
         self.seed = seed
+        self.last_acquirer: dict[tuple[str, str], str] = {}  # by system and member
+        self.state_hooks_flaky_until = 0.0  # until then they are slow and fail at random
         self.daemon = daemon
         self.machines: dict[str, M] = {}
         self.strangers: dict[str, str] = {}

@@ -20,7 +20,7 @@ from prometheus_client.core import (
 
 from flip.alarms import Severity
 from flip.control.events import Follower
-from flip.control.moves import TAKEN
+from flip.control.move_messages import is_takeover
 from flip.control.parts import NodeParts
 from flip.durations import BOUNDS, Durations
 from flip.errors import WireError
@@ -54,7 +54,7 @@ class MoveCounter:
     def heed(self, event: Event) -> None:
         """Something happened."""
         about = event.about
-        if event.kind == TAKEN and about.system is not None:
+        if is_takeover(event) and about.system is not None:
             self._moves[about.system, about.reason or ""] += len(about.data)
             self._unserved[about.system] += (about.unserved or 0.0) * len(about.data)
 

@@ -218,15 +218,6 @@ class MovesTests(MovesCase):
         self.moves.stop()
         assert_that(self.news(), empty())
 
-    def test_last_to_leave(self) -> None:
-        """At its end a node tells what it has let go of and nobody has taken."""
-        self.others.say("flip1")
-        self.membership.amend(claims=ip())
-        self.membership.amend(claims={}, status=Status.LEAVING)
-        self.news()
-        self.moves.stop()
-        assert_that(self.news(), equal_to([("released", "a", "me", None, "stopped")]))
-
     def test_configured_no_more(self) -> None:
         """What is let go of for good is no loss."""
         self.moves.switch(config(system(data="bc")))

@@ -31,7 +31,9 @@ class NotifyExampleTests(SynchronousTestCase):
             path.write_text(f'#!/bin/sh\n{{ printf "%s\\n" "$*"; cat; }} >> "{self.asked}"\n')
             path.chmod(0o700)
 
-    def calls(self, name: str, kind: str, source: str | None, target: str | None) -> list[str]:
+    def calls(
+        self, name: str, kind: str, source: str | None, target: str | None, status: int = 0
+    ) -> list[str]:
         """With what an example calls others when something has happened."""
         self.asked.write_text("")
         event = Event(1.0, kind, "a sentence\nin two lines", 1, About("ip", DATA, source, target))
@@ -43,7 +45,7 @@ class NotifyExampleTests(SynchronousTestCase):
             text=True,
             check=False,
         )
-        assert_that((done.returncode, done.stderr), equal_to((0, "")))
+        assert_that((done.returncode, done.stderr), equal_to((status, "")))
         return self.asked.read_text().splitlines()
 
     def test_nothing_to_do(self) -> None:
@@ -68,6 +70,17 @@ class NotifyExampleTests(SynchronousTestCase):
         )
         self.calls("floating_ip", "taken", "flip1", "me")
         assert_that(tries.read_text().split(), has_length(3 + 1))
+
+    def test_one_address_fails(self) -> None:
+        """The other addresses are still handled, and the exit status reports the failure."""
+        for name, tool in (("floating_ip", "hcloud"), ("bgp_route", "vtysh")):
+            fails = f'case "$*" in *{DATA[0]}*) exit 1;; esac; echo "$*" >> "{self.asked}"'
+            (self.directory / tool).write_text(f"#!/bin/sh\n{fails}\n")
+            (call,) = self.calls(name, "acquire", None, None, status=1)
+            assert_that(call, contains_string(DATA[1]))
+
+    def test_mail_of_an_alarm(self) -> None:
+        assert_that(self.calls("mail", "alarm", None, None)[1], equal_to("To: root"))
 
     def test_bgp_route(self) -> None:
         """Routes come and go with their addresses."""

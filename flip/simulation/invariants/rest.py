@@ -12,6 +12,7 @@ from flip.exclusive.lease import kept
 from flip.keeper.cluster_view import candidates
 from flip.membership.roster import State
 from flip.simulation.invariants.owners import Neighbours
+from flip.simulation.invariants.state_hooks import state_hook_mismatches
 from flip.simulation.invariants.truth import PACE, Truth
 from flip.simulation.machine import Machine
 from flip.simulation.world import Violation, World
@@ -65,6 +66,7 @@ class Rest:
                 yield from _untrue(machine)
                 yield from _doubts(machine)
                 yield from _pending(machine)
+        yield from state_hook_mismatches(self._world)
 
     def _division(self) -> Plan:
         """What the topologies name, by what each node says of how well it can serve."""
@@ -164,5 +166,7 @@ def _pending(machine: Machine) -> Iterator[str]:
                 yield f"{machine.id} runs {holding.running} for {datum}"
     if parts.keeper.leftovers.busy:
         yield f"{machine.id} lets go of what an older configuration left"
+    if not parts.state_hooks.idle:
+        yield f"{machine.id} has state hooks to run"
     if parts.silence.alarm:
         yield f"{machine.id}: {parts.silence.alarm}"

@@ -13,7 +13,7 @@ from flip.config.points import id_of
 from flip.config.succession import obstacles
 from flip.errors import ConfigError
 from flip.simulation.scaling import configured
-from flip.simulation.schedules.clusters import INTERFACE
+from flip.simulation.schedules.clusters import INTERFACE, STATE_HOOKS
 from flip.simulation.schedules.schedule import Schedule
 
 MOST = 3  # changes
@@ -184,7 +184,7 @@ def _other(rng: random.Random, description: Settings) -> None:
             if OTHER in server.get("systems", ()):
                 server["systems"].remove(OTHER)
         return
-    hooks = {"alive": "up", "down": "off", "hook_timeout": 500}
+    hooks = {"alive": "up", "down": "off", "hook_timeout": 500, **STATE_HOOKS}
     systems[OTHER] = hooks | {"type": "failover", "data": ["x", "y"]}
     if rng.random() < 0.5:
         systems[OTHER]["exclusive"] = True

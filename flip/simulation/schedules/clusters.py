@@ -16,6 +16,7 @@ SHAPES = 0.2  # of them: groups, weights, preferences, or all data on one server
 SHARED = 0.4  # of the systems whose addresses have a lease
 CROWD = 300  # addresses, more than move in one turn
 INTERFACE = "eth0"
+STATE_HOOKS = {"on_acquire": "acquire", "on_release": "release"}
 WITNESS = "10.0.0.254"
 
 Settings = dict[str, Any]
@@ -38,7 +39,7 @@ def cluster(rng: random.Random, *, exclusive: bool, servers: int | None = None) 
             server["systems"] = ["s"]
         described[f"n{number}"] = server
     described["n1"]["priority"] = 1
-    system: Settings = {"type": "shard", "retry_after": 5000}
+    system: Settings = {"type": "shard", "retry_after": 5000, **STATE_HOOKS}
     config: Settings = {
         "key": "secret",
         "servers": described,

@@ -79,6 +79,7 @@ def play(schedule: Schedule, watch: Callable[[World], object] = lambda world: No
     with overheard(failures):
         try:
             watch(world)
+            world.state_hooks_flaky_until = schedule.duration
             world.script = schedule.faults
             schedule_faults(world, schedule.parsed)
             world.start()

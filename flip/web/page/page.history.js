@@ -9,6 +9,8 @@ const MOVES = new Set(["taken", "released", "unserved"]);
 const known = []; // events, oldest first
 let truncated = false; // older events exist, but are not in `known`
 
+const isTakeover = (event) => event.kind === "taken" && event.reason !== "reannounced";
+
 function learn(event) {
   known.push(event);
   if (known.length > MOST_KNOWN) {

@@ -117,7 +117,7 @@ function drawLanes(plot, ids, away, events, y) {
   const bars = total <= MOST_BARS ? rows(plot) : null;
   const counts = bars ? null : amounts(plot.begin, plot.now);
   const most = counts && Math.max(1, ...[...counts.values()].flat().map((step) => step[2]));
-  const moves = events.filter((event) => event.kind === "taken");
+  const moves = events.filter(isTakeover);
   const height = ids.length <= 6 ? 15 : 11;
   for (const id of ids) {
     const lanes = bars?.get(id) ?? [];
@@ -265,7 +265,7 @@ function aboutDatum(system, datum) {
     .filter(([, member]) => member.state !== "down" && member.systems[system]?.held.includes(datum))
     .map(([id]) => id);
   const moves = known.filter((event) => event.system === system && event.data?.includes(datum)).reverse();
-  const last = moves.find((event) => event.kind === "taken");
+  const last = moves.find(isTakeover);
   const isKnown = last && owners.includes(last.to);
   const since = isKnown ? ` since ${moment(last)}` : ", for longer than this page looks back";
   const has = `${owners.join(" and ")} ${owners.length > 1 ? "have" : "has"} it${hasHistory() ? since : ""}`;

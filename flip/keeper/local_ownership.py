@@ -1,0 +1,43 @@
+"""The resources that this node holds, for components that report them to external programs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+Resource = tuple[str, str]  # a system, and a member of one of its data points
+OwnershipObserver = Callable[[str, Sequence[str]], None]
+
+
+class LocalOwnership:
+    """A resource is held from the success of `alive` until it is released or its lease expires.
+
+    Resources are tracked by member because a reconfiguration can regroup them.
+
+    :ivar held: the data point of each resource that is held.
+    """
+
+    def __init__(self) -> None:
+        self.held: dict[Resource, str] = {}
+        self._observers: list[OwnershipObserver] = []
+
+    def subscribe(self, observer: OwnershipObserver) -> None:
+        """Call `observer` with a system and the members that were acquired, announced or lost.
+
+        It runs in the middle of a takeover, so it must defer any real work.
+        """
+        self._observers.append(observer)
+
+    def acquired(self, system: str, datum: str, members: Sequence[str]) -> None:
+        """Record that `alive` succeeded, possibly as a re-announcement."""
+        for member in members:
+            self.held[system, member] = datum
+        for observer in self._observers:
+            observer(system, members)
+
+    def lost(self, system: str, datum: str, members: Sequence[str]) -> None:
+        """Record that a data point is not held; members that moved to another one stay."""
+        members = [one for one in members if self.held.get((system, one), datum) == datum]
+        for member in members:
+            self.held.pop((system, member), None)
+        for observer in self._observers:
+            observer(system, members)
