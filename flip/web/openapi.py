@@ -47,6 +47,7 @@ EventFields = TypedDict(
         "text": str,
         "system": NotRequired[str],
         "data": NotRequired[list[str]],
+        "members": NotRequired[list[str]],
         "from": NotRequired[str],
         "to": NotRequired[str],
         "reason": NotRequired[str],

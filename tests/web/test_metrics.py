@@ -104,6 +104,7 @@ class MetricsTests(ClusterTestCase):
     def test_counters_start_at_zero(self):
         """A series exists before its first occurrence, so increase() counts that one."""
         reasons = re.findall(r'Cause\(\s*"([^"]+)"', getsource(causes) + getsource(moves))
+        reasons.remove(causes.REANNOUNCED.reason)  # not a move
         self.assertIn("down", reasons)
         names = (
             *(f'flip_moves_total{{reason="{reason}",system="ip"}}' for reason in reasons),
