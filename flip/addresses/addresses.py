@@ -18,6 +18,7 @@ from flip.addresses.guard import KernelGuard
 from flip.addresses.kept import Keeping
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.links import Links
+from flip.addresses.ordering import OrderRepair
 from flip.addresses.orphans import Orphans
 from flip.addresses.provider import AddressProvider
 from flip.addresses.renewals import Renewals
@@ -117,6 +118,7 @@ class Addresses:
             refused=self._vanished,
         )
         self._renewals = Renewals(clock, systems, self._keeping, self._lifetimes, self._upkeep)
+        self._order = OrderRepair(clock, kernel, self._keeping, self._upkeep)
         self._repair = Repair(
             clock,
             kernel,
@@ -185,6 +187,7 @@ class Addresses:
         roster.subscribe(conflicts.learn)
         keeper.cluster_view.hinder(orphans.obstacle, orphans.concerns)
         keeper.cluster_view.hinder(conflicts.obstacle, conflicts.concerns)
+        self._kernel.supervise_order(self._order.schedule)
         self._kernel.observe(self._repair)
         self._kernel.observe(links)
         self._kernel.observe(self._strangers)
@@ -227,6 +230,7 @@ class Addresses:
         self._renewals.stop()
         self._upkeep.stop()
         self._repair.stop()
+        self._order.stop()
         self._announcer.stop()
         self._strangers.stop()
         self._routes.stop()

@@ -133,7 +133,7 @@ class Repair:
             f" in {QUIET:.0f} s for each)",
         )
 
-    def _later(self, seconds: float, act: Callable[[], None]) -> None:
+    def _later(self, seconds: float, act: Callable[[], object]) -> None:
         def go() -> None:
             self._calls.discard(call)
             act()

@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 from errno import ETIME
 
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
@@ -62,7 +63,7 @@ class Upkeep:
             self._retry.cancel()
         self._retry = None
 
-    def renew(self, points: Iterable[Point]) -> None:
+    def renew(self, points: Iterable[Point]) -> Deferred[None]:
         """Give these their lifetimes anew, in one batch; what is missing is put back by that."""
         now = self._clock.seconds()
         self._lifetimes.look(now)
@@ -87,11 +88,13 @@ class Upkeep:
             kept.assignment.puts(valid, *self._lifetimes.bounds(kept.point))
             for kept, valid in renewed
         ]
-        if puts:
-            self._kernel.apply([put for some in puts for put in some]).addCallbacks(
-                lambda errors: self._renewed(errors, renewed, now),
-                lambda failure: self._broken(renewed, failure),
-            ).addErrback(lambda failure: _log.failure("addresses: renewals were lost", failure))
+        if not puts:
+            return succeed(None)
+        applied = self._kernel.apply([put for some in puts for put in some])
+        return applied.addCallbacks(
+            lambda errors: self._renewed(errors, renewed, now),
+            lambda failure: self._broken(renewed, failure),
+        ).addErrback(lambda failure: _log.failure("addresses: renewals were lost", failure))
 
     def renew_together(self, kept: Together, first: Point) -> None:
         """Give what has one lifetime that anew, in one batch.

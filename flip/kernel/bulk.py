@@ -52,6 +52,10 @@ def bulk(
         return None
     if isinstance(first.change, Remove) and addresses[0] not in table.addresses:
         return None  # the kernel would refuse each
+    if isinstance(first.change, Put) and any(
+        table.order.is_misplaced(first.number, address.ip, first.scope) for address in addresses
+    ):
+        return None
     messages = _copies(first.requests[0], [address[1] for address in addresses])
     return Bulk(first, addresses, [*map(repeated, first.anchoring), *messages])
 

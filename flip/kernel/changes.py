@@ -82,6 +82,7 @@ class Changes:
                     results += await self._next(changes, len(results))
                 if any(results):
                     await self._take_back(changes, results)
+                await self._retire_anchors()
                 done.callback(results)
         finally:
             self._working = False
@@ -113,6 +114,12 @@ class Changes:
         well = await self._exchange.repeat(ask)
         if made is None:
             return []
+        if well and isinstance(made.plan.change, Put):
+            plan = made.plan
+            primaries = [plan.anchor] if plan.anchor else [one.ip for one in made.addresses]
+            self._watch.change(
+                partial(self._table.order.add_all, plan.number, primaries, plan.scope)
+            )
         self._watch.drain()
         if well and heard == self._watch.heard:  # else nobody knows what came first
             return self._made(made.plan, made.addresses)
@@ -204,6 +211,22 @@ class Changes:
                 undone[Remove(change.address)] = None
         for change in undone:
             await self._attempt([change])
+
+    async def _retire_anchors(self) -> None:
+        """Remove flip's unused anchors, which could otherwise stay ahead of the host's address."""
+        table = self._table
+        while table.ties.retiring:
+            number, anchor = table.ties.retiring.pop()
+            name = table.name(number)
+            ours = anchor in table.order.claimed(number)
+            if (
+                name is not None
+                and ours
+                and self._watch.sure
+                and not table.ties.tied_to(number, {anchor})
+            ):
+                await self._attempt([Remove(Address(name, anchor, 32))])
+                table.revision += 1
 
     def _is_gone(self, place: tuple[int, str, int], verdict: RequestResult) -> bool:
         """Whether what the kernel did not remove is not there.

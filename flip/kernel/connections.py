@@ -30,7 +30,7 @@ from flip.kernel.rtnetlink import (
 from flip.kernel.sockets import LARGEST, Sock
 from flip.log import Logger
 
-MOST = 500  # connections at once, some 10 microseconds each: the next owner waits for it
+MOST = 500  # connections per round, about 10 microseconds each: the reactor is blocked meanwhile
 TOGETHER = 500  # addresses that one listing is about
 # Of a kernel without CONFIG_INET_DIAG or CONFIG_INET_DIAG_DESTROY.
 UNABLE = {errno.ENOENT, errno.EOPNOTSUPP, errno.EPROTONOSUPPORT, errno.EAFNOSUPPORT}

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import socket
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
-from flip.kernel.connections import TcpConnections
+from flip.kernel.connections import TcpConnection, TcpConnections
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import Address, Put, Remove, Renewal
+from flip.kernel.readers import Turns
 from flip.kernel.rtnetlink import ACK, Request, attribute, new_address, pack
 from flip.kernel.table import Table
+from flip.log import Logger, few
 
 DELETE_ROUTE = 25
 # Family, the lengths of both prefixes, TOS, table, origin, scope, type, flags.
@@ -20,6 +22,9 @@ DESTINATION = 1
 LOCAL_TABLE, LOCAL = 255, 2  # RT_TABLE_LOCAL, RTN_LOCAL
 ANY_SCOPE = 255  # RT_SCOPE_NOWHERE
 LAST = 1  # seconds
+TIME_LIMIT = 0.6  # seconds; the next owner and the renewal of other addresses wait meanwhile
+
+_log = Logger()
 
 
 class Farewell:
@@ -31,7 +36,16 @@ class Farewell:
     stayed like that; so the kernel ends it by itself, should this process not come to remove it.
     """
 
-    def __init__(self, table: Table, exchange: KernelRequests, connections: TcpConnections) -> None:
+    def __init__(
+        self,
+        table: Table,
+        exchange: KernelRequests,
+        connections: TcpConnections,
+        now: Callable[[], float],
+        pace: Turns,
+    ) -> None:
+        self._now = now
+        self._pace = pace
         self._table = table
         self._exchange = exchange
         self._connections = connections
@@ -42,17 +56,31 @@ class Farewell:
         :raises AddressError: the kernel cannot be asked.
         """
         leaving = [] if isinstance(changes, Renewal) else self._leaving(changes)
-        connections = self._connections.to([address.ip for address in leaving]) if leaving else []
-        if not connections:
-            return
-        connected = {connection.ip for connection in connections}
-        deaf = [address for address in leaving if address.ip in connected]
-        self._table.deaf.update(deaf)
+        ips, deadline = [address.ip for address in leaving], self._now() + TIME_LIMIT
+        handled: set[TcpConnection] = set()  # one that the kernel refuses to reset is listed again
+        while connections := [one for one in self._connections.to(ips) if one not in handled]:
+            connected = {connection.ip for connection in connections}
+            if handled and self._now() >= deadline:
+                _log.warn(
+                    "not all connections to {ips} were reset: stopped after {count} to complete the"
+                    " handover; the remaining idle clients wait for their TCP keepalive",
+                    ips=few(sorted(connected)),
+                    count=len(handled),
+                )
+                return
+            await self._deafen([address for address in leaving if address.ip in connected])
+            self._connections.reset(connections)
+            handled.update(connections)
+            await self._pace.turn()
+
+    async def _deafen(self, addresses: Sequence[Address]) -> None:
+        table = self._table
+        deaf = [one for one in addresses if one in table.addresses and one not in table.deaf]
+        table.deaf.update(deaf)
         requests = [request for address in deaf for request in self._deafening(address)]
         while requests:
             some, requests = requests[: self._exchange.batch], requests[self._exchange.batch :]
             await self._exchange.carry_out(partial(tuple, some))
-        self._connections.reset(connections)
 
     def _leaving(self, changes: Sequence[Put | Remove]) -> list[Address]:
         """What is here, and will be nowhere on this host."""

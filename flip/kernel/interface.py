@@ -227,6 +227,15 @@ class Kernel(Protocol):
     def observe(self, observer: AddressObserver) -> None:
         """Tell an observer of all later changes."""
 
+    def supervise_order(self, changed: Callable[[], None]) -> None:
+        """Add IPv4 /32 addresses behind the host's own from now on; see `flip.kernel.order`.
+
+        :param changed: must schedule a `Put` of each `misplaced` address.
+        """
+
+    def misplaced(self) -> Collection[Address]:
+        """Return flip's addresses that could be mistaken for the host's own."""
+
     def routing(self, removed: Callable[[], None]) -> Routing:
         """What changes routes and rules, once this has started; see `flip.kernel.routing`.
 

@@ -26,6 +26,7 @@ from flip.kernel.interface import (
     Renewal,
 )
 from flip.kernel.packets import Packets
+from flip.kernel.plans import misplaced
 from flip.kernel.probe import AdvertisementReader, ArpReader, Asked, question
 from flip.kernel.readers import Reader, Turns
 from flip.kernel.routes import LinuxRouting
@@ -63,7 +64,7 @@ class LinuxKernel:
         )
         self._watch = KernelWatch(reactor, pace, self._table, self._exchange, self._sockets.netlink)
         connections = TcpConnections(self._sockets.diagnosis)
-        farewell = Farewell(self._table, self._exchange, connections)
+        farewell = Farewell(self._table, self._exchange, connections, reactor.seconds, pace)
         self._changes = Changes(
             reactor.seconds, pace, self._table, self._watch, self._exchange, farewell
         )
@@ -149,6 +150,15 @@ class LinuxKernel:
     def observe(self, observer: AddressObserver) -> None:
         """Tell an observer of all later changes."""
         self._telling.observe(observer)
+
+    def supervise_order(self, changed: Callable[[], None]) -> None:
+        """Add IPv4 /32 addresses behind the host's own from now on."""
+        self._table.order.supervised = True
+        self._table.order_changed = changed
+
+    def misplaced(self) -> Collection[Address]:
+        """Return flip's addresses that could be mistaken for the host's own."""
+        return list(misplaced(self._table))
 
     def routing(self, removed: Callable[[], None]) -> Routing:
         """What changes routes and rules."""

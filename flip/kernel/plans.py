@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 from typing import NamedTuple
 
 from flip.kernel.capabilities import no_interface, other_prefix, too_late
 from flip.kernel.interface import Address, Put, Remove
 from flip.kernel.rtnetlink import (
-    HOST,
     UNIVERSE,
     Request,
     RequestResult,
@@ -31,6 +30,7 @@ class Plan(NamedTuple):
     :ivar anchor: what the address is tied to afterwards.
     :ivar anchoring: what gives that its lifetime. It goes first, in the same call to the kernel,
         once for all who have it.
+    :ivar scope: of the address that is added, and of its anchor.
     """
 
     change: Put | Remove
@@ -39,6 +39,7 @@ class Plan(NamedTuple):
     after: int = 0
     anchor: str | None = None
     anchoring: tuple[Request, ...] = ()
+    scope: int = UNIVERSE
 
     def ended(self, results: Sequence[RequestResult]) -> RequestResult:
         """How the change ended; what prepares it has failed when the change itself fails."""
@@ -73,6 +74,17 @@ def plan(
     return Plan(change, numbers[-1] if numbers else 0, requests)
 
 
+def misplaced(table: Table) -> Iterator[Address]:
+    """Yield the addresses that a `Put` would move to their place in `flip.kernel.order`."""
+    order = table.order
+    for link in table.links.values():
+        if claimed := order.claimed(link.number):
+            scope = order.scope(link.number, answers_for_host(link.name))
+            if ips := {ip for ip in claimed if order.is_misplaced(link.number, ip, scope)}:
+                for ip in (*ips, *table.ties.tied_to(link.number, ips)):
+                    yield Address(link.name, ip, 32)
+
+
 def _numbers(change: Put | Remove, table: Table) -> list[int]:
     """The interfaces to make a change on: what has to go may have another one's name by now."""
     link = table.links.get(change.address.interface)
@@ -94,22 +106,36 @@ def _putting(
         raise other_prefix(address, there)
     if change.valid == 0 and change.by is not None:
         raise too_late(address)
-    hidden = address.version == 4 and address.prefix == 32 and answers(address.interface)
-    anchor = change.anchor if hidden and change.valid is not None else None
-    if anchor is None or anchor in table.ties.broken or promoting(address.interface):
-        scope = HOST if hidden else UNIVERSE
-        add = new_address(address, number, change.valid, change.label, scope, change.marked)
-        if there:  # what an earlier configuration had; IPv6 has an address once on an interface
-            return Plan(change, number, [delete_address(there, number), add])
-        return Plan(change, number, *_replacing(change, number, table, add, None, hidden))
-    add = new_address(address, number, None, change.label, HOST, change.marked, anchor)
-    anchoring = new_address(address._replace(ip=anchor), number, change.valid, None, HOST)
-    requests, after = _replacing(change, number, table, add, anchor, hidden)
-    return Plan(change, number, requests, after, anchor, (anchoring,))
+    scope, anchor = UNIVERSE, None
+    if address.version == 4 and address.prefix == 32:
+        hideable = answers(address.interface)
+        table.order.claim(number, address.ip)
+        scope = table.order.scope(number, hideable)
+        if change.anchor and change.valid and hideable and not promoting(address.interface):
+            anchor = _usable_anchor(change.anchor, number, scope, table)
+    valid = None if anchor else change.valid
+    add = new_address(address, number, valid, change.label, scope, change.marked, anchor)
+    if there:  # what an earlier configuration had; IPv6 has an address once on an interface
+        return Plan(change, number, [delete_address(there, number), add])
+    requests, after = _replacing(change, number, table, add, anchor, scope)
+    if anchor is None:
+        return Plan(change, number, requests, after, scope=scope)
+    anchoring = new_address(address._replace(ip=anchor), number, change.valid, change.label, scope)
+    return Plan(change, number, requests, after, anchor, (anchoring,), scope)
+
+
+def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | None:
+    """Return the anchor, or None if addresses need lifetimes of their own for now.
+
+    Replacing a misplaced anchor would delete its addresses, so they leave it first.
+    """
+    table.order.claim(number, anchor)
+    unusable = anchor in table.ties.broken or table.order.is_misplaced(number, anchor, scope)
+    return None if unusable else anchor
 
 
 def _replacing(
-    change: Put, number: int, table: Table, add: Request, anchor: str | None, hidden: bool
+    change: Put, number: int, table: Table, add: Request, anchor: str | None, scope: int
 ) -> tuple[list[Request], int]:
     """`add` with what makes it take the place of what is there; and how many follow it."""
     address = change.address
@@ -121,8 +147,11 @@ def _replacing(
     others = [one for one in table.anchors(number, address.ip, address.prefix) if one != anchor]
     if others and (assigned or any(others)):
         return [add, *(delete_address(address, number, one) for one in others)], len(others)
-    if hidden and anchor is None and address in table.exposed:
-        # Somebody else put it, or an earlier flip; the scope of what is there cannot change.
+    if (
+        anchor is None
+        and address.prefix == 32
+        and table.order.is_misplaced(number, address.ip, scope)
+    ):
         begin, end = twin(address, number, change.marked)
         return [begin, delete_address(address, number), add, end], 1
     return [*_promoting(address, number, table), add], 0

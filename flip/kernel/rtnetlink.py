@@ -291,7 +291,7 @@ def _header(address: Address, number: int, scope: int = UNIVERSE) -> bytes:
         raise AddressError(f"{address}: no such prefix length.", errno.EINVAL)
     if version6:
         scope = UNIVERSE
-    elif address.ip.startswith("127."):
+    elif address.ip.startswith("127.") and address.prefix < 32:
         scope = HOST
     family = socket.AF_INET6 if version6 else socket.AF_INET
     return ADDRESS_HEADER.pack(family, address.prefix, 0, scope, number)

@@ -1,10 +1,4 @@
-"""The settings of an interface that decide how an IPv4 address is put there.
-
-Linux takes the first address of an interface's list for whatever has no better source:
-multicast, broadcast, routes without a gateway. Its order is that in which they were added, and
-changes whenever the network is restarted. An address of the scope "host" is never taken, in no
-order, and answers like any other; but for interfaces that are told not to answer for such.
-"""
+"""The settings of an interface that decide how an IPv4 address is put there."""
 
 from __future__ import annotations
 

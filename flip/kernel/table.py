@@ -7,9 +7,9 @@ from types import MappingProxyType
 
 from flip.kernel.frames import BROADCAST, SIZES
 from flip.kernel.interface import Address, Assigned, Link
+from flip.kernel.order import AddressOrder
 from flip.kernel.rtnetlink import (
     DETECTION_FAILED,
-    HOST,
     LOOPBACK,
     NO_ARP,
     OPTIMISTIC,
@@ -32,8 +32,7 @@ class Table:
     :ivar links: the interfaces by name; a view.
     :ivar unpromoted: the interfaces, by number, where IPv4 addresses go with the first one of
         their subnet.
-    :ivar exposed: the IPv4 addresses with prefix length 32 that can be the source of this host's
-        own packets, by their scope.
+    :ivar order_changed: called when addresses may have become misplaced in `order`.
     :ivar deaf: the addresses that receive nothing any more, since they were about to be removed.
     :ivar revision: goes up with each change from which another plan may follow for an address that
         is there before and after it; lifetimes are none.
@@ -54,12 +53,17 @@ class Table:
         self.addresses: Mapping[Address, Assigned] = MappingProxyType(self._addresses)
         self.links: Mapping[str, Link] = MappingProxyType(self._links)
         self.unpromoted: set[int] = set()
-        self.exposed: set[Address] = set()
+        self.order = AddressOrder(self._reordered)
+        self.order_changed: Callable[[], None] = lambda: None
         self.deaf: set[Address] = set()
         self.moved: dict[Address, int] = {}
         self.ties = Ties()
         self.revision = self.losses = 0
         self._places: dict[str, tuple[Address, ...]] = {}  # by IP address; mostly one each
+
+    def _reordered(self) -> None:
+        self.revision += 1
+        self.order_changed()
 
     def replace(self, links: Iterable[LinkNews], addresses: Iterable[AddressNews]) -> None:
         """Forget everything but this."""
@@ -67,6 +71,7 @@ class Table:
             self._drop(address)
         for link in list(self._links.values()):
             self._forget(link.number)
+            self.order.forget(link.number)
         self._orphans.clear()
         self.ties.clear()
         for link_news in links:
@@ -99,6 +104,7 @@ class Table:
     def link_gone(self, news: LinkNews) -> None:
         """An interface is gone, and all that was on it."""
         self._forget(news.number)
+        self.order.forget(news.number)
         self._orphans.pop(news.number, None)
         self.moved = {one: number for one, number in self.moved.items() if number != news.number}
 
@@ -111,16 +117,14 @@ class Table:
         if news.prefix == 32 and (news.anchor or self.ties):
             self._tied(news)
         self.put(news.number, news.ip, news.prefix, Assigned(until, label, news.marked, serving))
-        if news.prefix == 32 and (news.scope != HOST or self.exposed) and ":" not in news.ip:
-            address = Address(self._names.get(news.number, ""), news.ip, 32)
-            if (address in self.exposed) is (news.scope == HOST):
-                self.revision += 1
-                (self.exposed.discard if news.scope == HOST else self.exposed.add)(address)
+        self.revision += self.order.add(news)
 
     def address_gone(self, news: AddressNews) -> None:
         """An address is gone."""
         anchors = self.anchors(news.number, news.ip, news.prefix)
         if others := tuple(anchor for anchor in anchors if anchor != news.anchor):
+            if news.anchor is None:
+                self.order.remove(news.number, news.ip, news.prefix)
             self.revision += others != anchors
             self.ties.note(news.number, news.ip, others)
         else:
@@ -141,7 +145,7 @@ class Table:
 
     def treats_alike(self, number: int, addresses: Sequence[Address]) -> bool:
         """Whether one plan suits all of these IPv4 addresses of one interface, each a /32."""
-        special = (self.exposed, self.deaf, self.moved.keys())
+        special = (self.deaf, self.moved.keys())
         return (
             all(some.isdisjoint(addresses) for some in special if some)
             and len(set(map(self._addresses.__contains__, addresses))) == 1
@@ -162,6 +166,7 @@ class Table:
 
     def remove(self, number: int, ip: str, prefix: int) -> None:
         """An address is not there."""
+        self.order.remove(number, ip, prefix)
         if prefix == 32:
             self.ties.note(number, ip, ())
         name = self._names.get(number)
@@ -224,7 +229,6 @@ class Table:
 
     def _drop(self, address: Address) -> Assigned | None:
         self._touched(address)
-        self.exposed.discard(address)
         self.deaf.discard(address)
         assigned = self._addresses.pop(address, None)
         if assigned is not None:

@@ -7,6 +7,8 @@ which one takes the other's place.
 
 from __future__ import annotations
 
+from collections.abc import Set
+
 Anchors = tuple[str | None, ...]  # None: it has a lifetime of its own
 UNTIED: Anchors = (None,)
 
@@ -15,10 +17,12 @@ class Ties:
     """The anchors of addresses, by the number of their interface and their IP address.
 
     :ivar broken: anchors that an address has outlived, or came before: it would not go along.
+    :ivar retiring: anchors that an address has left, to be removed if it was their last one.
     """
 
     def __init__(self) -> None:
         self.broken: set[str] = set()
+        self.retiring: set[tuple[int, str]] = set()
         self._anchors: dict[tuple[int, str], Anchors] = {}
 
     def __bool__(self) -> bool:
@@ -28,8 +32,19 @@ class Ties:
         """With which anchors an address is there, if it is."""
         return self._anchors.get((number, ip), UNTIED)
 
+    def tied_to(self, number: int, anchors: Set[str]) -> list[str]:
+        """Return the addresses on an interface that depend on one of these anchors."""
+        return [
+            ip
+            for (where, ip), own in self._anchors.items()
+            if where == number and not anchors.isdisjoint(own)
+        ]
+
     def note(self, number: int, ip: str, anchors: Anchors) -> None:
         """It is there with these, and no others."""
+        for anchor in self._anchors.get((number, ip), ()):
+            if anchor is not None and anchor not in anchors:
+                self.retiring.add((number, anchor))
         if any(anchors):
             self._anchors[number, ip] = anchors
         else:

@@ -127,6 +127,12 @@ class SimulatedKernel:
     def observe(self, observer: AddressObserver) -> None:
         self._telling.observe(observer)
 
+    def supervise_order(self, changed: Callable[[], None]) -> None:
+        """Never call back: a simulated interface has no address of the host's own."""
+
+    def misplaced(self) -> Collection[Address]:
+        return ()
+
     def routing(self, removed: Callable[[], None]) -> Routing:
         return SimulatedRoutes()
 

@@ -114,7 +114,7 @@ class ProviderCase(SynchronousTestCase):
             self.lifetimes,
             restored=self.restored.extend,
             lost=self.lost.extend,
-            trouble=lambda code, message, subject="": self.troubles.append(message),
+            trouble=self.troubles.append,
         )
         self.renewals = Renewals(self.clock, by_name, self.keeping, self.lifetimes, self.upkeep)
         self.repair = Repair(

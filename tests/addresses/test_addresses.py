@@ -13,6 +13,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.addresses import RETRY, Addresses
+from flip.addresses.ordering import RECHECK
 from flip.addresses.provider import Dispatch
 from flip.config import System
 from flip.config.values import Companion
@@ -326,3 +327,18 @@ class RecordTests(SynchronousTestCase):
         assert_that(Hook.of_record(()).provided, equal_to(False))
         # A program that is called like the provider has a path.
         assert_that(Hook("address", ("/hooks/address",)).provided, equal_to(False))
+
+
+class OrderRepairTests(AddressesCase):
+    def test_repeated_until_in_place(self):
+        """A misplaced address is added again at once, then at intervals while it is misplaced."""
+        self.build()
+        self.kernel.out_of_order = held = list(self.kernel.addresses())
+        self.kernel.news()
+        self.kernel.order_changed()
+        for seconds in (0, RECHECK):
+            self.clock.advance(seconds)
+            assert_that([put.address for put in self.kernel.news()], equal_to([held[0]]))
+        self.kernel.out_of_order = []
+        self.clock.advance(RECHECK)
+        assert_that(self.kernel.news(), empty())

@@ -97,6 +97,7 @@ class FakeKernel:
         self._observers: list[AddressObserver] = []
         self._probes: list[IDelayedCall] = []
         self.routes = FakeRoutes()
+        self.out_of_order: list[Address] = []
 
     def start(self) -> Deferred[None]:
         if self.lacks is not None:
@@ -146,6 +147,12 @@ class FakeKernel:
 
     def observe(self, observer: AddressObserver) -> None:
         self._observers.append(observer)
+
+    def supervise_order(self, changed: Callable[[], None]) -> None:
+        self.order_changed = changed
+
+    def misplaced(self) -> Collection[Address]:
+        return self.out_of_order
 
     def routing(self, removed: Callable[[], None]) -> FakeRoutes:
         self.routes.removed = removed

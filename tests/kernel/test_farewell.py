@@ -5,9 +5,10 @@ from __future__ import annotations
 import errno
 import struct
 
-from hamcrest import assert_that, empty, equal_to
-from twisted.logger import LogLevel, capturedLogs
+from hamcrest import assert_that, contains_string, empty, equal_to
+from twisted.logger import LogLevel, capturedLogs, formatEvent
 
+from flip.kernel import farewell
 from flip.kernel.connections import MOST
 from flip.kernel.interface import Put, Remove
 from tests.kernel.diagnosis import LISTEN
@@ -37,12 +38,12 @@ class FarewellTests(ChangesTestCase):
         assert_that(self.kinds(), equal_to(wanted))
 
     def test_both_families(self) -> None:
-        """One list is about all addresses."""
+        """One listing covers all addresses; a second confirms that no connection is left."""
         self.diagnosed.have("fd00::1", "10.0.0.2", "10.0.0.1")
         self.apply(*(Remove(one, True) for one in (ADDRESS, ADDRESS6, OTHER)))
         assert_that(self.diagnosed.there, empty())
         assert_that(self.diagnosed.deaf, equal_to({"10.0.0.1", "fd00::1", "10.0.0.2"}))
-        assert_that(self.diagnosed.questions, equal_to(1))
+        assert_that(self.diagnosed.questions, equal_to(2))
 
     def test_ends_by_itself(self) -> None:
         """What receives nothing any more would not stay, should this process end right then."""
@@ -88,10 +89,26 @@ class FarewellTests(ChangesTestCase):
             assert_that(self.kinds(), equal_to(wanted))
 
     def test_many(self) -> None:
-        """The next owner does not wait until thousands are reset."""
+        """All connections are reset, in as many rounds as needed."""
+        self.diagnosed.have(*["10.0.0.1"] * (2 * MOST + 7), "10.0.0.2")
+        self.apply(Remove(ADDRESS, True), Remove(OTHER, True))
+        assert_that(self.diagnosed.there, empty())
+        assert_that([ip for ip, receiving in self.diagnosed.ended if receiving], empty())
+
+    def test_time_limit(self) -> None:
+        """Connections that are left at the time limit are logged, and the address is removed."""
+        self.patch(farewell, "TIME_LIMIT", 0)
         self.diagnosed.have(*["10.0.0.1"] * (MOST + 7))
-        self.apply(Remove(ADDRESS, True))
+        with capturedLogs() as events:
+            assert_that(self.apply(Remove(ADDRESS, True)), equal_to([None]))
         assert_that(len(self.diagnosed.there), equal_to(7))
+        assert_that(formatEvent(events[0]), contains_string("not all connections to 10.0.0.1"))
+
+    def test_refused(self) -> None:
+        """Connections that the kernel refuses to reset do not block the removal."""
+        self.diagnosed.resets = errno.EPERM
+        self.diagnosed.have("10.0.0.1")
+        assert_that(self.apply(Remove(ADDRESS, True)), equal_to([None]))
 
     def test_no_lists(self) -> None:
         """A kernel that tells of no connections is not asked again."""

@@ -69,7 +69,8 @@ class AnchorTests(LayerTestCase):
         for anchor in (OTHER, None, ANCHOR):
             self.put(anchor)
             self.assert_tied(anchor)
-        assert_that([one for one in self.layer.heard if one[0] == "vanished"], empty())
+        vanished = {text.split("/")[0] for what, text, _ in self.layer.heard if what == "vanished"}
+        assert_that(vanished - {ANCHOR, OTHER}, empty())
 
     def test_promotion(self) -> None:
         """While Linux would keep them without their anchor, each has a lifetime of its own."""

@@ -1,0 +1,104 @@
+"""The position of flip's IPv4 /32 addresses in an interface's address list.
+
+Linux sorts the list by scope ("host" first), then by age. Firewall redirects and many programs use
+its first entry. Source selection falls back to its first entry of scope "global". A VIP must be
+neither, so it has scope "global" behind the host's own address, and scope "host" while the host has
+none on that interface. Scope and position only change when an address is deleted and added again.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from itertools import count
+from typing import NamedTuple
+
+from flip.kernel.rtnetlink import HOST, SECONDARY, UNIVERSE, AddressNews
+
+
+class _Position(NamedTuple):
+    scope: int
+    serial: int  # higher for an address that was added later
+
+
+class AddressOrder:
+    """Tracks the primary IPv4 addresses of each interface, by interface index.
+
+    :param changed: called when an address may need a different scope or position than before.
+    :ivar supervised: whether a daemon corrects the order after the host changes its addresses.
+        If not, only scope "host" keeps a VIP from becoming a source address.
+    """
+
+    def __init__(self, changed: Callable[[], None]) -> None:
+        self.supervised = False
+        self._changed = changed
+        self._serials = count()
+        self._own: defaultdict[int, dict[tuple[str, int], int]] = defaultdict(dict)  # oldest first
+        self._virtual: defaultdict[int, dict[str, _Position]] = defaultdict(dict)
+        self._claimed: set[str] = set()
+
+    def claim(self, number: int, ip: str) -> None:
+        """Treat a /32 as flip's, even if it has neither mark nor label."""
+        self._claimed.add(ip)
+        serial = self._own[number].pop((ip, 32), None)
+        if serial is not None:
+            self._virtual[number][ip] = _Position(UNIVERSE, serial)
+            self._changed()
+
+    def add_all(self, number: int, ips: Iterable[str], scope: int) -> None:
+        """Record /32 addresses that flip added without a notification from the kernel."""
+        position, virtual = _Position(scope, next(self._serials)), self._virtual[number]
+        for ip in ips:
+            self._claimed.add(ip)
+            virtual.setdefault(ip, position)
+
+    def add(self, news: AddressNews) -> bool:
+        """Record an address that the kernel reports; a known one keeps its position.
+
+        Return whether it is a VIP that has appeared with an unexpected scope.
+        """
+        if ":" in news.ip or news.anchor or news.flags & SECONDARY:
+            return False
+        own, virtual = self._own[news.number], self._virtual[news.number]
+        if (news.ip, news.prefix) in own or (news.prefix == 32 and news.ip in virtual):
+            return False
+        flips = news.marked or ":" in news.label or news.ip in self._claimed
+        if news.prefix == 32 and (flips or news.scope != UNIVERSE):
+            virtual[news.ip] = _Position(news.scope, next(self._serials))
+            return news.scope != self.scope(news.number, hideable=True)
+        if news.scope == UNIVERSE:
+            own[news.ip, news.prefix] = next(self._serials)
+            self._changed()
+        return False
+
+    def remove(self, number: int, ip: str, prefix: int) -> None:
+        """Forget an address."""
+        if prefix == 32:
+            self._virtual[number].pop(ip, None)
+        if self._own[number].pop((ip, prefix), None) is not None:
+            self._changed()
+
+    def forget(self, number: int) -> None:
+        """Forget an interface."""
+        self._own.pop(number, None)
+        self._virtual.pop(number, None)
+        self._changed()
+
+    def scope(self, number: int, hideable: bool) -> int:
+        """Return the scope that a VIP needs on an interface.
+
+        :param hideable: whether the interface answers ARP for addresses of scope "host".
+        """
+        return HOST if hideable and not (self.supervised and self._own[number]) else UNIVERSE
+
+    def is_misplaced(self, number: int, ip: str, scope: int) -> bool:
+        """Return whether a /32 is present with a different scope, or ahead of the host's own."""
+        position = self._virtual[number].get(ip)
+        if position is None:
+            return (ip, 32) in self._own[number]
+        first = next(iter(self._own[number].values()), 0)
+        return position.scope != scope or (scope == UNIVERSE and position.serial < first)
+
+    def claimed(self, number: int) -> set[str]:
+        """Return the primary addresses on an interface that this process has added or claimed."""
+        return self._virtual[number].keys() & self._claimed

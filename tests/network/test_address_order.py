@@ -1,0 +1,78 @@
+"""A VIP is neither an interface's first address nor the host's source address."""
+
+from __future__ import annotations
+
+import signal
+import sys
+from subprocess import CalledProcessError
+
+from hamcrest import assert_that, empty, equal_to
+
+from tests.network.host import NODE, VIP, HostTestCase
+
+MANY = [f"10.77.0.{n}" for n in range(101, 131)]  # enough for bulk requests
+SIOCGIFADDR = """
+import fcntl, socket
+print(socket.inet_ntoa(fcntl.ioctl(socket.socket(), 0x8915, b"eth0".ljust(40, bytes(1)))[20:24]))
+"""
+
+
+class AddressOrderTests(HostTestCase):
+    def source(self):
+        try:
+            return self.ip("route get 224.0.0.251 oif eth0")[0].get("prefsrc")
+        except CalledProcessError:  # Linux refuses to send from 127.0.0.0/8
+            return "the anchor"
+
+    def roles(self):
+        """Return the first address, the source address, and the one that ifconfig shows."""
+        shown = self.host.run(sys.executable, "-c", SIOCGIFADDR).stdout.strip()
+        return {self.addresses()[0], self.source(), shown}
+
+    def check_network_restarts(self):
+        own = f"{self.host.address}/24 dev eth0"
+        self.eventually(self.roles, {self.host.address})
+        at_once = f"printf 'addr del {own}\\naddr add {own}\\n' | ip -batch -"
+        self.host.run("sh", "-c", at_once)
+        self.eventually(self.roles, {self.host.address})
+        self.ip(f"addr del {own}")
+        self.eventually(self.source, None)
+        self.ip(f"addr add {own}")
+        self.eventually(self.roles, {self.host.address})
+        self.client.run("ping", "-c1", "-w60", VIP)
+        assert_that(self.cluster.texts(NODE, "address-removed"), empty())
+
+    def test_network_restart(self):
+        """The order is restored without a gap, which would delete a route from the VIP."""
+        self.start(MANY)
+        self.ip(f"route add 10.9.0.0/16 dev eth0 src {VIP}")
+        self.check_network_restarts()
+        assert_that(self.ip("route show 10.9.0.0/16")[0]["prefsrc"], equal_to(VIP))
+
+    def test_shared_lease(self):
+        """The anchor follows the same rules, and the addresses share it again afterwards."""
+        self.promote_secondaries(0)
+        self.start(MANY, kernel_lease=12000, shared_lease=True)
+        self.check_network_restarts()
+        self.eventually(lambda: self.host.run("ip", "addr").stdout.count("peer 127."), len(MANY))
+
+    def test_unused_anchor(self):
+        """The anchor is removed with its last address, because nothing would keep it in place."""
+        self.promote_secondaries(0)
+        before = self.addresses()
+        self.start(kernel_lease=600_000, shared_lease=True)
+        self.cluster.nodes[NODE].send(signal.SIGTERM)
+        self.eventually(self.addresses, before)
+
+    def test_adopted(self):
+        """An address that an older flip left with scope host is moved behind the host's own."""
+        self.ip(f"addr add {VIP}/32 dev eth0 scope host")
+        self.start()
+        self.eventually(self.roles, {self.host.address})
+
+    def test_host_address_without_subnet(self):
+        """The host's own address may be a /32, as on many cloud servers."""
+        self.ip(f"addr del {self.host.address}/24 dev eth0")
+        self.ip(f"addr add {self.host.address}/32 dev eth0")
+        self.start()
+        assert_that(self.roles(), equal_to({self.host.address}))
