@@ -24,6 +24,7 @@ from flip.addresses.provider import AddressProvider
 from flip.addresses.renewals import Renewals
 from flip.addresses.repair import Repair
 from flip.addresses.routes import Routes
+from flip.addresses.sharing import SharedLeaseCheck
 from flip.addresses.strangers import Strangers
 from flip.addresses.trial import Trial
 from flip.addresses.upkeep import Upkeep
@@ -143,6 +144,7 @@ class Addresses:
             note=note,
             trouble=lambda text: self._tell(AlarmCode.ROUTE_FAILED, text),
         )
+        self._sharing = SharedLeaseCheck(clock, kernel, self._lifetimes, trouble)
         self.guard = KernelGuard(self.provider, self._lifetimes, self._renewals)
         self._repeats = self._repeating(systems)
 
@@ -160,6 +162,7 @@ class Addresses:
             keeper.retry_if_here,
             note=self._note,
             ended=self._ended,
+            alarm=self._trouble,
         )
         orphans = Orphans(
             config,
@@ -234,6 +237,7 @@ class Addresses:
         self._announcer.stop()
         self._strangers.stop()
         self._routes.stop()
+        self._sharing.stop()
         if self._outside is not None:
             self._outside.orphans.stop()
             self._outside.conflicts.stop()
@@ -284,6 +288,7 @@ class Addresses:
             self._outside.links.look()
         self._strangers.look()
         self._routes.look()
+        self._sharing.watch(self._systems)
 
     def _refused(self, failure: Failure) -> None:
         if self._stopped:

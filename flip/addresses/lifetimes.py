@@ -34,11 +34,12 @@ class Lifetimes:
     :param systems: by name, those with this provider.
     :param rng: picks anchors. What an earlier process has left must not be renewed by this one,
         nor what is another cluster's.
+    :ivar anchors: the anchor address of each system with `shared_lease`.
     """
 
     def __init__(self, systems: Mapping[str, System], rng: random.Random) -> None:
         self._rng = rng
-        self._anchors: dict[str, str] = {}
+        self.anchors: dict[str, str] = {}
         self._parted: set[str] = set()  # systems whose anchor cannot be renewed: see `look`
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
         self._distinct: dict[str, list[float]] = {}  # in order, until one of them changes
@@ -56,9 +57,8 @@ class Lifetimes:
             if system.exclusive:
                 self._pauses[name] = (system.lease - LATENESS) / GRANTED
         self._exclusive = {name for name, system in systems.items() if system.exclusive}
-        self._anchors = {
-            name: self._anchors.get(name)
-            or str(ANCHORS[self._rng.randrange(ANCHORS.num_addresses)])
+        self.anchors = {
+            name: self.anchors.get(name) or str(ANCHORS[self._rng.randrange(ANCHORS.num_addresses)])
             for name, system in systems.items()
             if system.addressing is not None and system.addressing.shared_lease
         }
@@ -86,12 +86,12 @@ class Lifetimes:
         """
         self._parted = {
             system
-            for system in self._anchors
+            for system in self.anchors
             if min(self.ends(system), default=math.inf) - now < SHORTEST
         }
 
     def _anchor(self, system: str) -> str | None:
-        return None if system in self._parted else self._anchors.get(system)
+        return None if system in self._parted else self.anchors.get(system)
 
     def ends(self, system: str) -> set[float]:
         """When the addresses of an exclusive system have to end."""
@@ -148,7 +148,7 @@ class Lifetimes:
         """Of data points of a system the one that speaks for all; None: they differ too much."""
         if system in self._parted:
             return None
-        if system in self._anchors or len(self._in_order(system)) <= 1:
+        if system in self.anchors or len(self._in_order(system)) <= 1:
             return next(points)
         ends = {self._end(point): point for point in points}
         return ends[min(ends)] if max(ends) - min(ends) <= SPREAD else None

@@ -1,4 +1,4 @@
-"""Keeps this node away from systems whose interface cannot serve: it is down, or not there."""
+"""Makes this node ineligible for systems whose interface is down, missing, or a port."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
 from flip.kernel.interface import Address, Assigned, Kernel, Link
 from flip.wire.standing import Ailment
@@ -37,6 +38,7 @@ class Links:
         says nothing any more.
     :param note: called with what is wrong with an interface: a kind, and a sentence.
     :param ended: called, in the same way, when that is over.
+    :param alarm: raises and clears the alarm about a bridge or bond port.
     """
 
     def __init__(
@@ -49,7 +51,11 @@ class Links:
         *,
         note: Callable[[str, str], None],
         ended: Callable[[str, str], None],
+        alarm: ReportAlarm = lambda code, message, subject="": None,
     ) -> None:
+        self._alarm = alarm
+        self._systems = systems
+        self._ports: set[str] = set()  # interfaces with an alarm
         self._clock = clock
         self._kernel = kernel
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
@@ -65,6 +71,9 @@ class Links:
     def switch(self, systems: Mapping[str, System]) -> None:
         """Go by another configuration."""
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
+        self._systems = systems
+        for name in list(self._ports):
+            self._report_port(name)
         for system, name in list(self._causes):
             if name not in self._interfaces.get(system, ()):
                 self._judge((system, name), None)
@@ -96,11 +105,34 @@ class Links:
             cause = f"there is no interface {name}"
         elif not link.up:
             cause = f"link down: {name}"
-        if any(name in names for names in self._interfaces.values()):
+        if self._is_used(name):
             self._tell(name, cause)
+        self._report_port(name)
         for system, names in self._interfaces.items():
             if name in names:
-                self._judge((system, name), cause)
+                self._judge((system, name), cause or self._port_cause(system, link))
+
+    def _is_used(self, name: str) -> bool:
+        return any(name in names for names in self._interfaces.values())
+
+    def _port_cause(self, system: str, link: Link | None) -> str | None:
+        """Return why a port cannot serve a system. For IPv4, the master device answers ARP."""
+        if link and link.port and link.name in interfaces(self._systems[system], version=6):
+            return f"{link.name} is a {link.port} port"
+        return None
+
+    def _report_port(self, name: str) -> None:
+        link = self._known.get(name)
+        if link and link.port and self._is_used(name):
+            self._ports.add(name)
+            message = (
+                f"{name} is a {link.port} port: IPv6 addresses on it do not answer, and IPv4"
+                " addresses only with arp_ignore 0"
+            )
+            self._alarm(AlarmCode.INTERFACE_IS_PORT, message, name)
+        elif name in self._ports:
+            self._ports.remove(name)
+            self._alarm(AlarmCode.INTERFACE_IS_PORT, None, name)
 
     def _tell(self, name: str, trouble: str | None) -> None:
         """A cable that is out for a second may move data: the log has to say why."""
@@ -126,9 +158,13 @@ class Links:
                 self._recovered(key[0])
 
 
-def interfaces(system: System) -> frozenset[str]:
-    """The interfaces that a system's data points belong on."""
-    configs = [point.config for point in system.special.values()]
-    if len(configs) < len(system.data) or not configs:
+def interfaces(system: System, version: int | None = None) -> frozenset[str]:
+    """Return the interfaces of a system's addresses, optionally of one IP version only."""
+
+    def selected(members: Iterable[str]) -> bool:
+        return any(version in (None, 6 if ":" in one else 4) for one in members)
+
+    configs = [point.config for point in system.special.values() if selected(point.members)]
+    if not system.data or selected(one for one in system.data if one not in system.special):
         configs.append(system.config)
     return frozenset(config["interface"] for config in configs if "interface" in config)

@@ -1,14 +1,15 @@
 """Keeps routes and rules where their addresses are.
 
-Nothing is remembered on disk. Whatever the configuration has, and that of an earlier life of this
-node, is put or removed by whether its addresses are here: what was removed already is nothing to
-Linux, and what is not marked as flip's is never removed.
+Each pass reads the kernel's state and corrects the difference, so the result does not depend on
+history. Clusters on one host share flip's mark, so only entries of this node's current or earlier
+configurations are ever deleted.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from errno import EEXIST
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -18,10 +19,12 @@ from flip.config.routes import former
 from flip.config.values import Companion
 from flip.errors import AddressError
 from flip.kernel.interface import Address, Assigned, Kernel, Link
-from flip.kernel.routing import Reroute, Route, Routing, Rule
+from flip.kernel.route_plan import installed_as, plan_changes, variants
+from flip.kernel.routing import Entry, Reroute, Route, Routing, RoutingState, Rule
 from flip.log import Logger, few
 
-AGAIN = 10.0  # seconds after which all are put once more: Linux does not tell of each that goes
+AGAIN = 10.0  # seconds between checks, because Linux does not report every change
+PASSES = 3  # corrections in a row before an entry counts as failed
 SETTLED = 0.1  # seconds for which an address may be missing that somebody puts anew
 RETRY = 1.0  # seconds until what the kernel refused is tried again
 PAUSE = 1.0  # seconds between two repairs
@@ -54,32 +57,39 @@ class Routes:
         self._kernel = kernel
         self._note = note
         self._trouble = trouble
-        # Where each belongs, as interfaces and addresses.
-        self._spots: dict[Route | Rule, frozenset[Spot]] = {
-            _entry(one): one.spots for config in configs for one in former(config)
+        self._spots: dict[Entry, frozenset[Spot]] = {}  # in order of precedence
+        self._owned = {
+            form for config in configs for one in former(config) for form in variants(_entry(one))
         }
-        self._there: dict[Route | Rule, bool] = {}  # whether it is, where that is known
-        self._changed: set[Spot | str] = set()  # addresses and interfaces, since the last look
-        self._nowhere: list[str] = []  # what is to be where there is no interface
+        self._state = RoutingState()
+        self._verified: set[Entry] = set()  # kernel entries that were in effect at the last check
+        self._refused: dict[Entry, Entry] = {}  # kernel entries, each with its configured entry
+        self._changed: set[Spot | str] = set()  # addresses and interfaces, since the last check
         self._routing: Routing | None = None
         self._call: IDelayedCall | None = None
         self._observing = self._looking = self._due = self._stopped = False
-        self._doubtful = math.inf  # when to put again what should be there, in seconds
+        self._doubtful = math.inf  # when to check again, in seconds
         self._repaired = self._noted = clock.seconds() - QUIET
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Go by another configuration; `look` has to follow."""
-        spots = dict.fromkeys(self._spots, frozenset[Spot]())
-        for system in systems.values():
+        spots: dict[Entry, frozenset[Spot]] = {}
+        for _, system in sorted(systems.items()):
             for one in system.addressing.companions if system.addressing is not None else ():
                 entry = _entry(one)
-                spots[entry] = spots.get(entry, frozenset()) | one.spots
-        self._spots = spots
+                spots[entry] = spots[entry] | one.spots if entry in spots else one.spots
+                self._owned.update(variants(entry))
+        # The first rule wins, but the last route, as with `ip rule add` and `ip route prepend`.
+        routes = [one for one in reversed(spots) if isinstance(one, Route)]
+        routes.sort(key=lambda route: route.metric)
+        rules = [one for one in spots if isinstance(one, Rule)]
+        entries: list[Entry] = [*routes, *rules]
+        self._spots = {entry: spots[entry] for entry in entries}
 
     def look(self) -> None:
         """The kernel can be asked: put what belongs here, and remove the rest."""
-        if self._spots:
+        if self._owned:
             if not self._observing:
                 self._observing = True
                 self._kernel.observe(self)
@@ -90,9 +100,10 @@ class Routes:
         """Do nothing more; what has its address stays with it."""
         if self._routing is not None:
             # A node that let go of everything may end before it has heard that all is gone.
-            self._routing.change([one for one in self._changes() if not one.there])
+            installed, wanted = self._installed(), self._forms(self._wanted())
+            self._routing.change(plan_changes(installed, filter(wanted.__contains__, installed)))
             self._routing.close()
-        self._stopped, self._spots = True, {}
+        self._stopped, self._owned = True, set()
         if self._call is not None and self._call.active():
             self._call.cancel()
 
@@ -109,14 +120,13 @@ class Routes:
         self._follow(name)
 
     def _follow(self, changed: Spot | str) -> None:
-        if self._spots:
+        if self._owned:
             self._changed.add(changed)
             self._due = True
             self._wait()
 
-    def _removed(self) -> None:
-        """Something is gone, perhaps by this node's own doing."""
-        if True in self._there.values():
+    def _routing_changed(self) -> None:
+        if self._verified or self._looking:
             soon = max(self._clock.seconds() + SETTLED, self._repaired + PAUSE)
             self._doubtful = min(self._doubtful, soon)
             self._wait()
@@ -125,7 +135,7 @@ class Routes:
         """Look as soon as there is a reason to."""
         now = self._clock.seconds()
         at = now if self._due else self._doubtful
-        if self._looking or at == math.inf:
+        if self._looking or self._stopped or at == math.inf:
             return
         if self._call is not None and self._call.active():
             if self._call.getTime() <= at:
@@ -140,78 +150,103 @@ class Routes:
         )
 
     async def _look(self) -> None:
-        changes = self._changes()
-        results: Sequence[bool | AddressError] = ()
+        self._due, self._doubtful = False, math.inf
         try:
-            if changes:
-                self._routing = self._routing or self._kernel.routing(self._removed)
-                results = await self._routing.change(changes)
+            self._routing = self._routing or self._kernel.routing(self._routing_changed)
+            failures = await self._reconcile(self._routing)
         except AddressError as error:
-            results = [error] * len(changes)
+            failures = [f"routes and rules ({error.details})"]
         finally:
             self._looking = False
         if self._stopped:
             return
-        refused = [*self._learn(changes, results), *self._nowhere]
-        self._trouble(f"the kernel does not set {few(refused)}" if refused else None)
-        if refused or True in self._there.values():
-            again = self._clock.seconds() + (RETRY if refused else AGAIN)
+        self._trouble(f"cannot apply {few(failures)}" if failures else None)
+        if failures or self._verified:
+            again = self._clock.seconds() + (RETRY if failures else AGAIN)
             self._doubtful = min(self._doubtful, again)
-        else:
-            self._doubtful = math.inf
         self._wait()
 
-    def _changes(self) -> list[Reroute]:
-        """What has to be done by what is here now."""
-        changed, self._changed = self._changed, set()
-        doubtful, self._due = self._clock.seconds() >= self._doubtful, False
-        if doubtful:
-            self._doubtful = math.inf
+    async def _reconcile(self, routing: Routing) -> list[str]:
+        """Correct the kernel's state and verify it; return the failures, each with its reason."""
+        wanted, links = self._wanted(), self._kernel.links()
+        routes = [one for one in wanted if isinstance(one, Route)]
+        # Without its interface, the kernel would select a different one.
+        failed: dict[Entry, str] = {
+            one: "there is no such interface" for one in routes if one.dev not in links
+        }
+        await self._retry_refused(routing, wanted, failed)
+        for passes_left in range(PASSES, -1, -1):
+            self._state = await routing.read([one for one in routes if not one.metric])
+            if self._stopped:
+                return []
+            installed, forms = self._installed(), self._forms(wanted)
+            self._detect_removals(forms)
+            changes = plan_changes(installed, (one for one in forms if forms[one] not in failed))
+            if not changes or not passes_left:
+                break
+            for change, result in zip(changes, await routing.change(changes), strict=True):
+                if isinstance(result, AddressError):
+                    failed[forms.get(change.what, change.what)] = result.details
+                    if change.there:
+                        self._refused[change.what] = forms[change.what]
+        for change in changes:
+            failed.setdefault(forms.get(change.what, change.what), "the change does not persist")
+        self._verified = forms.keys() & installed
+        self._explain_links(routes, failed)
+        released = set(wanted).difference(self._wanted()) if failed else ()  # during this pass
+        return [f"the {one}: {reason}" for one, reason in failed.items() if one not in released]
+
+    async def _retry_refused(
+        self, routing: Routing, wanted: Iterable[Entry], failed: dict[Entry, str]
+    ) -> None:
+        """Try refused entries alone, so that working ones are not rearranged at every retry."""
+        due = set(wanted).difference(failed)
+        refused, self._refused = self._refused, {}
+        changes = [Reroute(form, True) for form, entry in refused.items() if entry in due]
+        for change, result in zip(changes, await routing.change(changes), strict=True):
+            if isinstance(result, AddressError) and result.errno != EEXIST:
+                entry = self._refused[change.what] = refused[change.what]
+                failed[entry] = result.details
+
+    def _wanted(self) -> list[Entry]:
+        """Return the configured entries that have one of their addresses on this host."""
         here = {(address.interface, address.ip) for address in self._kernel.addresses()}
-        links = self._kernel.links()
-        self._nowhere = []
-        gone: list[Reroute] = []
-        back: list[Reroute] = []
-        for entry, spots in self._spots.items():
-            dev = entry.dev if isinstance(entry, Route) else None
-            if dev in changed or (len(spots) == 1 and not spots.isdisjoint(changed)):
-                self._there.pop(entry, None)
-            there = self._there.get(entry)
-            if spots.isdisjoint(here):
-                if there is not False:
-                    gone.append(Reroute(entry, False))
-            elif dev is not None and dev not in links:
-                self._nowhere.append(f"the {entry}: there is no such interface")
-            elif dev is None or links[dev].up:
-                if there is None and _is_unique(entry):
-                    back.append(Reroute(entry, False))  # it may have lost its source
-                if doubtful or not there:
-                    back.append(Reroute(entry, True))
-        return [*gone, *back]
+        return [entry for entry, spots in self._spots.items() if not spots.isdisjoint(here)]
 
-    def _learn(
-        self, changes: Sequence[Reroute], results: Sequence[bool | AddressError]
-    ) -> list[str]:
-        """What is there now; returns what was refused, and why."""
-        refused: list[str] = []
-        repaired: list[Route | Rule] = []
-        for (entry, there), result in zip(changes, results, strict=True):
-            before = self._there.pop(entry, None)
-            if isinstance(result, AddressError):
-                refused.append(f"the {entry}: {result.details}")
-            elif there and not (result or before) and _is_unique(entry):
-                refused.append(f"the {entry}: there is another one with the same metric")
-            else:
-                self._there[entry] = there
-                if there and result and before:
-                    repaired.append(entry)
-                if not there and not self._spots.get(entry):
-                    self._spots.pop(entry, None)  # it is not configured any more
-        if repaired:
-            self._report(repaired)
-        return refused
+    def _installed(self) -> list[Entry]:
+        return [entry for entry in self._state.installed if entry in self._owned]
 
-    def _report(self, repaired: Sequence[Route | Rule]) -> None:
+    def _forms(self, entries: Iterable[Entry]) -> dict[Entry, Entry]:
+        """Map each required kernel entry to the configured entry that it implements."""
+        return {form: entry for entry in entries for form in installed_as(entry, self._state)}
+
+    def _explain_links(self, routes: Iterable[Route], failed: dict[Entry, str]) -> None:
+        """Fail routes whose link is down; without a carrier they are installed but do not work."""
+        for route in routes:
+            link = self._kernel.links().get(route.dev)
+            if link is None:
+                continue
+            if link.port:
+                failed[route] = f"{link.name} is a {link.port} port"
+            elif not link.up and any(name == link.name for name, _ in self._spots.get(route, ())):
+                failed.pop(route, None)  # the node hands the addresses over, and reports that
+            elif not link.up:
+                failed[route] = f"the link of {link.name} is down"
+
+    def _detect_removals(self, forms: Mapping[Entry, Entry]) -> None:
+        """Report entries that disappeared although their address and interface did not change."""
+        changed, self._changed = self._changed, set()
+        missing, self._verified = self._verified.difference(self._state.installed), set()
+        removed = [
+            entry
+            for entry in dict.fromkeys(forms[form] for form in forms if form in missing)
+            if isinstance(entry, Rule)
+            or (entry.dev not in changed and changed.isdisjoint(self._spots.get(entry, ())))
+        ]
+        if removed:
+            self._report(removed)
+
+    def _report(self, repaired: Sequence[Entry]) -> None:
         now = self._repaired = self._clock.seconds()
         if now - self._noted >= QUIET:
             self._noted = now
@@ -222,13 +257,8 @@ class Routes:
             )
 
 
-def _entry(companion: Companion) -> Route | Rule:
+def _entry(companion: Companion) -> Entry:
     words = dict(companion.words)
     if companion.setting == "routes":
-        return Route(**words)
-    return Rule(words.pop("from", None), words.pop("to", None), **words)
-
-
-def _is_unique(entry: Route | Rule) -> bool:
-    """Whether the kernel has no other one beside it, whatever its source: a route of IPv6."""
-    return isinstance(entry, Route) and entry.version == 6
+        return Route(**words).normalized()
+    return Rule(words.pop("from", None), words.pop("to", None), **words).normalized()

@@ -19,6 +19,7 @@ from flip.config.address_words import sweep
 from flip.config.known_keys import everybody_knows
 from flip.config.places import JsonPath, Misfit, shown
 from flip.config.redaction import redact_urls
+from flip.config.routes import outliving
 from flip.config.values import Config, Problem, System
 from flip.config.vocabulary import ONE_OWNER
 
@@ -161,6 +162,20 @@ def routes(config: Config, host: Host) -> Iterator[Misfit]:
             if dev is not None and dev not in known:
                 path: JsonPath = ("cluster", "system", name, "config", "routes", at)
                 yield Misfit(path, _no_interface(dev, host))
+
+
+def lasting_routes(config: Config, host: Host) -> Iterator[Misfit]:
+    """Warn of routes that outlive a lease and then give packets a source that has moved away."""
+    for name, system in config.systems.items():
+        addressing = system.addressing
+        if addressing is not None and (addressing.kernel_lease or system.exclusive):
+            for at in outliving(addressing.companions):
+                yield Misfit(
+                    ("cluster", "system", name, "config", "routes", at),
+                    "Linux removes a route with its src address only from table main. If flip is"
+                    " killed, this route outlives the lease and the host keeps sending from that"
+                    ' address: use table main, or only rules "from" an address of the system',
+                )
 
 
 def _no_interface(name: str, host: Host) -> str:
@@ -341,6 +356,7 @@ DOUBTS: tuple[Doubt, ...] = (
     key,
     interfaces,
     routes,
+    lasting_routes,
     loopback,
     lone_servers,
     lambda config, host: data_doubts.faults(config),

@@ -56,6 +56,19 @@ def former(config: str) -> Iterator[Companion]:
                 yield _companion(setting, text, read, {})._replace(spots=frozenset())
 
 
+def outliving(entries: Sequence[Companion]) -> Iterator[int]:
+    """Yield the index of each IPv4 route that is still used after its `src` has expired."""
+    tables = {
+        one.words["table"]
+        for one in entries
+        if one.setting == "rules"
+        and _single(one.words.get("from", "")) not in {ip for _, ip in one.spots}
+    } - {MAIN}
+    for at, (_, words, _) in enumerate(entries):
+        if "src" in words and ":" not in words["src"] and words["table"] in tables:
+            yield at
+
+
 def faults(
     system: Section, config: Mapping[str, Any], places: Mapping[str, JsonPath]
 ) -> Iterator[Misfit]:

@@ -36,6 +36,11 @@ def up(asked: request.Address, interface: str) -> list[str]:
     with _kernel() as kernel:
         link = _serving(kernel, interface)
         address = _placed(asked, link)
+        if link.port and address.version == 6:
+            raise HookError(
+                f"{link.name} is a {link.port} port, where IPv6 addresses do not answer: set"
+                f" config.interface to the {link.port} device"
+            )
         table = kernel.around(link, address.ip)
         # A /32 comes first in the list: without a label of its own, programs that ask for "the"
         # address of the interface would get it.

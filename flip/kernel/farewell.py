@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from flip.kernel.connections import TcpConnection, TcpConnections
@@ -41,10 +41,8 @@ class Farewell:
         table: Table,
         exchange: KernelRequests,
         connections: TcpConnections,
-        now: Callable[[], float],
-        pace: Turns,
+        pace: Turns | None = None,
     ) -> None:
-        self._now = now
         self._pace = pace
         self._table = table
         self._exchange = exchange
@@ -56,11 +54,11 @@ class Farewell:
         :raises AddressError: the kernel cannot be asked.
         """
         leaving = [] if isinstance(changes, Renewal) else self._leaving(changes)
-        ips, deadline = [address.ip for address in leaving], self._now() + TIME_LIMIT
+        ips, deadline = [address.ip for address in leaving], self._table.now() + TIME_LIMIT
         handled: set[TcpConnection] = set()  # one that the kernel refuses to reset is listed again
         while connections := [one for one in self._connections.to(ips) if one not in handled]:
             connected = {connection.ip for connection in connections}
-            if handled and self._now() >= deadline:
+            if handled and self._table.now() >= deadline:
                 _log.warn(
                     "not all connections to {ips} were reset: stopped after {count} to complete the"
                     " handover; the remaining idle clients wait for their TCP keepalive",
@@ -71,7 +69,8 @@ class Farewell:
             await self._deafen([address for address in leaving if address.ip in connected])
             self._connections.reset(connections)
             handled.update(connections)
-            await self._pace.turn()
+            if self._pace is not None:
+                await self._pace.turn()
 
     async def _deafen(self, addresses: Sequence[Address]) -> None:
         table = self._table

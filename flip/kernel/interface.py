@@ -143,6 +143,7 @@ class Link(NamedTuple):
     :ivar announces: whether it has neighbours to tell: Ethernet or InfiniBand, not ``lo``, not
         NOARP.
     :ivar broadcast: the hardware address of all of them.
+    :ivar port: the kind of device that receives its frames, such as "bridge" or "bond"; or None.
     """
 
     number: int
@@ -151,6 +152,7 @@ class Link(NamedTuple):
     up: bool
     announces: bool
     broadcast: bytes = BROADCAST
+    port: str | None = None
 
 
 class Notice(Enum):
@@ -235,6 +237,9 @@ class Kernel(Protocol):
 
     def misplaced(self) -> Collection[Address]:
         """Return flip's addresses that could be mistaken for the host's own."""
+
+    def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
+        """Return why addresses on an interface cannot share this anchor's lifetime, or None."""
 
     def routing(self, removed: Callable[[], None]) -> Routing:
         """What changes routes and rules, once this has started; see `flip.kernel.routing`.

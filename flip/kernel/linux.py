@@ -31,6 +31,7 @@ from flip.kernel.probe import AdvertisementReader, ArpReader, Asked, question
 from flip.kernel.readers import Reader, Turns
 from flip.kernel.routes import LinuxRouting
 from flip.kernel.routing import Routing
+from flip.kernel.scope import answers_for_host, promotes
 from flip.kernel.sockets import HostSockets, Sockets
 from flip.kernel.table import Table
 from flip.kernel.watch import KernelWatch, Telling
@@ -64,7 +65,7 @@ class LinuxKernel:
         )
         self._watch = KernelWatch(reactor, pace, self._table, self._exchange, self._sockets.netlink)
         connections = TcpConnections(self._sockets.diagnosis)
-        farewell = Farewell(self._table, self._exchange, connections, reactor.seconds, pace)
+        farewell = Farewell(self._table, self._exchange, connections, pace)
         self._changes = Changes(
             reactor.seconds, pace, self._table, self._watch, self._exchange, farewell
         )
@@ -159,6 +160,16 @@ class LinuxKernel:
     def misplaced(self) -> Collection[Address]:
         """Return flip's addresses that could be mistaken for the host's own."""
         return list(misplaced(self._table))
+
+    def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
+        """Return why addresses on an interface cannot share this anchor's lifetime, or None."""
+        if promotes(interface):
+            return f'the sysctl promote_secondaries is on for {interface} or for "all"'
+        if not answers_for_host(interface):
+            return f'the sysctl arp_ignore is 3 for {interface} or for "all"'
+        if anchor in self._table.ties.broken:
+            return "addresses have outlived their anchor since this node started"
+        return None
 
     def routing(self, removed: Callable[[], None]) -> Routing:
         """What changes routes and rules."""

@@ -1,7 +1,6 @@
-"""How Linux is asked for routes and rules.
+"""Reads and changes routes and rules over netlink.
 
-Each is marked with flip's `PROTOCOL`, and only what has that mark is ever removed. Of IPv4 the
-kernel puts a new route before one to the same destination that is there already, which stays.
+Each is marked with flip's `PROTOCOL`, and only entries with that mark are listed or deleted.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from ipaddress import ip_network
-from typing import Any
+from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred
 
@@ -20,28 +19,55 @@ from flip.kernel.exchange import KernelRequests
 from flip.kernel.farewell import ANY_SCOPE, DESTINATION, ROUTE_HEADER
 from flip.kernel.interface import PROTOCOL, Link
 from flip.kernel.readers import NetlinkReader, Turns
-from flip.kernel.routing import Reroute, Route, Rule
-from flip.kernel.rtnetlink import ACK, CREATE, NUMBER, Request, RequestResult, attribute, pack
-from flip.kernel.sockets import DELETE_ROUTE, DELETE_RULE, Sockets, listen_to_removals
+from flip.kernel.routing import ANYWHERE, Reroute, Route, RoutingState, Rule
+from flip.kernel.rtnetlink import (
+    ACK,
+    CREATE,
+    DUMP,
+    FAMILIES,
+    NUMBER,
+    Message,
+    Request,
+    RequestResult,
+    attribute,
+    attributes,
+    pack,
+    spelling,
+    unpack,
+)
+from flip.kernel.sockets import (
+    DELETE_ROUTE,
+    DELETE_RULE,
+    NEW_ROUTE,
+    NEW_RULE,
+    Sockets,
+    listen_to_routing,
+)
 
-NEW_ROUTE, NEW_RULE = 24, 32
+GET_ROUTE, GET_RULE = 26, 34
+APPEND = 0x800  # NLM_F_APPEND
 EXCLUSIVE = 0x200  # the flag of a request that fails where there is one already
 # The groups that hear of routes and rules, for IPv4 and for IPv6.
 GROUPS = 0x40 | 0x400 | 0x80 | 0x40000
 # Attributes of routes and rules; those of destination, table and priority are the same.
 SOURCE_NETWORK, INTERFACE, GATEWAY, METRIC, SOURCE, TABLE, ORIGIN = 2, 4, 5, 6, 7, 15, 21
 UNICAST, TO_TABLE = 1, 1  # a route's type, a rule's action
+BLACKHOLE = 6  # a route type that needs no next hop
+SUPPRESS_PREFIX, UNSET = 14, 0xFFFFFFFF  # FRA_SUPPRESS_PREFIXLEN, and its default
 UNIVERSE, LINK = 0, 253  # scopes: what is behind a gateway, what is not
 ON_LINK = 4  # the flag of a gateway that no route leads to
+MARK = bytes((PROTOCOL,))
 ABSENT = {errno.ESRCH, errno.ENOENT, errno.ENODEV, errno.EAFNOSUPPORT}
+
+T = TypeVar("T")
 
 
 class LinuxRouting:
-    """Linux's.
+    """The Linux implementation of `flip.kernel.routing.Routing`.
 
     :param links: the interfaces by name.
-    :param removed: called when a route of flip's or any rule is gone, whoever removed it. Of what
-        goes with an address or an interface Linux did not tell before 6.7.
+    :param removed: called when a route or rule was removed or added. Linux does not report every
+        route that disappears with an address or an interface.
     :raises AddressError: the kernel gives no socket.
     """
 
@@ -57,46 +83,132 @@ class LinuxRouting:
         self._links = links
         try:
             sock = sockets.netlink(GROUPS)
-            listen_to_removals(sock)
+            listen_to_routing(sock)
         except OSError as error:
             raise AddressError(
                 f"It gives no news of routes: {error.strerror}.", error.errno or 0
             ) from error
         self._reader = NetlinkReader(reactor, sock, Turns(reactor), lambda news: removed(), removed)
 
+    def read(self, routes: Sequence[Route]) -> Deferred[RoutingState]:
+        """Read the state, and test which of these IPv4 routes are contested."""
+        return Deferred.fromCoroutine(self._read(routes))
+
+    async def _read(self, routes: Sequence[Route]) -> RoutingState:
+        names = {link.number: name for name, link in self._links.items()}
+        installed = await self._list(GET_ROUTE, PROTOCOL, partial(_read_route, names))
+        rules = await self._list(GET_RULE, 0, _read_rule)
+        probes = await self._carry_out([_probe(route) for route in routes])
+        return RoutingState(
+            [*installed, *(rule for rule, _ in rules if rule is not None)],
+            {one for one, probe in zip(routes, probes, strict=True) if probe.errno == errno.EEXIST},
+            any(suppresses for _, suppresses in rules),
+        )
+
+    async def _list(self, kind: int, protocol: int, read: Callable[[Message], T | None]) -> list[T]:
+        header = ROUTE_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0, protocol, 0, 0, 0)
+        try:
+            return await self._exchange.listing(Request(kind, DUMP, header), read)
+        except AddressError as error:
+            if kind == GET_RULE and error.errno == errno.EOPNOTSUPP:  # no policy routing
+                return []
+            raise
+
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
         """Make changes."""
         return Deferred.fromCoroutine(self._change(changes))
 
     async def _change(self, changes: Sequence[Reroute]) -> list[bool | AddressError]:
-        results: list[bool | AddressError] = []
-        while len(results) < len(changes):
-            some = changes[len(results) : len(results) + self._exchange.batch]
-            try:
-                ended = await self._exchange.carry_out(partial(self._requests, some))
-                results += map(_result, some, ended)
-            except AddressError as error:  # the kernel cannot be asked
-                results += [error] * len(some)
+        try:
+            ended = await self._carry_out([self._request(change) for change in changes])
+        except AddressError as error:  # the kernel cannot be asked
+            return [error] * len(changes)
+        return list(map(_result, changes, ended))
+
+    async def _carry_out(self, requests: Sequence[Request]) -> list[RequestResult]:
+        results: list[RequestResult] = []
+        while some := requests[len(results) : len(results) + self._exchange.batch]:
+            results += await self._exchange.carry_out(partial(tuple, some))
         return results
 
     def close(self) -> None:
         """Hear nothing more."""
         self._reader.close()
 
-    def _requests(self, changes: Sequence[Reroute]) -> list[Request]:
-        return [self._request(change) for change in changes]
-
     def _request(self, change: Reroute) -> Request:
-        what, there = change
+        what, there, last = change
         if isinstance(what, Rule):
-            flags = ACK | CREATE | EXCLUSIVE if there else ACK
+            # With EXCLUSIVE, Linux would take a narrower rule for a duplicate.
+            flags = ACK | CREATE if there else ACK
             return Request(NEW_RULE if there else DELETE_RULE, flags, _rule(what))
         link = self._links.get(what.dev)
         payload = _route(what, link.number if link is not None else 0, there)
         if not there:
             return Request(DELETE_ROUTE, ACK, payload)
         # IPv6 would make one route to two gateways of both.
-        return Request(NEW_ROUTE, ACK | CREATE | (EXCLUSIVE if what.version == 6 else 0), payload)
+        position = EXCLUSIVE if what.version == 6 else APPEND if last else 0
+        return Request(NEW_ROUTE, ACK | CREATE | position, payload)
+
+
+def _probe(route: Route) -> Request:
+    """Return a request that changes nothing, and fails with EEXIST if metric 0 is taken.
+
+    Listing the host's routes would take seconds on a router with a full table.
+    """
+    ip, _, length = route.to.partition("/")
+    header = ROUTE_HEADER.pack(socket.AF_INET, int(length), 0, 0, 0, PROTOCOL, 0, BLACKHOLE, 0)
+    key = attribute(DESTINATION, pack(ip)) + attribute(TABLE, NUMBER.pack(route.table))
+    return Request(NEW_ROUTE, ACK | EXCLUSIVE, header + key)
+
+
+class _Fields:
+    """The attributes of a listed route or rule."""
+
+    def __init__(self, family: int, message: Message) -> None:
+        self._family = family
+        self.found = attributes(message.payload[ROUTE_HEADER.size :])
+        self.anywhere = ANYWHERE[6 if family == socket.AF_INET6 else 4]
+
+    def number(self, kind: int, default: int = 0) -> int:
+        return unpack(NUMBER, self.found[kind])[0] if kind in self.found else default
+
+    def ip(self, kind: int) -> str | None:
+        return spelling(self._family, self.found[kind]) if kind in self.found else None
+
+    def network(self, kind: int, length: int) -> str:
+        return f"{self.ip(kind)}/{length}" if length else self.anywhere
+
+
+def _read_route(names: Mapping[int, str], message: Message) -> Route | None:
+    family, length, _, _, table, protocol, _, _, flags = unpack(ROUTE_HEADER, message.payload)
+    if family not in FAMILIES or protocol != PROTOCOL:
+        return None
+    fields = _Fields(family, message)
+    return Route(
+        to=fields.network(DESTINATION, length),
+        dev=names.get(fields.number(INTERFACE), ""),
+        via=fields.ip(GATEWAY),
+        src=fields.ip(SOURCE),
+        table=fields.number(TABLE, table),
+        metric=fields.number(METRIC),
+        onlink=bool(flags & ON_LINK),
+    )
+
+
+def _read_rule(message: Message) -> tuple[Rule | None, bool] | None:
+    """Return the rule if it is flip's, and whether it suppresses short prefixes."""
+    family, to_length, source_length, _, table, *_ = unpack(ROUTE_HEADER, message.payload)
+    if family not in FAMILIES:
+        return None
+    fields = _Fields(family, message)
+    rule = Rule(
+        source=fields.network(SOURCE_NETWORK, source_length),
+        to=fields.network(DESTINATION, to_length),
+        table=fields.number(TABLE, table),
+        priority=fields.number(METRIC),
+    )
+    ours = fields.found.get(ORIGIN, MARK) == MARK  # rules have no mark before Linux 4.17
+    return rule.normalized() if ours else None, fields.number(SUPPRESS_PREFIX, UNSET) != UNSET
 
 
 def _route(route: Route, number: int, there: bool) -> bytes:
@@ -113,24 +225,22 @@ def _route(route: Route, number: int, there: bool) -> bytes:
             attribute(METRIC, NUMBER.pack(route.metric)) if route.metric else b"",
             attribute(INTERFACE, NUMBER.pack(number)) if number else b"",
             attribute(GATEWAY, pack(route.via)) if route.via else b"",
-            # Without its address a route of IPv6 stays, and has no source any more.
-            attribute(SOURCE, pack(route.src)) if route.src and there else b"",
+            attribute(SOURCE, pack(route.src)) if route.src else b"",
         )
     )
 
 
 def _rule(rule: Rule) -> bytes:
     source, to = (None if one is None else ip_network(one) for one in (rule.source, rule.to))
-    version = next(network.version for network in (source, to) if network is not None)
     lengths = (0 if network is None else network.prefixlen for network in (to, source))
-    header = ROUTE_HEADER.pack(_family(version), *lengths, 0, 0, 0, 0, TO_TABLE, 0)
+    header = ROUTE_HEADER.pack(_family(rule.version), *lengths, 0, 0, 0, 0, TO_TABLE, 0)
     return header + b"".join(
         (
             attribute(DESTINATION, to.network_address.packed) if to else b"",
             attribute(SOURCE_NETWORK, source.network_address.packed) if source else b"",
             attribute(TABLE, NUMBER.pack(rule.table)),
             attribute(METRIC, NUMBER.pack(rule.priority)),
-            attribute(ORIGIN, bytes((PROTOCOL,))),
+            attribute(ORIGIN, MARK),
         )
     )
 
@@ -142,6 +252,8 @@ def _family(version: int) -> int:
 def _result(change: Reroute, verdict: RequestResult) -> bool | AddressError:
     if verdict.errno == 0:
         return True
-    if verdict.errno in ({errno.EEXIST} if change.there else ABSENT):
+    if verdict.errno == errno.EEXIST:
+        return AddressError("a different route has the same metric", errno.EEXIST)
+    if verdict.errno in ABSENT and not change.there:
         return False
     return AddressError(str(verdict), verdict.errno)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from ipaddress import ip_address
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from flip.errors import AddressError
@@ -11,6 +12,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
 MAIN = 254  # RT_TABLE_MAIN
+ANYWHERE = {4: "0.0.0.0/0", 6: "::/0"}
 
 
 class Route(NamedTuple):
@@ -29,6 +31,11 @@ class Route(NamedTuple):
         """4 or 6."""
         return 6 if ":" in self.to else 4
 
+    def normalized(self) -> Route:
+        """Return the route as the kernel lists it: no zone, and no gateway of all zeros."""
+        via = self.via and self.via.partition("%")[0]
+        return self._replace(via=None if via and ip_address(via).is_unspecified else via)
+
     def __str__(self) -> str:
         via = f" via {self.via}" if self.via else ""
         src = f" src {self.src}" if self.src else ""
@@ -44,20 +51,59 @@ class Rule(NamedTuple):
     table: int
     priority: int
 
+    @property
+    def version(self) -> int:
+        """4 or 6."""
+        return 6 if ":" in (self.source or self.to or "") else 4
+
+    def normalized(self) -> Rule:
+        """Return the form in which rules are compared: always a source, and no `to` of /0."""
+        anywhere = ANYWHERE[self.version]
+        return self._replace(
+            source=self.source or anywhere, to=None if self.to == anywhere else self.to
+        )
+
     def __str__(self) -> str:
         to = f" to {self.to}" if self.to else ""
         return f"rule from {self.source or 'all'}{to} table {self.table}"
 
 
-class Reroute(NamedTuple):
-    """One change: whether a route or rule has to be there."""
+Entry = Route | Rule
 
-    what: Route | Rule
+
+class Reroute(NamedTuple):
+    """One change: add a route or rule, or delete it.
+
+    :ivar last: add it behind the entries of the same metric or priority; rules always are.
+    """
+
+    what: Entry
     there: bool
+    last: bool = False
+
+
+class RoutingState(NamedTuple):
+    """A snapshot of the kernel's routing.
+
+    :ivar installed: the routes and rules with flip's mark, normalized, in the kernel's order.
+    :ivar contested: the queried routes whose table has a route of metric 0 to their destination.
+    :ivar suppresses_prefixes: whether a rule has `suppress_prefixlength`, as that of wg-quick does.
+        A route to half of the destination would bypass that rule, and with it the VPN.
+    """
+
+    installed: Sequence[Entry] = ()
+    contested: Collection[Route] = ()
+    suppresses_prefixes: bool = False
 
 
 class Routing(Protocol):
-    """Changes this host's routes and rules."""
+    """Reads and changes this host's routes and rules."""
+
+    def read(self, routes: Sequence[Route]) -> Deferred[RoutingState]:
+        """Read the state, and test which of these IPv4 routes are contested.
+
+        Fails with `AddressError` if the kernel does not answer.
+        """
 
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
         """Make changes, in this order; fires with whether each changed anything, or why not."""

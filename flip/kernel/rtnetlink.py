@@ -42,6 +42,7 @@ TWIN_LIFE = 2  # seconds
 # Attributes of an interface, and what is nested in them.
 HARDWARE_ADDRESS, HARDWARE_BROADCAST, NAME, PER_FAMILY = 1, 2, 3, 26
 ALTERNATIVE_NAME = 53
+LINK_INFO, MASTER_KIND = 18, 4  # IFLA_LINKINFO, IFLA_INFO_SLAVE_KIND
 DETAIL, NO_STATISTICS = 29, 0x8  # IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS
 CONFIGURATION = 1  # IFLA_INET_CONF
 PROMOTE_SECONDARIES = 20  # IPV4_DEVCONF_PROMOTE_SECONDARIES
@@ -93,6 +94,7 @@ class LinkNews(NamedTuple):
     :ivar name: None where it says nothing about it.
     :ivar promotes: whether IPv4 addresses outlive the first one of their subnet; None: not said.
     :ivar broadcast: the hardware address of all neighbours; None: not said.
+    :ivar port: see `flip.kernel.interface.Link`.
     """
 
     number: int
@@ -102,6 +104,7 @@ class LinkNews(NamedTuple):
     hardware: int
     promotes: bool | None
     broadcast: bytes | None = None
+    port: str | None = None
 
 
 def new_address(
@@ -229,7 +232,9 @@ def read_link(payload: memoryview) -> LinkNews | None:
     mac = bytes(found[HARDWARE_ADDRESS]) if HARDWARE_ADDRESS in found else None
     broadcast = bytes(found[HARDWARE_BROADCAST]) if HARDWARE_BROADCAST in found else None
     promotes = _promotes(found.get(PER_FAMILY))
-    return LinkNews(number, name, mac, flags, hardware, promotes, broadcast)
+    master = attributes(found[LINK_INFO]).get(MASTER_KIND) if LINK_INFO in found else None
+    port = text(master) if master and text(master) != "vrf" else None  # a VRF leaves it its frames
+    return LinkNews(number, name, mac, flags, hardware, promotes, broadcast, port)
 
 
 def read_new_address(message: Message) -> AddressNews | None:

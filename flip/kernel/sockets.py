@@ -7,6 +7,7 @@ import socket
 import struct
 from array import array
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any, Protocol
 
 from flip.kernel import frames
@@ -17,7 +18,9 @@ NETLINK_ROUTE, NETLINK_SOCK_DIAG = 0, 4
 SOL_NETLINK, NETLINK_CAP_ACK, NETLINK_EXT_ACK = 270, 10, 11
 SO_PRIORITY, SO_ATTACH_FILTER, SO_RCVBUFFORCE = 12, 26, 33
 INTERNETWORK_CONTROL = 6  # the priority that CS6 means on a VLAN or in a queueing discipline
-DELETE_ROUTE, DELETE_RULE = 25, 33
+NETLINK_GET_STRICT_CHK = 12
+NEW_ROUTE, DELETE_ROUTE, NEW_RULE, DELETE_RULE = 24, 25, 32, 33
+HOST_PROTOCOLS = (2, 3, 4, 16)  # of routes: kernel, boot, static, dhcp
 ICMPV6_FILTER, IPV6_RECVPKTINFO, IPV6_RECVHOPLIMIT = 1, 49, 51
 
 # The kernel drops news when its queue is full: this one holds about 10,000 (measured), for the
@@ -85,6 +88,8 @@ class HostSockets:
             _enlarge(opened)
             opened.setsockopt(SOL_NETLINK, NETLINK_EXT_ACK, 1)
             opened.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
+            with suppress(OSError):  # since Linux 4.20: the kernel filters route listings
+                opened.setsockopt(SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1)
             if groups:
                 _pass_over_renewals(opened)
             opened.bind((0, groups))
@@ -179,24 +184,28 @@ def _pass_over_renewals(sock: Sock) -> None:
     )
 
 
-def listen_to_removals(sock: Sock) -> None:
-    """Let the kernel keep all news of routes and rules but that one is gone, of routes flip's.
+def listen_to_routing(sock: Sock) -> None:
+    """Receive changes of rules, and of routes except those of routing daemons.
 
     A router has hundreds of thousands of routes, and some that change all the time.
     """
     kind, origin = 4, 16 + 5  # where a message has its kind, and that of a route its protocol
+    wanted = (PROTOCOL, *HOST_PROTOCOLS)
     _filter(
         sock,
         [
             (LOAD_HALF, 0, 0, kind),
-            (EQUAL, 4, 0, socket.htons(DELETE_RULE)),
-            (EQUAL, 0, 2, socket.htons(DELETE_ROUTE)),
+            (EQUAL, len(wanted) + 3, 0, socket.htons(NEW_RULE)),
+            (EQUAL, len(wanted) + 2, 0, socket.htons(DELETE_RULE)),
             (LOAD_BYTE, 0, 0, origin),
-            (EQUAL, 1, 0, PROTOCOL),
+            *((EQUAL, len(wanted) - at, 0, protocol) for at, protocol in enumerate(wanted)),
             (GIVE, 0, 0, 0),
             (GIVE, 0, 0, WHOLE),
         ],
     )
+
+
+listen_to_removals = listen_to_routing  # its released name
 
 
 def _filter(sock: Sock, program: Sequence[tuple[int, int, int, int]]) -> None:

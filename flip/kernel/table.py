@@ -44,7 +44,7 @@ class Table:
     """
 
     def __init__(self, now: Callable[[], float], touched: Callable[[Address | str], None]) -> None:
-        self._now = now
+        self.now = now
         self._touched = touched
         self._addresses: dict[Address, Assigned] = {}
         self._links: dict[str, Link] = {}
@@ -110,7 +110,7 @@ class Table:
 
     def address_there(self, news: AddressNews) -> None:
         """An address is there, or has another lifetime."""
-        until = None if news.valid is None else self._now() + news.valid
+        until = None if news.valid is None else self.now() + news.valid
         flagged = news.flags & (TENTATIVE | DETECTION_FAILED)
         serving = not flagged or bool(news.flags & OPTIMISTIC and flagged == TENTATIVE)
         label = news.label.partition(":")[2] or None  # without one it is the interface's name
@@ -259,4 +259,4 @@ class Table:
         size = SIZES.get(news.hardware)
         announces = size is not None and len(mac) == len(broadcast) == size and not silent
         up = bool(news.flags & UP and news.flags & RUNNING)
-        return Link(news.number, name, mac, up, announces, broadcast)
+        return Link(news.number, name, mac, up, announces, broadcast, news.port)

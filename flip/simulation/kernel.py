@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, succeed
 from flip.errors import AddressError
 from flip.kernel.interface import Address, AddressObserver, Assigned, Link, Notice, Put, Remove
 from flip.kernel.readers import Turns
-from flip.kernel.routing import Reroute, Route, Routing, Rule
+from flip.kernel.routing import Entry, Reroute, Route, Routing, RoutingState
 from flip.kernel.watch import Telling
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
@@ -133,6 +133,9 @@ class SimulatedKernel:
     def misplaced(self) -> Collection[Address]:
         return ()
 
+    def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
+        return None
+
     def routing(self, removed: Callable[[], None]) -> Routing:
         return SimulatedRoutes()
 
@@ -186,15 +189,22 @@ class SimulatedRoutes:
     """Routes that no packet takes: the network knows one way to each machine."""
 
     def __init__(self) -> None:
-        self._there: set[Route | Rule] = set()
+        self.there: list[Entry] = []
+
+    def read(self, routes: Sequence[Route]) -> Deferred[RoutingState]:
+        return succeed(RoutingState(tuple(self.there)))
 
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
-        return succeed([self._change(*change) for change in changes])
+        return succeed([self._change(change) for change in changes])
 
-    def _change(self, what: Route | Rule, there: bool) -> bool:
-        changed = (what in self._there) != there
-        (self._there.add if there else self._there.discard)(what)
-        return changed
+    def _change(self, change: Reroute) -> bool | AddressError:
+        if change.there:
+            self.there.insert(len(self.there) if change.last else 0, change.what)
+        elif change.what in self.there:
+            self.there.remove(change.what)
+        else:
+            return False
+        return True
 
     def close(self) -> None:
         """Nothing is open."""

@@ -158,7 +158,7 @@ class LifeTests(AddressesCase):
         route = Route("10.9.0.0/16", "eth0")
         spots = frozenset(("eth0", ip) for ip in (ONE, TWO, THREE))
         self.build(companions=(Companion("routes", route._asdict(), spots),))
-        assert_that(self.kernel.routes.there, equal_to([route]))
+        assert_that(self.kernel.routes.there, equal_to([route._replace(metric=1)]))
         self.keeper.release_all()
         self.settle()
         assert_that([*self.kernel.ips(), *self.kernel.routes.there], empty())

@@ -15,9 +15,9 @@ from tests.kernel.fake import ETH0, FakeKernel, on
 
 ONE, TWO, SIX = "10.0.0.1", "10.0.0.2", "fd00::1"
 EVERY = frozenset({("eth0", ONE), ("eth0", TWO), ("eth0", SIX)})
-OWN = Route("0.0.0.0/0", "eth0", "10.0.0.254", ONE)
+OWN = Route("0.0.0.0/0", "eth0", "10.0.0.254", ONE, metric=5)
 OWN6 = Route("::/0", "eth0", "fe80::1", SIX, metric=1)
-SHARED = Route("10.9.0.0/16", "eth0", "10.0.0.254")
+SHARED = Route("10.9.0.0/16", "eth0", "10.0.0.254", metric=5)
 RULE = Rule(f"{ONE}/32", None, 100, 32765)
 
 
@@ -150,7 +150,7 @@ class CrashTests(RoutesCase):
         """What only the journal knows goes, too."""
         self.kernel._there[on(ONE)] = Assigned()
         self.host.there += [OWN, RULE]
-        text = f'{{"interface": "eth0", "routes": ["default via 10.0.0.254 src {ONE}"]}}'
+        text = f'{{"interface": "eth0", "routes": ["default via 10.0.0.254 src {ONE} metric 5"]}}'
         self.build(companion(RULE, ONE), configs=(text,))
         assert_that(self.host.there, equal_to([RULE]))
 
@@ -186,16 +186,18 @@ class RouteRepairTests(RoutesCase):
     def test_source(self) -> None:
         """A route of IPv6 has lost its source when its address was away: it is made anew."""
         self.kernel.take(on(SIX))
+        bare = self.host.there[self.host.there.index(OWN6)] = OWN6._replace(src=None)
         self.host.told.clear()
         self.add(SIX)
-        assert_that(self.host.told, equal_to([Reroute(OWN6, False), Reroute(OWN6, True)]))
+        assert_that(self.host.told, equal_to([Reroute(bare, False), Reroute(OWN6, True)]))
 
     def test_link(self) -> None:
         """While the interface is down no route can be put, and all are when it is up."""
-        self.host.there.clear()
+        self.host.there[:] = [RULE]
+        self.host.refused = dict.fromkeys((OWN, OWN6, SHARED), "Network is down")
         self.kernel.link("eth0", eth0(False))
         self.clock.advance(0)
-        assert_that(self.host.there, empty())
+        self.host.refused.clear()
         self.kernel.link("eth0", eth0(True))
         self.clock.advance(0)
         self.assertIn(OWN, self.host.there)
@@ -206,7 +208,7 @@ class RouteRepairTests(RoutesCase):
         other = OWN._replace(via="10.7.7.7")
         self.host.refused[other] = "Nexthop has invalid gateway"
         self.switch(companion(other, ONE))
-        reason = f"the kernel does not set the {other}: Nexthop has invalid gateway"
+        reason = f"cannot apply the {other}: Nexthop has invalid gateway"
         assert_that(self.troubles[-1], equal_to(reason))
         self.host.refused.clear()
         self.clock.advance(1)
@@ -222,12 +224,35 @@ class RouteRepairTests(RoutesCase):
         self.clock.advance(0)
         assert_that([self.troubles[-1], *self.host.there], equal_to([None, other]))
 
-    def test_same_metric(self) -> None:
-        """IPv6 has one route of a metric: the host's own is left alone."""
-        other = OWN6._replace(metric=1024)
-        self.patch(self.host, "_change", lambda entry, there: False)
-        self.switch(companion(other, SIX))
-        assert_that(self.troubles[-1], contains_string("another one with the same metric"))
+    def test_verified(self) -> None:
+        """A change that the kernel accepts but does not list afterwards is an alarm."""
+        self.patch(self.host, "_change", lambda change: True)
+        self.switch(*ALL, companion(OWN6._replace(metric=1024), SIX))
+        assert_that(self.troubles[-1], contains_string("does not persist"))
+
+    def test_retry_is_isolated(self) -> None:
+        """Retrying a refused route does not touch the routes around it."""
+        bad, good = OWN._replace(via="10.7.7.7"), OWN._replace(via="10.0.0.253")
+        self.host.refused[bad] = "Nexthop has invalid gateway"
+        self.switch(*map(companion, (OWN, bad, good))).clear()
+        self.clock.advance(1)
+        assert_that(self.host.told, equal_to([Reroute(bad, True)]))
+
+    def test_neighbour_untouched(self) -> None:
+        """A route stays installed while one that differs only in `src` comes and goes."""
+        other = OWN._replace(src=TWO)
+        for step in (1, -1):
+            self.switch(*[companion(OWN, ONE), companion(other, TWO)][::step]).clear()
+            self.add(TWO)
+            self.take(TWO)
+            assert_that([change.what for change in self.host.told], equal_to([other, other]))
+
+    def test_other_cluster(self) -> None:
+        """An entry with flip's mark that this node never configured stays."""
+        foreign = RULE._replace(table=7)
+        self.host.there.append(foreign)
+        self.switch()
+        assert_that(self.host.there, equal_to([foreign]))
 
 
 def eth0(up: bool) -> Link:

@@ -6,7 +6,7 @@ from typing import Any
 
 from hamcrest import assert_that, contains_exactly, empty, equal_to, has_entries, has_length
 
-from flip.config.routes import former
+from flip.config.routes import former, outliving
 from flip.config.values import Companion
 from tests.config.test_address_provider import PLACE, ProviderCase
 
@@ -89,6 +89,16 @@ class CompanionTests(CompanionCase):
         found = self.read("rules", "from all to 192.0.2.10 table main pref 7")
         words = {"to": "192.0.2.10/32", "table": 254, "priority": 7}
         assert_that(found, equal_to(Companion("rules", words, frozenset({("eth0", "192.0.2.10")}))))
+
+    def test_outliving(self) -> None:
+        """A route with `src` outside table main matters only if other traffic can reach it."""
+        self.config["routes"] = [f"default src 192.0.2.10 table {one}" for one in ("main", 1, 2)]
+        self.config["rules"] = [
+            "to 10.0.0.0/8 table main",
+            "from 192.0.2.10 table 1",
+            "to 10.0.0.0/8 table 2",
+        ]
+        assert_that(list(outliving(self.addressing().companions)), equal_to([2]))
 
     def test_former(self) -> None:
         """Of what the journal has, that is read which can be."""

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.hooks import linux
 from flip.hooks.command import main
 from flip.kernel.interface import Address
-from tests.kernel.scripted import FOR_EVER, RUNNING, UP, Entry, Interface, ScriptedKernel
+from tests.kernel.scripted import FOR_EVER, RUNNING, UP, Entry, Interface, ScriptedKernel, attribute
 from tests.matchers import all_of
 
 CONFIG = json.dumps({"interface": "eth0"})
@@ -39,6 +39,14 @@ class LinuxTests(SynchronousTestCase):
         open_ones = [s for sockets in self.host.opened.values() for s in sockets if not s.closed]
         assert_that(open_ones, empty())
         return status, errors.getvalue()
+
+    def test_bridge_port(self) -> None:
+        """An IPv6 address is refused on a bridge port, where it would not answer."""
+        describe, port = self.host.describe_link, attribute(18, attribute(4, b"bridge\0"))
+        self.patch(self.host, "describe_link", lambda number: describe(number) + port)
+        status, errors = self.run_hook("up", "2001:db8::1")
+        assert_that(errors, contains_string("eth0 is a bridge port"))
+        assert_that([status, self.host.addresses], equal_to([1, {}]))
 
     def test_up(self) -> None:
         """IPv6 addresses skip duplicate detection; a /32 or /128 is never a source; no mark."""

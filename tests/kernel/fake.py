@@ -16,6 +16,7 @@ from twisted.internet.task import Clock
 from flip.errors import AddressError
 from flip.kernel.interface import Address, AddressObserver, Assigned, Link, Notice, Put, Remove
 from flip.kernel.routing import Reroute, Route, Rule
+from flip.simulation.kernel import SimulatedRoutes
 from tests.kernel.scripted import MACS
 
 ETH0 = Link(2, "eth0", MACS["eth0"], up=True, announces=True)
@@ -26,7 +27,7 @@ def on(ip: str, prefix: int | None = None, interface: str = "eth0") -> Address:
     return Address(interface, ip, prefix or (128 if ":" in ip else 32))
 
 
-class FakeRoutes:
+class FakeRoutes(SimulatedRoutes):
     """Routes and rules.
 
     :ivar there: those that are.
@@ -36,7 +37,7 @@ class FakeRoutes:
     """
 
     def __init__(self) -> None:
-        self.there: list[Route | Rule] = []
+        super().__init__()
         self.told: list[Reroute] = []
         self.refused: dict[Route | Rule, str] = {}
         self.removed: Callable[[], None] = lambda: None
@@ -44,7 +45,7 @@ class FakeRoutes:
 
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
         self.told += changes
-        return succeed([self._change(*change) for change in changes])
+        return super().change(changes)
 
     def close(self) -> None:
         self.closed = True
@@ -54,16 +55,10 @@ class FakeRoutes:
         self.there.remove(entry)
         self.removed()
 
-    def _change(self, entry: Route | Rule, there: bool) -> bool | AddressError:
-        if there and entry in self.refused:
-            return AddressError(self.refused[entry])
-        if (entry in self.there) == there:
-            return False
-        if there:
-            self.there.append(entry)
-        else:
-            self.take(entry)
-        return True
+    def _change(self, change: Reroute) -> bool | AddressError:
+        if change.there and change.what in self.refused:
+            return AddressError(self.refused[change.what])
+        return super()._change(change)
 
 
 class FakeKernel:
@@ -153,6 +148,9 @@ class FakeKernel:
 
     def misplaced(self) -> Collection[Address]:
         return self.out_of_order
+
+    def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
+        return None
 
     def routing(self, removed: Callable[[], None]) -> FakeRoutes:
         self.routes.removed = removed

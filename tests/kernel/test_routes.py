@@ -52,7 +52,7 @@ class RoutesTests(ChangesTestCase):
     def test_route(self) -> None:
         """It is marked, and put before another one to the same destination; IPv6 has none such."""
         ended = self.change(Reroute(FOUR, True), Reroute(SIX, True), ends=(0, errno.EEXIST))
-        assert_that(ended, equal_to([True, False]))
+        assert_that(ended, contains_exactly(True, instance_of(AddressError)))
         (kind, flags, payload), (_, flags6, payload6) = self.host.requests
         assert_that([kind, flags, flags6], equal_to([NEW_ROUTE, ADD, ONCE]))
         header = struct.unpack_from("=BBBBBBBBI", payload)
@@ -71,7 +71,7 @@ class RoutesTests(ChangesTestCase):
         """It is marked, too."""
         self.change(Reroute(RULE, True), Reroute(RULE, False), ends=(0, 0))
         (kind, flags, payload), (kind_of_removal, _, removed) = self.host.requests
-        assert_that([kind, flags, kind_of_removal], equal_to([NEW_RULE, ONCE, DELETE_RULE]))
+        assert_that([kind, flags, kind_of_removal], equal_to([NEW_RULE, ADD, DELETE_RULE]))
         assert_that(removed, equal_to(payload))
         header = struct.unpack_from("=BBBBBBBBI", payload)
         assert_that(header, equal_to((socket.AF_INET, 16, 32, 0, 0, 0, 0, 1, 0)))

@@ -17,6 +17,7 @@ import struct
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -28,6 +29,8 @@ from flip.errors import AddressError
 from flip.kernel.capabilities import missing
 from flip.kernel.interface import Address, Assigned, Link, Put, Remove, Renewal
 from flip.kernel.linux import LinuxKernel
+from flip.kernel.route_plan import plan_changes
+from flip.kernel.routing import Route, Rule
 
 NOBODY = 65534
 PR_SET_KEEPCAPS = 8
@@ -125,6 +128,13 @@ class Session(LineOnlyReceiver):
             str(address): [assigned.until and assigned.until - now, *assigned[1:]]
             for address, assigned in self.kernel.addresses().items()
         }
+
+    async def do_route(self, routes: list[list[Any]], rules: list[list[Any]]) -> list[Any]:
+        """Install exactly these in a single pass; return what the kernel lists afterwards."""
+        wanted = [*(Route(*one) for one in routes), *(Rule(*one) for one in rules)]
+        with closing(self.kernel.routing(lambda: None)) as routing:
+            await routing.change(plan_changes((await routing.read([])).installed, wanted))
+            return list((await routing.read([])).installed)
 
     async def do_links(self) -> dict[str, Any]:
         return {link.name: [link.up, link.announces] for link in self.kernel.links().values()}

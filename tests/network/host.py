@@ -54,6 +54,11 @@ class HostTestCase(SynchronousTestCase):
         """Return the addresses of eth0, in the kernel's order."""
         return [one["local"] for one in self.ip("addr show eth0")[0]["addr_info"]]
 
+    def alarms(self):
+        """Return the codes of the node's active alarms, or None if it does not answer."""
+        status = self.cluster.status(NODE)
+        return status and [alarm["code"] for alarm in status["active_alarms"]]
+
     def promote_secondaries(self, value):
         for name in ("all", "eth0"):
             self.host.run("sysctl", "-w", f"net.ipv4.conf.{name}.promote_secondaries={value}")
