@@ -3,6 +3,7 @@
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, less_than
 
 from flip.control.commands import commands
+from flip.simulation.distributions import Uniform
 from flip.simulation.invariants.state_hooks import state_hook_mismatches
 from tests.cluster.case import DETECTION, FLIP1_DOWN, ONE, TWO, ClusterTestCase, system
 
@@ -44,6 +45,18 @@ class StateHookTests(ClusterTestCase):
         self.world["flip1"].thaw()
         self.converge()
         assert_that(self.world.last_acquirer["ip", TWO], equal_to("flip1"))
+
+    def test_slow_acquire(self):
+        """It is killed when the resource is lost, or it would finish after the next owner's."""
+        world, machine = self.world, self.world["flip"]
+        drain(world["flip1"])
+        self.await_holdings(world, FLIP1_DOWN)
+        usual, machine.hook_time = machine.hook_time, Uniform(5, 5)
+        world.run(1)
+        machine.hook_time = usual
+        world["flip1"].running_node.parts.keeper.failback.undrain(("ip",))
+        world.fault("drain of flip1", began=False)
+        self.converge()
 
     def test_stop(self):
         self.world["flip1"].leave()
