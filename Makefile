@@ -8,7 +8,7 @@ STAMP := $(VENV)/.installed
 LOWEST := $(VENV)/lowest
 # HTTP, and the other code that relies on details of a library.
 LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
-	tests.config.test_shape tests.cli.test_page
+	tests.config tests.cli
 COUNT ?= 10000
 RUNS ?= 4
 PARALLEL ?= 4

@@ -53,7 +53,8 @@ def _bar(unit: str, silent: bool) -> Iterator[Progress]:
     try:
         yield bar
     finally:
-        bar.stop()
+        if not silent:  # older versions of rich print an empty line even for a disabled bar
+            bar.stop()
 
 
 class _Follower(WorldObserver):
