@@ -286,9 +286,9 @@ def tail(log: Path, lines: int = 25) -> str:
 def prepare() -> None:
     """Between fork and exec: what a test starts ends with it, whatever happens (Linux only).
 
-    It also gets SIGINT and SIGHUP, which tests run in the background or by nohup ignore.
+    It also gets the signals that a test run in the background, or under nohup, ignores.
     """
-    for number in (signal.SIGINT, signal.SIGHUP):
+    for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
         signal.signal(number, signal.SIG_DFL)
     if _prctl is not None and sys.platform == "linux":
         _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
