@@ -63,6 +63,13 @@ def printed(*argv: str) -> str:
     return output.getvalue()
 
 
+def short_directory(case: SynchronousTestCase) -> Path:
+    """Create a directory whose path is short enough for a socket, wherever the checkout is."""
+    directory = TemporaryDirectory()
+    case.addCleanup(directory.cleanup)
+    return Path(directory.name)
+
+
 class LinkTests(SynchronousTestCase):
     """Links between documents, and to files."""
 
@@ -138,7 +145,7 @@ class SampleTests(SynchronousTestCase):
                 systems[name] = value
         if "cluster" not in sample:
             next(iter(whole["servers"].values()))["systems"] = [*systems]
-        path = Path(self.mktemp())
+        path = short_directory(self) / "flip.json"
         path.write_text(json.dumps(whole))
         return load(path, id=next(iter(whole["servers"])))
 
@@ -237,9 +244,7 @@ class StoryTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.page = (ROOT / "docs" / "tutorial.md").read_text()
-        folder = TemporaryDirectory()  # short enough for a socket, wherever the checkout is
-        self.addCleanup(folder.cleanup)
-        self.folder = Path(folder.name)
+        self.folder = short_directory(self)
         for language, name in (("json", "flip.json"), ("sh", "point.sh")):
             (text,) = re.findall(rf"^```{language}\n(.*?)^```$", self.page, re.M | re.S)
             (self.folder / name).write_text(text)
