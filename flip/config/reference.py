@@ -109,6 +109,7 @@ A warning is printed by `flip check`, and logged when a node starts:
 - an even number of voters of an exclusive system;
 - an interface (`config.interface`) that this host lacks;
 - a route of addresses by an interface that this host lacks;
+- a route with `src` outside table main, which would outlive the lease of that address;
 - a loopback address beside others, which servers elsewhere cannot reach;
 - a single server, a cluster without systems, a divided system that one server lists;
 - a data point that is empty, has blanks around it, was never filled in, or looks the same as
