@@ -130,6 +130,11 @@ class Machine:
         """Whether the daemon runs and is not frozen."""
         return self.reactor is not None and not self.reactor.frozen
 
+    @property
+    def has_left(self) -> bool:
+        """Whether the daemon has announced its departure, but still runs."""
+        return self.leaving and self.node is not None and self.state(self.id) is State.LEFT
+
     def exclusive(self, system: str) -> bool:
         """Whether a system is exclusive by this machine's configuration."""
         systems = self.config.systems

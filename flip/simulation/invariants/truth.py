@@ -220,5 +220,8 @@ class Truth(WorldObserver):
             side = self.neighbours(id)
             if side.bit_count() >= self.world.needed(id):
                 ids = self.ids(side)
-                return ids if all(self.neighbours(other) == side for other in ids) else []
+                # A node that has left runs until its state hooks finish, but is in no quorum.
+                members = [one for one in ids if not self.world.machines[one].has_left]
+                closed = all(self.neighbours(other) == side for other in ids)
+                return members if closed and len(members) >= self.world.needed(id) else []
         return []
