@@ -214,8 +214,7 @@ class Conflicts:
         before = self.answered.pop(point, None)
         if found is not None:
             self.answered[point] = found
-            owner = self._owners.get(point)
-            if before is None and (owner is None or self._roster.state(owner) is State.DOWN):
+            if before is None and self._owner_state(point) in (None, State.DOWN):
                 self._tell(point)
             if point[0] in self._patient:
                 self._put_off(point)  # another member that had it may have failed meanwhile
@@ -229,10 +228,14 @@ class Conflicts:
         if point[0] in self._patient:
             self._mark(*point)
 
+    def _owner_state(self, point: Point) -> State | None:
+        """Return the state of the last known owner; None if there is none, or it was removed."""
+        owner = self._owners.get(point)
+        return self._roster.state(owner) if owner is not None and owner in self._roster else None
+
     def _look_again(self, point: Point) -> None:
         del self._calls[point]
-        owner = self._owners.get(point)
-        doubted = owner is not None and self._roster.state(owner) is State.PROBABLY_DOWN
+        doubted = self._owner_state(point) is State.PROBABLY_DOWN
         if doubted or self._pending(*point):
             self._ask(point)
         else:
