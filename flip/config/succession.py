@@ -10,16 +10,17 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import fields
 from typing import Any
 
-from flip.config.places import Misfit, place
-from flip.config.points import id_of
+from flip.config.canonical import Values, by_name, canonical, identical, is_name_list
+from flip.config.places import JsonPath, Misfit, place
+from flip.config.resources import exclusive_slots
 from flip.config.values import Config
 from flip.log import few
 
 NAMES = {"keys": "key", "special": "data"}  # of settings, where a configuration has another
 DERIVED = {  # or told apart from the rest
-    "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing",
+    "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
+    "key_file",
 }  # fmt: skip
-LISTS = ("data", "systems", "system", "voters")  # of names; others may have secrets
 LISTED = 5  # data points in one line
 
 
@@ -43,6 +44,22 @@ def split_voters(before: Config, after: Config) -> Iterator[Misfit]:
         if not _meet(majorities, former.voters, system.voters):
             message = _split(majorities, former.voters, system.voters, "voter")
             yield Misfit(("cluster", "system", name, "voters"), message)
+
+
+def moved_exclusive(before: Config, after: Config) -> Iterator[Misfit]:
+    """Yield the exclusive data points that gain a resource from a different one.
+
+    Only a revision can fence the old lease, so nodes must not make such a change one by one.
+    """
+    old, new = exclusive_slots(before.systems), exclusive_slots(after.systems)
+    left = {one.resource for one in old - new}
+    moved = sorted({(one.system, one.datum) for one in new - old if one.resource in left})
+    for system, datum in moved[:LISTED]:
+        message = (
+            f"{datum} would have two leases while the nodes reload one by one: remove it on all"
+            " nodes, wait for its lease to end, then add it"
+        )
+        yield Misfit(("cluster", "system", system, "data"), message)
 
 
 def own_obstacles(before: Config, after: Config) -> Iterator[Misfit]:
@@ -79,23 +96,22 @@ def changes(before: Config, after: Config) -> list[str]:
     return found
 
 
-def differences(
-    before: Mapping[str, Any], after: Mapping[str, Any], path: tuple[str, ...] = ()
-) -> list[str]:
-    """The same of two files as they were written, whether or not this host could use them."""
+def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]:
+    """List the differences between two valid files, without values, which may be secret."""
+    if not path:
+        before, after = canonical(before), canonical(after)
     found = []
     for name in sorted({**before, **after}):
-        old, new, here = before.get(name), after.get(name), place((*path, name))
-        if old == new:
+        old, new, here = before.get(name), after.get(name), (*path, name)
+        if identical(old, new):
             continue
         if isinstance(old, dict) and isinstance(new, dict):
-            found += differences(old, new, (*path, name))
-        elif name in LISTS and isinstance(old, list) and isinstance(new, list):
-            names = (dict.fromkeys(map(id_of, one)) for one in (old, new))
-            found += _named(here, *names) or [f"{here}: changed"]
+            found += differences(old, new, here)
+        elif is_name_list(here) and old is not None and new is not None:
+            found += _named(place(here), by_name(old), by_name(new)) or [f"{place(here)}: changed"]
         else:
             change = "added" if old is None else "removed" if new is None else "changed"
-            found.append(f"{here}: {change}")
+            found.append(f"{place(here)}: {change}")
     return found
 
 

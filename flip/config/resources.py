@@ -1,0 +1,36 @@
+"""The identity of a resource, independent of the system and the group that contain it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from flip.config.hosts import host
+from flip.config.values import System
+
+
+class ResourceSlot(NamedTuple):
+    """A resource and the data point that contains it."""
+
+    resource: str
+    system: str
+    datum: str
+
+
+def resource_of(member: str) -> str:
+    """Return the identity of a data point's member; an address has one in any notation."""
+    address = host(member)
+    return member if address is None else address.packed.hex()
+
+
+def slots(system: System) -> Iterator[ResourceSlot]:
+    """Yield every resource of a system."""
+    for datum in system.data:
+        point = system.special.get(datum)
+        for member in (datum,) if point is None else point.members:
+            yield ResourceSlot(resource_of(member), system.name, datum)
+
+
+def exclusive_slots(systems: Mapping[str, System]) -> set[ResourceSlot]:
+    """Return every resource of the exclusive systems."""
+    return {one for system in systems.values() if system.exclusive for one in slots(system)}

@@ -1,0 +1,93 @@
+"""Tests for `flip.config.merge`."""
+
+import copy
+
+from hamcrest import assert_that, contains_string, empty, equal_to, not_, same_instance
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.config.canonical import equivalent
+from flip.config.merge import merge
+from flip.config.succession import differences
+
+
+def file(data="ab", servers="xy", config=None, **top):
+    system = {"type": "shard", "data": [*data], "config": config or {}}
+    return {
+        "key": "secret",
+        "servers": {id: {"ip": f"10.0.0.{ord(id)}", "port": 1, "systems": ["s"]} for id in servers},
+        "cluster": {"system": {"s": system}},
+        **top,
+    }
+
+
+def data_of(merged):
+    return merged.file["cluster"]["system"]["s"]["data"]
+
+
+FILES = st.builds(
+    file,
+    st.lists(st.sampled_from("abcde"), unique=True),
+    st.lists(st.sampled_from("xyz"), unique=True, min_size=1),
+    st.dictionaries(st.sampled_from(["data", "mtu"]), st.sampled_from([1, True, [1], [2]])),
+    ping_timeout=st.sampled_from([1, 2, 3]),
+)
+
+
+class MergeTests(SynchronousTestCase):
+    def test_independent_changes(self):
+        """Settings, servers and data points are merged one by one."""
+        merged = merge(file(), file("bc", ping_timeout=1), file("abd", "xyz"))
+        assert_that(merged.conflicts, empty())
+        assert_that(equivalent(merged.file, file("bcd", "xyz", ping_timeout=1)), equal_to(True))
+
+    def test_order(self):
+        """A new data point follows its predecessor in the file, and a new order is an edit."""
+        assert_that(data_of(merge(file(), file("eacb"), file("abd"))), equal_to([*"eacbd"]))
+        assert_that(data_of(merge(file(), file("ba"), file("adb"))), equal_to([*"bda"]))
+
+    def test_conflict(self):
+        """A conflict shows both values."""
+        (conflict,) = merge(file(), file(ping_timeout=1), file(ping_timeout=2)).conflicts
+        assert_that(str(conflict), equal_to("ping_timeout: 1 in the file, 2 in the cluster"))
+
+    def test_removed_and_changed(self):
+        """Removing what the cluster has changed is a conflict, and so is the reverse."""
+        changed = file()
+        changed["servers"]["y"]["weight"] = 2
+        for ours, theirs in ((file(servers="x"), changed), (changed, file(servers="x"))):
+            (conflict,) = merge(file(), ours, theirs).conflicts
+            assert_that(conflict.path, equal_to(("servers", "y")))
+
+    def test_secrets(self):
+        """A conflict shows neither keys nor the confidential part of a URL."""
+        ours = file(config={"url": "http://h/one-token"}, key="one-token")
+        theirs = file(config={"url": "http://h/other-token"}, key="other-token")
+        conflicts = merge(file(), ours, theirs).conflicts
+        assert_that(len(conflicts), equal_to(2))
+        assert_that(" ".join(map(str, conflicts)), not_(contains_string("token")))
+
+    def test_spelling(self):
+        """A different spelling is not an edit."""
+        respelled = file([{"id": "a"}, ["b"]], key=["secret"])
+        respelled["servers"]["x"]["system"] = respelled["servers"]["x"].pop("systems")
+        committed = file("a", "y", key="new")
+        assert_that(merge(file(), respelled, committed), equal_to((committed, ())))
+
+    def test_lists_in_hook_config(self):
+        """They are opaque, even with the name of a setting."""
+        base, ours, theirs = (file(config={"data": [{"disk": n}]}) for n in range(3))
+        assert_that(len(merge(base, ours, theirs).conflicts), equal_to(1))
+        assert_that(differences(base, ours), equal_to(["cluster.system.s.config.data: changed"]))
+
+    @settings(derandomize=True, max_examples=200)
+    @given(FILES, FILES, FILES)
+    def test_laws(self, base, ours, theirs):
+        """No edit changes nothing, no concurrent change gives the file, and twice is once."""
+        inputs = copy.deepcopy((base, ours, theirs))
+        assert_that(merge(base, base, theirs).file, same_instance(theirs))
+        assert_that(equivalent(merge(base, ours, base).file, ours), equal_to(True))
+        once = merge(base, ours, theirs).file
+        assert_that(merge(base, ours, once), equal_to((once, ())))
+        assert_that((base, ours, theirs), equal_to(inputs))
