@@ -26,7 +26,7 @@ from flip.agreement.successors import with_file
 from flip.allocation import plan
 from flip.journal.journal import Held, Journal
 from flip.log import set_level
-from flip.simulation import agreed, daemon
+from flip.simulation import daemon
 from flip.simulation.distributions import Uniform
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
@@ -36,7 +36,7 @@ SERVERS, POINTS = 100, 10_000
 SOON = 2.0  # seconds after which all have to go by the file
 SETTLED = 6.0  # seconds until all is quiet after the start
 LOOKED_AT = 4.0  # seconds after each change
-IN_A_THREAD = ((daemon, "maybeDeferred"), (agreed, "agreed"), (World, "configure"))
+IN_A_THREAD = ((daemon, "maybeDeferred"), (World, "configure"))
 SIMULATED = ((Machine, "adopt"),)  # a real host does nothing of it
 
 

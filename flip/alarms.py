@@ -60,10 +60,11 @@ class AlarmCode(enum.StrEnum):
 
     # Configuration
     CONFIG_MISMATCH = "config-mismatch", WARNING, "Deploy the same file on all nodes and reload"
-    CONFIG_UNCOMMITTED = "config-uncommitted", WARNING, "Apply the edit, or undo it"
+    CONFIG_UNCOMMITTED = "config-uncommitted", WARNING, "Run 'flip reload', or undo the edit"
     REVISION_UNUSABLE = "revision-unusable", WARNING, "Fix the cause on this host"
     NODE_REMOVED = "node-removed", WARNING, "It no longer serves anything; stop it"
     NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a member, then 'flip join' here"
+    KEY_REVOKED = "key-revoked", CRITICAL, "Run 'flip invite' on a member, then 'flip join' here"
     JOIN_INCOMPLETE = "join-incomplete", WARNING, "Check that UDP and TCP reach the other nodes"
 
     # Data points

@@ -63,6 +63,18 @@ class UnauthenticPacket(WireError):
     """A packet was not sealed with one of the cluster's keys."""
 
 
+class RevokedKeyPacket(UnauthenticPacket):
+    """A packet was encrypted with a revoked key.
+
+    :ivar sender: the node that the packet names.
+    """
+
+    def __init__(self, sender: str, key: bytes) -> None:
+        super().__init__(f"(from {sender}; run 'flip invite {sender}' to let it join again)")
+        self.sender = sender
+        self.key = key
+
+
 class ReplayedPacket(WireError):
     """A packet was received before, or is too old to tell."""
 
@@ -147,7 +159,26 @@ class JournalUnreadable(FlipError):
 
 
 class CannotAgree(FlipError):
-    """The servers cannot agree on this."""
+    """The change was not committed."""
+
+
+class NoFirstRevision(CannotAgree):
+    """The first revision cannot be committed."""
+
+
+class EditConflict(CannotAgree):
+    """Nothing was changed: the file's edits conflict with changes made in the cluster.
+
+    :ivar places: the conflicting settings, without their values, which may be secret.
+    """
+
+    def __init__(self, details: str, places: tuple[str, ...]) -> None:
+        super().__init__(details)
+        self.places = places
+
+
+class OutcomeUnknown(CannotAgree):
+    """The change may still be committed."""
 
 
 class NoSuchRevision(FlipError):
@@ -176,6 +207,10 @@ class CannotPing(FlipError):
 
 class SyncFailed(FlipError):
     """Two nodes could not exchange their states over TCP."""
+
+
+class OwnKeyRevoked(SyncFailed):
+    """A peer reports that this node's key was revoked."""
 
 
 class DemoFailed(FlipError):

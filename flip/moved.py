@@ -140,6 +140,9 @@ MOVED = {
     "flip.membership.search": "flip.membership.unplanned",
     "flip.membership.sweep": "flip.membership.unplanned",
     "flip.membership.touch": "flip.membership.contact",
+    "flip.proposing": "flip.reconfiguration.proposing",
+    "flip.reload": "flip.reconfiguration.reload",
+    "flip.simulation.agreed": "flip.simulation.host",
     "flip.simulation.segment": "flip.simulation.surroundings",
     "flip.wire.replay": "flip.wire.seal",
 }
@@ -164,6 +167,7 @@ RENAMED = {
     "flip.holdings.slots.Slots": "HookQueue",
     "flip.holdings.tally.Tally": "HookLog",
     "flip.membership.touch.Touch": "Contact",
+    "flip.simulation.agreed.SimulatedFile": "SimulatedHost",
 }
 
 

@@ -176,7 +176,7 @@ class Node(MultiService):
         if self._agreed is not None:
             ledger, host = self._agreed
             agreement = Agreement(
-                config.id, boot, self.reactor, self._rng, ledger, membership, host
+                config.id, boot, self.reactor, self._rng, ledger, membership, host, chronicle.warn
             )
             voter.barred = agreement.attendance.has_lost_vote
         self.parts = NodeParts(
@@ -267,8 +267,20 @@ class Node(MultiService):
         self._post.switch(config.max_packet - self._seal.overhead)
         parts.state_hooks.switch(config, hooks)
         self._switch_systems()
+        self._doubt_unknown(before)
         parts.health.switch(config, prober, before.me.systems)
         parts.membership.switched()
+
+    def _doubt_unknown(self, before: Config) -> None:
+        """After losing its state, a member may still hold data points that its file lacks."""
+        agreement = self.parts.agreement
+        revision = None if agreement is None or agreement.has_base else agreement.revision
+        if before.revision or self.journal.clean or revision is None:
+            return
+        if self.config.id in revision.members.keys() - {*revision.newcomers}:
+            for name, keeper in self.parts.keeper.systems.items():
+                known = before.systems[name].points if name in before.me.systems else ()
+                keeper.doubt([datum for datum in keeper.system.data if datum not in known])
 
     def _switch_systems(self) -> None:
         """Go by the configuration, and by what is left of systems that are no more as they were."""

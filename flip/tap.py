@@ -50,8 +50,9 @@ from flip.process.signals import Signals
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
-from flip.proposing import Proposing
-from flip.reload import Reload
+from flip.reconfiguration.file_watch import FileWatch, summary
+from flip.reconfiguration.proposing import Proposing
+from flip.reconfiguration.reload import Reload
 from flip.web.service import WebService
 from flip.wire.seal import stretch
 
@@ -160,7 +161,9 @@ class Daemon(MultiService):
             loaded, page = agreed
             save = partial(disk.save, name=AGREEMENT)
             ledger = Ledger(page, save, self._elsewhere, time.time, history.keep)
-        self._reload = Reload(loaded, lambda: self.node.parts, self._elsewhere, self._switch)
+        reload = Reload(
+            loaded, lambda: self.node.parts, self._elsewhere, self._switch, prober=self._prober
+        )
         self.node = Node(
             config,
             reactor,
@@ -174,16 +177,17 @@ class Daemon(MultiService):
             guard=self._guard,
             kernel=lambda: _kernel(reactor),
             echo=_echo(config, reactor),
-            prober=Probes(config, reactor, runner, hooks),
-            agreed=None if ledger is None else (ledger, self._reload),
+            prober=self._prober(loaded),
+            agreed=None if ledger is None else (ledger, reload),
         )
-        self._proposing = proposing = Proposing(lambda: self.node.parts, self._reload)
+        proposing = Proposing(lambda: self.node.parts, reload, history.keys)
+        self._file = FileWatch(lambda: self.node.parts, reload, proposing)
         self.control = ControlService(
             reactor,
             config.control,
             commands(
                 lambda: self.node.parts,
-                proposing.reload,
+                self._file.reload,
                 {
                     "apply": proposing.apply,
                     "config": proposing.config,
@@ -231,7 +235,7 @@ class Daemon(MultiService):
             # terminal until the daemon has started, and leaves the pidfile behind.
             sys.excepthook = _say_no_more
             raise
-        self._reload.compare()
+        self._file.start()
         # All this stays. To look through it for garbage takes 20 ms, and comes when much is new:
         # in the middle of a takeover.
         gc.unfreeze()
@@ -248,12 +252,16 @@ class Daemon(MultiService):
         """What would hold up the reactor runs in a thread."""
         return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), work, *args)
 
+    def _prober(self, loaded: Loaded) -> Probes:
+        return Probes(loaded.config, self._reactor, self._runner, loaded.hooks)
+
     def _hung_up(self) -> None:
         def refused(failure: Failure) -> None:
             failure.trap(FlipError)
-            _log.error("the old configuration stays in force: {error}", error=failure.value)
+            error: Any = failure.value
+            _log.error("the old configuration stays in force: {error}", error=summary(error))
 
-        self._proposing.reload().addErrback(refused).addErrback(
+        self._file.reload().addErrback(refused).addErrback(
             lambda failure: _log.failure("an error while reloading", failure)
         )
 
@@ -271,7 +279,7 @@ class Daemon(MultiService):
                 config,
                 keys=loaded.keys,
                 hooks=loaded.hooks,
-                prober=Probes(config, reactor, self._runner, loaded.hooks),
+                prober=self._prober(loaded),
                 guard=self._guard,
                 echo=_echo(config, reactor),
             )
@@ -292,6 +300,7 @@ class Daemon(MultiService):
         )
 
     async def _stop(self) -> None:
+        self._file.stop()
         # The node leaves first, so that ``flip status`` can be asked meanwhile.
         await self.node.stopService()
         await self.notifier.stopService()

@@ -185,7 +185,7 @@ class SimulatingTests(SynchronousTestCase):
         _, _, table = self.page.partition("\n## Faults")
         table, _, _ = table.partition("\n## ")
         named = set(re.findall(r"`--([a-z-]+)", table))
-        assert_that(named, equal_to({kind for kind, cls in KINDS.items() if cls.can_happen}))
+        assert_that(named, equal_to({kind for kind, cls in KINDS.items() if cls.offered}))
 
     def test_faults_of_questions(self) -> None:
         """What it suggests can be read."""

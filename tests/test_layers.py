@@ -68,18 +68,17 @@ LAYERS: dict[str, set[str]] = {
     "flip.web": CLUSTER | HOST | KEEPING | AGREEING | {"flip.control"},
     "flip.node": CLUSTER | HOST | KEEPING | AGREEING | {"flip.control"},
     "flip.notify": HOST | {"flip.control"},
-    "flip.reload": CLUSTER | HOST | KEEPING | AGREEING | {"flip.control"},
-    "flip.proposing": CLUSTER | HOST | KEEPING | AGREEING | {"flip.control", "flip.reload"},
+    "flip.reconfiguration": CLUSTER | HOST | KEEPING | AGREEING | {"flip.control"},
     "flip.tap": CLUSTER
     | HOST
     | KEEPING
     | AGREEING
-    | {"flip.control", "flip.node", "flip.notify", "flip.proposing", "flip.reload", "flip.web"},
+    | {"flip.control", "flip.node", "flip.notify", "flip.reconfiguration", "flip.web"},
     "flip.simulation": CLUSTER
     | HOST
     | KEEPING
     | AGREEING
-    | {"flip.control", "flip.node", "flip.reload"},
+    | {"flip.control", "flip.node", "flip.reconfiguration"},
 }
 ABOVE_ALL = {"flip.cli", "flip.demo"}  # what people type may ask for anything
 

@@ -72,6 +72,7 @@ class ProtocolPageTests(SynchronousTestCase):
             messages.SyncResponse,
             messages.CouncilQuestion,
             messages.CouncilAnswer,
+            messages.KeyRevoked,
             messages.GrantRequest,
             messages.GrantAnswer,
             messages.GrantRelease,

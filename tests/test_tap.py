@@ -293,7 +293,7 @@ class DaemonTests(TapTestCase):
         daemon = self.daemon()
         self.patch(daemon.node, "startService", lambda: None)
         self.patch(daemon.control, "startService", lambda: None)
-        self.patch(daemon._reload, "compare", lambda: None)
+        self.patch(daemon._file, "start", lambda: None)
         self.addCleanup(gc.unfreeze)
         daemon.startService()
         assert_that(gc.get_freeze_count(), greater_than(10_000))

@@ -1,38 +1,45 @@
-"""A node's part in what all servers agree on: it asks, answers, fetches, and sees changes through.
+"""A node's part in the consensus on the configuration.
 
-An administrator changes what is wanted, in one revision. From there the cluster takes small steps,
-a revision each, and any member that sees one left takes it: nothing stays half done because
-somebody died.
+An operator commits the desired configuration in one revision. The cluster then reaches it in small
+steps, one revision each. Any member can take a remaining step, so a node failure never leaves a
+change half done.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
-from twisted.internet.task import LoopingCall
-from twisted.python.failure import Failure
+from twisted.internet.task import LoopingCall, deferLater
 
+from flip.agreement import divergence
+from flip.agreement.acceptor import unwritten
 from flip.agreement.attendance import Attendance
-from flip.agreement.council import Council, Decision, Members, Ruling, silent, unwritten
+from flip.agreement.base import base_of, carried_over
+from flip.agreement.council import Council
 from flip.agreement.following import Configurable, Following
-from flip.agreement.ledger import NO_BALLOT, Ledger
+from flip.agreement.founding import firewalled, first_revision
+from flip.agreement.ledger import NO_BALLOT, Ledger, LedgerPage
+from flip.agreement.outreach import Outreach
+from flip.agreement.proposer import Decision, Members, Ruling, silent
 from flip.agreement.revision import (
     Revision,
+    Values,
     check_size,
     decode,
     digest,
     encode,
     file_digest,
-    first,
 )
-from flip.agreement.steps import Step, next_step
-from flip.alarms import Alarm, AlarmCode
-from flip.errors import CannotAgree, SyncFailed
+from flip.agreement.steps import FenceWatch, Step, next_step
+from flip.agreement.successors import without_fences
+from flip.alarms import Alarm
+from flip.errors import CannotAgree, NoFirstRevision
 from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change
@@ -40,8 +47,9 @@ from flip.membership.service import Membership
 from flip.wire.messages import Ballot, CouncilAnswer, CouncilQuestion, Matter
 
 BEAT = 1.0  # seconds between two looks at what is left to do
-SELDOM = 16  # beats between two questions of whom nobody has heard for long
-HASTE = 0.1  # seconds, at most, until a later revision is fetched: not all from one at once
+HASTE = 0.1  # seconds; the longest random delay before fetching a later revision
+RELEASE_TIME = 2.0  # seconds for a returned node to learn the revision and release
+FENCE_POLLS, FENCE_PAUSE = 20, 0.05  # per beat, while a fence keeps a resource unserved
 
 Amend = Callable[[Revision, bytes], Revision | None]
 
@@ -51,7 +59,10 @@ _log = Logger()
 class Agreement:
     """The revisions of one node.
 
-    :ivar attendance: who of those that agree is there.
+    :param warn: logs a warning and records it as an event of the given kind.
+    :ivar attendance: which acceptors are present.
+    :ivar discarded: the report of the last divergence since the start, if any.
+    :ivar file_note: says that the node's file is behind the committed revision, if it is.
     """
 
     def __init__(
@@ -63,6 +74,7 @@ class Agreement:
         ledger: Ledger,
         membership: Membership,
         host: Configurable,
+        warn: Callable[[str, str], None] = lambda kind, text: None,
     ) -> None:
         self._me = me
         self._clock = clock
@@ -70,13 +82,16 @@ class Agreement:
         self._ledger = ledger
         self._membership = membership
         self._host = host
-        self._founders: dict[str, str] = {}
-        self.attendance = Attendance(me, ledger, membership.roster)
-        self._rebuffs = 0  # how often others hung up, since this node was in touch
-        self._alone = 0  # beats without a quorum, and without a revision
-        self._accepted: Ballot | None = None  # at the last beat, and not decided
+        self._warn = warn
+        self._founders: Mapping[str, str] = {}
+        self._document = ledger.page.document
+        self.attendance = attendance = Attendance(me, ledger, membership.roster)
+        self.discarded: str | None = None
+        self.file_note: str | None = None
+        self._accepted: Ballot | None = None  # at the last beat, and not committed
+        self._returned: set[str] = set()  # the lost nodes that were heard again
         self._fetching = self._stepping = False
-        self._council = Council(
+        self._council = council = Council(
             me,
             boot,
             clock,
@@ -87,42 +102,55 @@ class Agreement:
             lambda document: decode(document).number,
             lambda later, earlier: digest(earlier) in decode(later).earlier,
             self._learnt,
-            self._examine,
+            lambda document: host.examine(decode(document)),
             lambda before, now: bool(before) and decode(before).file == decode(now).file,
+            self._annotate,
+            carried_over,
         )
-        self._following = Following(
-            ledger, membership, host, self.attendance, self._council.ask_each
+        self.poll = council.poll
+        self._following = following = Following(
+            ledger, membership, host, attendance, council.ask_each
         )
+        self._outreach = Outreach(
+            rng, ledger, membership, attendance, following, council.learn, self._met
+        )
+        self._fences = FenceWatch(attendance, clock.seconds, council.poll)
         self._loop: LoopingCall = repeating(clock, self._tend, "tending the agreement")
 
     def start(self) -> None:
-        """Take part."""
+        """Start answering and tending."""
         self._membership.sync.answers = self._answer
         self._membership.amend(revision=self.attendance.runs + 1)
         self._membership.roster.subscribe(self._heard)
         self._loop.start(BEAT * self._rng.uniform(0.8, 1.2), now=False)
+        self._following.start()
 
     def stop(self) -> None:
-        """Take part no more."""
+        """Stop answering and tending."""
         self._membership.sync.answers = None
         if self._loop.running:
             self._loop.stop()
 
     @property
     def shared(self) -> Mapping[str, Any]:
-        """The settings that all share, by what this node goes by."""
+        """The cluster-wide settings that this node runs."""
         return self._host.shared
 
     @property
     def number(self) -> int:
-        """Of the revision in force; 0: there is none."""
+        """The number of the committed revision; 0 before the first one."""
         return self._ledger.page.number
 
     @property
     def revision(self) -> Revision | None:
-        """It, None while there is none."""
+        """The committed revision; None before the first one."""
         document = self._ledger.page.document
         return decode(document) if document else None
+
+    @property
+    def predecessor(self) -> bytes:
+        """The revision that a change follows: the committed one, or the start of a new era."""
+        return self._members(self._ledger.page.document).base
 
     @property
     def alarm(self) -> Alarm | None:
@@ -136,124 +164,126 @@ class Agreement:
 
     @property
     def former(self) -> Mapping[str, Any] | None:
-        """The file that was wanted before the present one.
-
-        None: there was none, or this node was away and missed it.
-        """
+        """The file before the last change; None if there was none, or this node missed it."""
         former, revision = self._ledger.page.former, self.revision
         if not former or revision is None:
             return None
         file = decode(former).file
         return file if (file_digest(file),) == revision.files[-2:-1] else None
 
-    def was_in_force(self, file: Mapping[str, Any]) -> bool:
-        """Whether a revision has had what this server's file says; it may be long ago."""
-        found, page, revision = file_digest(file), self._ledger.page, self.revision
-        if found == page.own_file:
-            return True
-        if revision is None or found not in revision.files:
-            return False
-        self._ledger.write(own_file=found).addErrback(unwritten)
-        return True
+    @property
+    def base(self) -> Values | None:
+        """The base of a reload; see `flip.agreement.base`."""
+        return base_of(self._ledger.page)
+
+    @property
+    def has_base(self) -> bool:
+        """Whether the base is known."""
+        return bool(self._ledger.page.base)
+
+    @property
+    def page(self) -> LedgerPage:
+        """A snapshot of the node's consensus state."""
+        return self._ledger.page
+
+    def accept(self, file: Values) -> Deferred[None]:
+        """Make cluster-wide settings the base; fires when that is durable or has failed."""
+        return self._ledger.write(base=encode(file), own_file="").addErrback(unwritten)
+
+    def was_accepted(self, file: Values) -> bool:
+        """Return whether an earlier version, which stored only a digest, last accepted `file`."""
+        return file_digest(file) == self._ledger.page.own_file
 
     @property
     def without_vote(self) -> list[str]:
-        """The members whose vote belongs to a disk that they have no more."""
+        """The members that have lost the storage that holds their vote."""
         revision = self.revision
         return [] if revision is None else self.attendance.without_vote(revision)
 
     @property
     def bereft(self) -> bool:
-        """Whether a majority is lost for good: those that are left begin a new era."""
-        return self._base != self._ledger.page.document
+        """Whether a majority is lost permanently, so that a change starts a new era."""
+        return self.predecessor != self._ledger.page.document
 
     def behind(self) -> list[str]:
-        """The other servers of which it is not known that they go by the revision in force."""
+        """Return the other servers that are not known to run the committed revision."""
         revision = self.revision
-        return self.attendance.behind(revision.wanted) if revision is not None else []
+        if revision is None:
+            return []
+        invited = [id for id in revision.wanted if id not in self._membership.roster]
+        return [*self.attendance.behind(revision.wanted), *invited]
+
+    async def confirm(self) -> Decision:
+        """Make sure that this node knows the latest configuration of the cluster.
+
+        :raises NoFirstRevision: there is no revision, and not all nodes run this node's file.
+        """
+        if not self.number and await first_revision(self._council, self._membership, self.shared):
+            return Decision(Ruling.DECIDED)
+        return self._explained(await self._council.confirm())
+
+    async def examine(self, revision: Revision) -> dict[str, CouncilAnswer]:
+        """Ask every present member what a revision would mean on its host."""
+        number = self.number + 1
+        question = CouncilQuestion(0, 0, Matter.EXAMINE, number, NO_BALLOT, encode(revision))
+        present = filter(self.attendance.present, revision.members)
+        return await self._council.ask_each([*present], question)
 
     async def change(self, amend: Amend, *, force: bool = False) -> Decision:
-        """Have the next revision be what `amend` makes of the present one.
+        """Commit the revision that `amend` derives from the committed one.
 
-        :param amend: returns None when nothing is left to change; is called with the bytes, too.
-        :param force: put up with what members complain about.
-        :raises CannotAgree: why there is no agreement, or what a member cannot use.
+        :param amend: gets a revision and its bytes; returns None if there is nothing to change.
+        :param force: do not ask the members whether they can use it.
+        :raises CannotAgree: with the reason.
         """
         if not self.number:
             await self._found()
         decision = None
         while decision is None:
-            base = self._base
+            base = self.predecessor
             wanted = await self._ledger.elsewhere(partial(_amended, amend, base))
             if wanted is None:
                 return Decision(Ruling.DECIDED)
             check_size(encode(wanted))
-            hindrances = await self._following.untimely(wanted)
-            if hindrances:
+            if hindrances := await self._following.untimely(wanted):
                 raise CannotAgree("\n".join(("Not yet:", *hindrances)))
-            if not force:
-                await self._ask_all(wanted)
+            if not force and (found := complaints(await self.examine(wanted))):
+                raise CannotAgree("\n".join(("Nothing has changed:", *found)))
             decision = await self._propose(base, wanted)
+        return self._explained(decision)
+
+    def _explained(self, decision: Decision) -> Decision:
+        """Name the firewall for acceptors that are alive but did not answer."""
+        silent_ones = [id for id in decision.missing if id not in self.without_vote]
+        decision.complaints = firewalled(self._membership, silent_ones) | {**decision.complaints}
         return decision
 
-    @property
-    def _base(self) -> bytes:
-        """What a change has to follow now."""
-        return self._members(self._ledger.page.document).base
-
     async def _propose(self, base: bytes, wanted: Revision) -> Decision | None:
-        """Have one revision follow another; None: a third one does, and all is to be asked anew."""
+        """Commit `wanted` as the successor of `base`; None if a different one came first."""
 
-        def next_one(now: bytes) -> bytes:
+        def successor(now: bytes) -> bytes:
             if now != base:
                 raise _Overtaken
             return encode(wanted)
 
         try:
-            return await self._council.decide(next_one)
+            return await self._council.decide(successor)
         except _Overtaken:
             return None
 
     async def _found(self) -> None:
-        """Make what all run already the first revision: all have to be there, and accept it."""
-        roster, file = self._membership.roster, self._host.shared
-        present = (one for one in roster if roster.present(one.id) and one.record is not None)
-        old = [one for one in present if one.record is not None and one.record.revision == 0]
-        if old:
-            names = ", ".join(one.id for one in old)
-            raise CannotAgree(f"{names}: its flip is too old for that; upgrade it first")
-        servers = [member.id for member in roster]
-        answers = await self._council.ask_each(
-            servers, CouncilQuestion(0, 0, Matter.TELL, 1, NO_BALLOT)
-        )
-        if self.number:
-            return  # somebody knew of one
-        spared = frozenset() if _has_exclusive(file) else roster.confirmed
-        missing = [id for id in servers if id not in answers and id not in spared]
-        if missing:
-            raise CannotAgree(
-                f"{', '.join(missing)}: not there. For the first change all servers have to be, for"
-                " they decide from then on. If it is off for good, take it out of all files first;"
-                " where nothing is exclusive 'flip confirm-down' is enough"
-            )
-        self._founders = {id: answer.disk for id, answer in answers.items()}
-        revision = first(file, self._founders)
-        await self._ask_all(revision)
+        revision = await first_revision(self._council, self._membership, self.shared)
+        if revision is None:
+            return
+        self._founders = revision.members
         decision = await self._council.decide(lambda page: None if page else encode(revision))
         if not self.number:
-            raise CannotAgree(f"It is {decision.outcome.value}: {', '.join(decision.missing)}")
-
-    async def _ask_all(self, revision: Revision) -> None:
-        """:raises CannotAgree: with what is wrong on which host."""
-        question = CouncilQuestion(
-            0, 0, Matter.EXAMINE, self.number + 1, NO_BALLOT, encode(revision)
-        )
-        answers = await self._council.ask_each(
-            [*filter(self.attendance.present, revision.members)], question
-        )
-        found = [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]
-        if found:
-            raise CannotAgree("\n".join(("Nothing has changed:", *found)))
+            reasons = (
+                f"{id}: {decision.complaints.get(id, 'no answer')}" for id in decision.missing
+            )
+            # A first revision that may still be chosen would override a local reload.
+            error = NoFirstRevision if decision.outcome is Ruling.UNCHANGED else CannotAgree
+            raise error("; ".join(reasons) or "Other nodes are changing it, too; try again.")
 
     def _members(self, document: bytes) -> Members:
         if not document:
@@ -263,10 +293,26 @@ class Agreement:
     def _answer(self, sender: str, question: CouncilQuestion) -> Deferred[CouncilAnswer]:
         if question.disk:
             self.attendance.disks[sender] = question.disk
+            self._met(sender)
         return Deferred.fromCoroutine(self._council.answer(sender, question))
 
-    async def _examine(self, document: bytes) -> tuple[str, ...]:
-        return await self._host.examine(decode(document))
+    def _met(self, peer: str) -> None:
+        """End the split brain with a lost node, which may release before any claim is heard."""
+        revision = self.revision
+        self._returned &= revision.lost.keys() if revision is not None else set()
+        if revision is not None and peer in revision.lost and peer not in self._returned:
+            self._returned.add(peer)
+            self._clock.callLater(RELEASE_TIME, self._reannounce)
+
+    def _reannounce(self) -> None:
+        if self._loop.running:
+            self._host.reannounce()
+
+    async def _annotate(self, question: CouncilQuestion, answer: CouncilAnswer) -> CouncilAnswer:
+        if question.matter is Matter.EXAMINE and not answer.complaints:
+            unservable = await self._host.unservable(decode(question.document))
+            answer = replace(answer, unservable=unservable)
+        return self._host.annotate(answer)
 
     def _heard(self, change: Change) -> None:
         record = change.record
@@ -281,70 +327,51 @@ class Agreement:
         Deferred.fromCoroutine(self._council.fetch(member)).addErrback(silent).addBoth(ended)
 
     def _learnt(self, number: int, document: bytes) -> None:
-        self.attendance.disks.clear()  # who has no vote by this one asks again
+        replaced, self._document = self._document, document
+        if divergence.has_diverged(replaced, document):
+            self.discarded = divergence.report(replaced, document)
+            self._warn("diverged", self.discarded)
+        self.attendance.disks.clear()  # a node without a vote in this revision asks again
         self._following.catch_up()
+        if decode(document).fenced:
+            self._clock.callLater(FENCE_PAUSE, self._advance)
 
     def _tend(self) -> None:
-        """See to what is left to do, and that everybody hears of the revision in force."""
-        revision = self.revision
-        if self._rebuffs and self._membership.in_touch:
-            self._rebuffs, self._following.alarm = 0, None
-        if revision is None:
-            # Whom nobody hears may be new, and there may be one. Many that start at once ask less
-            # and less, or they would keep one another from it.
-            roster = self._membership.roster
-            answered = any(roster[id].record is not None for id in roster.others)  # not a witness
-            self._alone = 0 if answered and self._membership.in_touch else self._alone + 1
-            if self._alone.bit_count() == 1 or self._alone % SELDOM == SELDOM - 1:
-                self._remind(roster.others)
-            return
-        if self.attendance.runs != self.number:
-            self._following.catch_up()
-        known = [*revision.wanted, *revision.leaving]
-        heard = (
-            self._membership.in_touch and revision.members.get(self._me) == self._ledger.page.disk
-        )
-        self._remind(self.attendance.behind(known) if heard else self._membership.roster.others)
-        if not self._stepping and self._membership.settled and self._me in revision.members:
-            self._take_step()
-
-    def _remind(self, ids: Sequence[str]) -> None:
-        """Tell one of them what is in force, and hear what it knows."""
-        if ids:
-            page = self._ledger.page
-            question = CouncilQuestion(
-                0, 0, Matter.TELL, page.number, NO_BALLOT, page.document, disk=page.disk
-            )
-            member = self._rng.choice(ids)
-            asked = self._membership.sync.ask(member, question)
-            asked.addCallback(self._council.learn).addErrback(self._rebuffed, member)
-
-    def _rebuffed(self, failure: Failure, member: str) -> None:
-        """Who is there and hangs up, and was never heard, does not know this server."""
-        silent(failure)
-        roster = self._membership.roster
-        strange = member in roster and roster[member].record is None
-        if failure.check(SyncFailed) is None or not strange or self._membership.in_touch:
-            return
-        self._rebuffs += 1
-        if self._rebuffs == 2 and not self._following.retired:
-            message = (
-                f"{member} runs, and does not listen to this server: it does not know {self._me},"
-                " or uses a different key"
-            )
-            action = f"Run 'flip invite {self._me}' there, then 'flip join' here"
-            self._following.say(Alarm(AlarmCode.NODE_REJECTED, message, action=action))
-
-    def _take_step(self) -> None:
+        self._following.catch_up()
+        self._outreach.beat(self.revision)
         before, self._accepted = self._accepted, self._ledger.page.accepted
-        if before is not None and before == self._accepted:
-            # It may be decided, and whoever knows that be dead.
+        if before is not None and before == self._accepted and self._may_step():
+            # The proposal may be chosen, and the only node that knows it may be dead.
             self._begin(self._council.decide(lambda _: None))
+        self._advance()
+
+    def _may_step(self) -> bool:
+        revision = self.revision
+        ready = self._loop.running and self._membership.settled and not self._stepping
+        return ready and revision is not None and self._me in revision.members
+
+    def _advance(self) -> None:
+        """Take the next step towards the desired configuration, if there is one."""
+        if not self._may_step():
             return
-        base = self._base
+        base = self.predecessor
         step = next_step(decode(base), base, self.attendance)
         if step is not None:
             self._begin(self._decide(base, step))
+        elif decode(base).fences:
+            self._begin(self._lift_fences(base))
+
+    async def _lift_fences(self, base: bytes) -> None:
+        revision = decode(base)
+        lifted = self._fences.expired(revision)
+        if self.attendance.coordinator(revision) == self._me:
+            for _ in range(FENCE_POLLS if revision.fenced else 1):
+                lifted = lifted or await self._fences.released(revision)
+                if lifted or not self._loop.running or base != self.predecessor:
+                    break
+                await deferLater(self._clock, FENCE_PAUSE)
+        if lifted:
+            await self._decide(base, partial(without_fences, revision, base, lifted))
 
     def _begin(self, step: Coroutine[Any, Any, object]) -> None:
         self._stepping = True
@@ -363,13 +390,13 @@ class Agreement:
 
 
 class _Overtaken(Exception):
-    """Another revision was decided first."""
+    """A different revision was committed first."""
 
 
 def _amended(amend: Amend, base: bytes) -> Revision | None:
     return amend(decode(base), base)
 
 
-def _has_exclusive(file: Mapping[str, Any]) -> bool:
-    """Whether a file has a system that never may have two owners."""
-    return any(one.get("exclusive") for one in file["cluster"].get("system", {}).values())
+def complaints(answers: Mapping[str, CouncilAnswer]) -> list[str]:
+    """Return the complaints in some answers, each with the name of its node."""
+    return [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from flip.agreement.council import Members
 from flip.agreement.ledger import Ledger
+from flip.agreement.proposer import Members
 from flip.agreement.revision import Revision, decode, encode
 from flip.agreement.successors import anew
 from flip.membership.roster import Roster
@@ -25,6 +25,11 @@ class Attendance:
         self._ledger = ledger
         self._roster = roster
 
+    @property
+    def disk(self) -> str:
+        """The identity of this node's storage."""
+        return self._ledger.page.disk
+
     def present(self, id: str) -> bool:
         """Whether a server is there."""
         return id in self._roster and self._roster.present(id)
@@ -43,6 +48,34 @@ class Attendance:
             and id in self._roster
             and ((record := self._roster[id].record) is None or record.revision != number + 1)
         ]
+
+    def has_applied(self, id: str, number: int) -> bool:
+        """Return whether a node is known to have applied this revision or a later one."""
+        if id == self.me:
+            return self.runs >= number
+        record = self._roster[id].record if id in self._roster else None
+        return record is not None and record.revision > number
+
+    def is_latest(self) -> bool:
+        """Return whether no peer is known to run a later revision than the committed one."""
+        following = self._ledger.page.number + 1
+        return not any(self.has_applied(id, following) for id in self._roster.others)
+
+    def diverged(self) -> list[str]:
+        """Return the present peers that run this node's revision number with a different digest."""
+        own = self._roster[self.me].record
+        return [
+            id
+            for id in filter(self._roster.present, self._roster.others)
+            if own is not None
+            and (record := self._roster[id].record) is not None
+            and record.revision == own.revision
+            and record.config_digest != own.config_digest
+        ]
+
+    def coordinator(self, revision: Revision) -> str | None:
+        """Return the member that takes the steps which every member can see."""
+        return next(filter(self.present, revision.members), None)
 
     def all_follow(self, ids: Iterable[str]) -> bool:
         """Whether those of them that are there go by the revision in force, and this node, too."""
@@ -66,7 +99,12 @@ class Attendance:
         revision = decode(document)
         members, needed = revision.members, len(revision.members) // 2 + 1
         left = {id: disk for id, disk in members.items() if not self._is_lost(id, disk)}
-        if len(left) >= needed or not left:
+        if len(left) >= needed:
+            return Members(members, needed, document)
+        if not left:  # every vote is lost, so the members continue with their new storage
+            disks = self.applicants() | {self.me: self._ledger.page.disk}
+            left = {id: disks[id] for id in members if id in disks}
+        if not left:
             return Members(members, needed, document)
         return Members(left, len(left), encode(anew(revision, document, left)))
 

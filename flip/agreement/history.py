@@ -11,7 +11,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredLock
 
-from flip.agreement.revision import Revision, decode
+from flip.agreement.revision import Revision, verified
 from flip.config.succession import differences
 from flip.errors import NoSuchRevision
 from flip.log import Logger, few
@@ -55,6 +55,15 @@ class History:
             return self._elsewhere(self._told)
         return self._elsewhere(self._file, number)
 
+    def keys(self) -> Deferred[list[str]]:
+        """Return every key in the stored revisions.
+
+        Earlier versions did not record revoked keys, and drop the record when they commit.
+        """
+        return self._elsewhere(
+            lambda: [key for _, one in self._read() for key in (*one.revoked, *one.keys)]
+        )
+
     def _write(self, number: int, document: bytes) -> None:
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         fresh = self._directory / f"{number}.new"
@@ -82,7 +91,7 @@ class History:
         """Each with its time; what is damaged is left out."""
         for path in map(self._path, self._numbers()):
             with suppress(OSError, ValueError):
-                yield path.stat().st_mtime, decode(path.read_bytes())
+                yield path.stat().st_mtime, verified(path.read_bytes())
 
     def _told(self) -> list[dict[str, Any]]:
         found = [*self._read()]

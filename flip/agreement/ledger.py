@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred
 
+from flip.agreement.revision import file_digest
 from flip.journal.register import Commits, Elsewhere
 from flip.log import Logger
 from flip.wire.messages import Ballot
 
 AGREEMENT = "agreement.json"  # the file's name
+CHECKSUM = "checksum"
 NO_BALLOT = Ballot(0, 0, "")
 
 _log = Logger()
@@ -23,7 +26,9 @@ class LedgerPage(msgspec.Struct, frozen=True):
     :ivar disk: names this disk; a node that has lost its own is another one to the others.
     :ivar number: of the revision in force, 0 while there is none; `document` is that revision.
     :ivar former: the one before, for whoever wants to go back.
-    :ivar own_file: digest of what this server's file says, if that was in force once.
+    :ivar own_file: written by earlier versions, which kept only a digest of the base.
+    :ivar base: the cluster-wide settings of this node's file when it last accepted that file, as
+        JSON; empty if they are unknown.
     :ivar promised: about the next revision, as `accepted` and `proposal`.
     """
 
@@ -35,6 +40,7 @@ class LedgerPage(msgspec.Struct, frozen=True):
     accepted: Ballot | None = None
     proposal: bytes = b""
     own_file: str = ""
+    base: bytes = b""
 
 
 class Ledger:
@@ -66,8 +72,14 @@ class Ledger:
         return self._commits.wait()
 
     def _prepare(self) -> Callable[[], None]:
-        content = msgspec.json.encode(self.page)
-        return lambda: self._save(content)
+        page = self.page
+        return lambda: self._save(serialized(page))
+
+
+def serialized(page: LedgerPage) -> bytes:
+    """Return the content of the file, with a checksum over all fields."""
+    fields = msgspec.to_builtins(page)
+    return msgspec.json.encode(fields | {CHECKSUM: file_digest(fields)})
 
 
 def read(content: bytes | None, fresh: Callable[[], str]) -> LedgerPage:
@@ -76,4 +88,10 @@ def read(content: bytes | None, fresh: Callable[[], str]) -> LedgerPage:
     :param fresh: makes its name.
     :raises ValueError: it is damaged: whatever was promised there nobody knows.
     """
-    return LedgerPage(fresh()) if content is None else msgspec.json.decode(content, type=LedgerPage)
+    if content is None:
+        return LedgerPage(fresh())
+    fields = msgspec.json.decode(content, type=dict[str, Any])
+    checksum = fields.pop(CHECKSUM, None)  # earlier versions wrote none
+    if checksum is not None and checksum != file_digest(fields):
+        raise ValueError("its checksum does not match")
+    return msgspec.convert(fields, LedgerPage)

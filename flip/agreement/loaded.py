@@ -1,30 +1,37 @@
-"""What a node goes by: what all have agreed on, and its own file, as they are on this host."""
+"""Builds a node's active configuration from the committed revision and its own file."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+import msgspec
+
 from flip.agreement import ledger
+from flip.agreement.host import HostAccess, LocalHost
 from flip.agreement.ledger import AGREEMENT, LedgerPage
-from flip.agreement.renumbering import renumbered
-from flip.agreement.revision import Revision, decode, shared
+from flip.agreement.renumbering import WHERE, renumbered
+from flip.agreement.revision import OWN, Revision, Values, decode, local, shared, verified
 from flip.config import Config, Problem
-from flip.config.build import agreed
-from flip.config.loading import assemble, load_file
+from flip.config.build import agreed, layout
+from flip.config.canonical import equivalent
+from flip.config.document import Document
+from flip.config.loading import OWNERS_ONLY, locate
 from flip.errors import ConfigError
-from flip.programs.hooks import Hook, find_hooks, find_notified
+from flip.programs.hooks import Hook
 from flip.wire.seal import stretch
 
 
 class Loaded(NamedTuple):
-    """What a node goes by, and what of this host that needs.
+    """A configuration, resolved for this host.
 
-    :ivar file: the node's own file.
-    :ivar shared: what of the settings in force all servers share.
-    :ivar notified: the programs that are told what happens; see `find_notified`.
+    :ivar file: the node's own file; only the node-local settings if the rest is invalid.
+    :ivar shared: the cluster-wide settings that `config` was built from.
+    :ivar notified: see `find_notified`.
+    :ivar invalid: why the cluster-wide settings in the file were ignored at the start, if so.
     """
 
     config: Config
@@ -33,59 +40,162 @@ class Loaded(NamedTuple):
     file: Mapping[str, Any]
     shared: Mapping[str, Any]
     notified: Mapping[str, Hook] = MappingProxyType({})
+    invalid: ConfigError | None = None
 
     @property
     def programs(self) -> tuple[object, object]:
-        """All that are run."""
+        """All executables, for comparison."""
         return self.hooks, self.notified
 
 
-def read(path: str, id: str | None, revision: Revision | None = None) -> Loaded:
-    """Read a file as a start does; takes long, so not in the reactor's thread.
+def configure(host: HostAccess, settings: Values, id: str | None = None) -> Config:
+    """Validate settings for the node `id` or, if they do not name it, for any of their servers.
 
-    :param revision: what all have agreed on goes before what the file says.
-    :raises ConfigError: with everything that is wrong.
+    :raises ConfigError: with every problem.
     """
-    config, file = load_file(path, id=id)
+    servers = settings.get("servers")
+    if isinstance(servers, dict) and id not in servers:
+        id = next(iter(servers), id)
+    return host.configure(Document(dict(settings), (), OWNERS_ONLY), id)
+
+
+def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Config:
+    """Return a revision's configuration as `id` sees it, without looking for its programs.
+
+    :raises ConfigError: with every problem.
+    """
+    settings: Values = revision.settings(id, file)
+    if revision.includes(id):
+        settings = renumbered(settings, id, file, host.has_address)
+    config = configure(host, settings, id)
+    return agreed(config, revision.number, revision.homes, revision.fenced)
+
+
+def resolve(host: HostAccess, config: Config, file: Values, running: Values) -> Loaded:
+    """Find the programs and derive the keys of a configuration.
+
+    :raises ConfigError: a program cannot be run.
+    """
+    hooks, notified = host.programs(config)
+    return Loaded(config, hooks, tuple(map(stretch, config.keys)), file, shared(running), notified)
+
+
+def build(host: HostAccess, id: str, file: Values, revision: Revision) -> Loaded:
+    """Combine a revision with the node-local settings in `file`; may block.
+
+    :raises ConfigError: with every problem.
+    """
+    if revision.includes(id):
+        config = committed(host, id, file, revision)
+    else:
+        config = configure(host, _rejoining(host, id, file, revision), id)
+    return resolve(host, config, file, revision.file)
+
+
+def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> Values:
+    """Return settings with which a removed node serves nothing and asks whether it is wanted."""
+    if id not in file.get("servers", {}):
+        message = (
+            f"{id} was taken out of the cluster. To add it again, run 'flip invite {id}' on a"
+            " member and 'flip join' here"
+        )
+        raise ConfigError(host.path, (Problem("id", message),))
+    own = configure(host, file, id).keys
+    keys = [*own, *revision.keys]
+    if own[0] in (*revision.keys, *revision.revoked):
+        keys = revision.keys
+    servers = {**revision.wanted, **file["servers"]}
+    return {name: value for name, value in local(file).items() if name != "witness"} | {
+        "key": [*dict.fromkeys(keys)],
+        "servers": {id: {name: one[name] for name in WHERE} for id, one in servers.items()},
+    }
+
+
+def read(path: str, id: str | None, revision: Revision | None = None) -> Loaded:
+    """Read a file, and combine it with a revision if one is given; may block.
+
+    :raises ConfigError: with every problem.
+    """
+    host = LocalHost(path)
+    document = host.read()
+    config = host.configure(document, id)
     if revision is not None:
-        settings = renumbered(revision.settings(config.id, file), config.id, file)
-        config = agreed(assemble(path, settings, id=config.id), revision.number, revision.homes)
-    places = os.environ.get("PATH", os.defpath)
-    return Loaded(
-        config,
-        find_hooks(config, places),
-        tuple(stretch(key) for key in config.keys),
-        file,
-        shared(file if revision is None else revision.file),
-        find_notified(config, places),
-    )
+        return build(host, config.id, document.value, revision)
+    return resolve(host, config, document.value, document.value)
 
 
 def start(path: str, id: str | None, fresh: Callable[[], str]) -> tuple[Loaded, LedgerPage]:
-    """What a node starts with: its file, and what all have agreed on, by its disk.
+    """Return the configuration and the consensus state with which a node starts.
 
-    :param fresh: names a new disk.
-    :raises ConfigError: with everything that is wrong.
+    :param fresh: returns the identity of new storage.
+    :raises ConfigError: with every problem.
     """
-    loaded = read(path, id)
-    written = loaded.config.state_dir / AGREEMENT
+    host = LocalHost(path)
+    document = host.read()
+    located = locate(path, document, id)
+    if located is None:
+        config = host.configure(document, id)  # raises the detailed report
+        id, state_dir = config.id, config.state_dir
+    else:
+        id, state_dir = located[0], located[1].state_dir
+    page = stored(path, state_dir, fresh)
+    return starting(host, document, id, page), page
+
+
+def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> LedgerPage:
+    """Read and verify the consensus state of the node that the file at `path` configures.
+
+    :raises ConfigError: it is unreadable or damaged.
+    """
+    written = state_dir / AGREEMENT
     try:
         page = ledger.read(written.read_bytes() if written.exists() else None, fresh)
+        if page.number and verified(page.document).number != page.number:
+            raise ValueError("its revision has a different number")
+        if page.proposal:
+            verified(page.proposal)
     except (OSError, ValueError) as error:
         message = (
-            f"{written} cannot be read ({error}). Move it away: then this server asks the others"
-            " what they have agreed on"
+            f"{written} cannot be read ({error}). Move it away; this node then fetches the"
+            " committed configuration from its peers"
         )
         raise ConfigError(path, (Problem("state_dir", message),)) from None
+    return page
+
+
+def starting(host: HostAccess, document: Document, id: str, page: LedgerPage) -> Loaded:
+    """Choose the configuration for a start, which never applies a cluster-wide edit on its own.
+
+    :raises ConfigError: with every problem.
+    """
+    file = document.value
     if not page.number:
-        return loaded, page
-    config, revision = loaded.config, decode(page.document)
-    if config.id in {*revision.wanted, *revision.leaving}:
-        loaded = read(path, config.id, revision)
-    elif not config.joining:  # that file holds nothing: the others may have invited it again
-        message = (
-            f"{config.id} was taken out of the cluster. To have it back: 'flip invite {config.id}'"
-            " on another server, and 'flip join' here"
-        )
-        raise ConfigError(path, (Problem("id", message),))
-    return loaded, page
+        loaded = resolve(host, host.configure(document, id), file, file)
+        return _holding_back(host, loaded, page.base)
+    revision = decode(page.document)
+    try:
+        host.configure(document, id)
+    except ConfigError as error:
+        # The revision replaces the cluster-wide settings, so only node-local ones are fatal.
+        faults = {fault.path[0] for fault in document.faults} - {"key_file"}
+        if not revision.includes(id) or not faults.isdisjoint(OWN):
+            raise
+        return build(host, id, local(file), revision)._replace(invalid=error)
+    return build(host, id, file, revision)
+
+
+def _holding_back(host: HostAccess, loaded: Loaded, base: bytes) -> Loaded:
+    """Before the first revision, start with the previous file if the current one was edited.
+
+    `flip.reconfiguration.edits` applies the edit unless peers still run the previous file.
+    """
+    previous = msgspec.json.decode(base) if base else {}
+    if "cluster" not in previous or loaded.config.joining or equivalent(previous, loaded.shared):
+        return loaded
+    old, new = layout(previous).servers, loaded.config.servers
+    moved = any((old[id].ip, old[id].port) != (new[id].ip, new[id].port) for id in {*old} & {*new})
+    if loaded.config.id in old and not moved:
+        with suppress(ConfigError):  # for example, a hook of the previous file is gone
+            config = configure(host, previous | local(loaded.file), loaded.config.id)
+            return resolve(host, config, loaded.file, previous)
+    return loaded

@@ -9,17 +9,38 @@ from typing import Any
 
 import msgspec
 
+from flip.config.canonical import canonical
+from flip.config.parts import Parts, listed
+from flip.config.points import Written
 from flip.errors import CannotAgree
 
 # What a server takes from its own file. All else is the same for all.
 OWN = (
     "id", "bind", "witness", "hook_dir", "state_dir", "control", "log_level", "log_format",
-    "realtime", "http", "notify",
+    "realtime", "http", "notify", "key_file",
 )  # fmt: skip
 LARGEST = 15 * 1024 * 1024  # bytes of a revision; an exchange over TCP carries one of them
 REMEMBERED = 100  # earlier revisions, and files, of which each knows
 
 Values = Mapping[str, Any]  # a file's JSON
+
+
+class Fence(msgspec.Struct, frozen=True):
+    """Resources that have left exclusive data points; see `flip.agreement.fences`.
+
+    :ivar since: the revision that took them out of `system`, which had this `lease` (seconds)
+        and these `voters`.
+    :ivar owners: the nodes that may still hold them.
+    :ivar blocked: the systems and data points that must not be granted.
+    """
+
+    since: int
+    system: str
+    lease: float
+    voters: tuple[str, ...]
+    owners: tuple[str, ...]
+    resources: tuple[str, ...]
+    blocked: tuple[tuple[str, str], ...]
 
 
 class Revision(msgspec.Struct, frozen=True):
@@ -36,6 +57,9 @@ class Revision(msgspec.Struct, frozen=True):
     :ivar homes: per system, the server of each data point that is not where the deal puts it.
     :ivar earlier: digests of the revisions before, and `files` of their files, the last at the
         end.
+    :ivar revoked: every key that the cluster has stopped accepting, oldest first.
+    :ivar lost: the addresses of members that a forced reconfiguration has excluded. They may have
+        continued on their own, so the cluster keeps looking for them.
     """
 
     number: int
@@ -49,6 +73,9 @@ class Revision(msgspec.Struct, frozen=True):
     homes: dict[str, dict[str, str]] = {}
     earlier: tuple[str, ...] = ()
     files: tuple[str, ...] = ()
+    revoked: tuple[str, ...] = ()
+    lost: dict[str, tuple[str, int]] = {}
+    fences: tuple[Fence, ...] = ()
 
     @property
     def wanted(self) -> dict[str, Any]:
@@ -66,41 +93,65 @@ class Revision(msgspec.Struct, frozen=True):
         others = [one for one in keys if one != self.old_key]
         return [*others, self.old_key] if self.sealing else [self.old_key, *others]
 
+    @property
+    def fenced(self) -> dict[str, frozenset[str]]:
+        """Per system, the data points that a fence blocks."""
+        points = [point for fence in self.fences for point in fence.blocked]
+        names = {name for name, _ in points}
+        return {name: frozenset(id for of, id in points if of == name) for name in names}
+
+    def includes(self, id: str) -> bool:
+        """Return whether a server is in the cluster, is joining it, or is still leaving it."""
+        return id in self.wanted or id in self.leaving
+
     def settings(self, me: str, own: Values) -> dict[str, Any]:
-        """The file that a node has to go by now.
+        """Return the settings that the node `me` runs, with the node-local ones from `own`."""
+        return self.cluster_settings(me) | local(own)
 
-        Who is wanted and has not come in is no server of it yet, but to itself; who has to go is
-        one without systems.
+    def cluster_settings(self, joining: str | None = None) -> dict[str, Any]:
+        """Return the cluster-wide settings for the current members.
 
-        :param own: the node's own file.
+        A server that has not joined yet is known only to itself (`joining`). One that is leaving
+        has no systems.
         """
-        wanted = self.wanted
-        settings = {**self.file} | {key: own[key] for key in OWN if key in own}
+        wanted, settings = self.wanted, {**self.file}
         if self.old_key:
             settings["key"] = self.keys
-        servers = {id: one for id, one in wanted.items() if id in self.members or id == me}
+        servers = {id: one for id, one in wanted.items() if id in self.members or id == joining}
         servers |= self.leaving
         settings["servers"] = servers
         if servers.keys() != wanted.keys():
-            settings["cluster"] = _of_these(self.file["cluster"], servers)
-            settings.pop("quorum", None)  # which is meant for all of them
+            settings["cluster"] = _restricted(Parts(self.file), servers)
+            settings.pop("quorum", None)  # it is meant for the complete cluster
         return settings
 
 
-def _of_these(cluster: Values, servers: Values) -> dict[str, Any]:
-    """The systems that these servers have, with those of the voters that are among them."""
-    listed = {name for server in servers.values() for name in server.get("systems", ())}
+def _restricted(parts: Parts, servers: Values) -> dict[str, Any]:
+    """Return the `cluster` setting without references to servers other than these."""
+    used = {name for server in servers.values() for name in listed(server)}
     systems = {}
-    for name, system in cluster.get("system", {}).items():
-        if name in listed:
-            voters = [id for id in system.get("voters", ()) if id in servers]
-            systems[name] = {**system, "voters": voters} if voters else system
-    return {**cluster, "system": systems}
+    for name, system in parts.systems.items():
+        if name in used:
+            systems[name] = {**system, "data": [_point(one, servers) for one in system["data"]]}
+            if voters := [id for id in system.get("voters", ()) if id in servers]:
+                systems[name]["voters"] = voters
+    return {**parts.cluster, "system": systems}
+
+
+def _point(written: Written, servers: Values) -> Written:
+    if isinstance(written, str | list) or written.get("prefer") in servers:
+        return written
+    return {name: value for name, value in written.items() if name != "prefer"}
 
 
 def shared(file: Values) -> dict[str, Any]:
-    """What of a file all servers have to agree on."""
+    """Return the cluster-wide settings of a file."""
     return {name: value for name, value in file.items() if name not in OWN}
+
+
+def local(file: Values) -> dict[str, Any]:
+    """Return the node-local settings of a file."""
+    return {name: value for name, value in file.items() if name in OWN}
 
 
 def digest(content: bytes) -> str:
@@ -113,6 +164,11 @@ def file_digest(file: Values) -> str:
     return digest(msgspec.json.encode(file, order="sorted"))
 
 
+def fingerprint(file: Values) -> str:
+    """Return a digest of a valid file that is the same for equivalent spellings."""
+    return file_digest(canonical(file))
+
+
 encode = msgspec.json.Encoder(order="deterministic").encode
 _decoder = msgspec.json.Decoder(Revision)
 
@@ -121,6 +177,17 @@ _decoder = msgspec.json.Decoder(Revision)
 def decode(document: bytes) -> Revision:
     """:raises ValueError: it is none."""
     return _decoder.decode(document)
+
+
+def verified(document: bytes) -> Revision:
+    """Decode a stored revision, and check its file against the digest that it carries.
+
+    :raises ValueError: it is damaged.
+    """
+    revision = _decoder.decode(document)
+    if revision.files and revision.files[-1] != file_digest(revision.file):
+        raise ValueError("its configuration does not match its digest")
+    return revision
 
 
 def check_whole(file: Values) -> None:

@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 import msgspec
 
+from flip.agreement.fences import fences_after
 from flip.agreement.homes import at_home
-from flip.agreement.revision import REMEMBERED, Revision, Values, check_whole, digest, file_digest
+from flip.agreement.revision import (
+    REMEMBERED,
+    Fence,
+    Revision,
+    Values,
+    check_whole,
+    digest,
+    file_digest,
+)
+from flip.config.build import layout
 from flip.config.values import ERA
 
 
@@ -19,7 +29,13 @@ def after(before: Revision, document: bytes, **changes: Any) -> Revision:
     """
     earlier = (*before.earlier, digest(document))[-REMEMBERED:]
     now = msgspec.structs.replace(before, number=before.number + 1, earlier=earlier, **changes)
-    return msgspec.structs.replace(now, homes=at_home(before, now))
+    return with_revoked(msgspec.structs.replace(now, homes=at_home(before, now)), before.keys)
+
+
+def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:
+    """Record as revoked those of the `former` keys that a revision does not accept."""
+    revoked = (*revision.revoked, *(key for key in former if key not in revision.keys))
+    return msgspec.structs.replace(revision, revoked=tuple(dict.fromkeys(revoked)))
 
 
 def anew(before: Revision, document: bytes, members: Mapping[str, str]) -> Revision:
@@ -29,7 +45,12 @@ def anew(before: Revision, document: bytes, members: Mapping[str, str]) -> Revis
     """
     start = (before.number // ERA + 1) * ERA - 1
     earlier = (*before.earlier, digest(document))[-REMEMBERED:]
-    return msgspec.structs.replace(before, number=start, members=dict(members), earlier=earlier)
+    servers = {**before.wanted, **before.leaving}
+    excluded = (id for id in before.members if id not in members and id in servers)
+    lost = before.lost | {id: (servers[id]["ip"], int(servers[id]["port"])) for id in excluded}
+    return msgspec.structs.replace(
+        before, number=start, members=dict(members), earlier=earlier, lost=lost
+    )
 
 
 def with_file(before: Revision, document: bytes, file: Values) -> Revision:
@@ -47,8 +68,11 @@ def with_file(before: Revision, document: bytes, file: Values) -> Revision:
     gone = [id for id in before.wanted if id not in servers and id not in before.members]
     left = (*(id for id in before.left if id not in {*gone, *servers}), *gone)[-REMEMBERED:]
     files = (*before.files, file_digest(file))[-REMEMBERED:]
-    changes = {"file": dict(file), "leaving": leaving, "left": left, "files": files}
-    return after(before, document, **changes, **_another_key(before, file))
+    reused = {(one.ip, one.port) for one in layout(file).servers.values()}
+    lost = {id: at for id, at in before.lost.items() if id in servers or at not in reused}
+    changes = {"file": dict(file), "leaving": leaving, "left": left, "files": files, "lost": lost}
+    now = after(before, document, **changes, **_another_key(before, file))
+    return msgspec.structs.replace(now, fences=fences_after(before, now))
 
 
 def _another_key(before: Revision, file: Values) -> dict[str, Any]:
@@ -66,14 +90,23 @@ def with_new_seal(before: Revision, document: bytes) -> Revision:
 
 
 def without_old_key(before: Revision, document: bytes) -> Revision:
-    """What knows only the key before the present one is heard no more."""
-    return after(before, document, old_key="")
+    """Revoke every key except the one that encrypts."""
+    file = before.file if len(before.keys) == 1 else before.file | {"key": before.keys[0]}
+    files = before.files if file == before.file else (*before.files, file_digest(file))
+    return after(before, document, old_key="", file=file, files=files[-REMEMBERED:])
+
+
+def without_fences(before: Revision, document: bytes, lifted: Collection[Fence]) -> Revision:
+    """Lift fences: no node holds their resources under the old leases any more."""
+    return after(before, document, fences=tuple(one for one in before.fences if one not in lifted))
 
 
 def with_member(before: Revision, document: bytes, id: str, disk: str) -> Revision:
     """A server has come in, maybe with another disk than before."""
     newcomers = before.newcomers if id in before.members else (*before.newcomers, id)
-    return after(before, document, members=before.members | {id: disk}, newcomers=newcomers)
+    members = before.members | {id: disk}
+    lost = {other: address for other, address in before.lost.items() if other != id}
+    return after(before, document, members=members, newcomers=newcomers, lost=lost)
 
 
 def with_shares(before: Revision, document: bytes) -> Revision:
@@ -86,4 +119,5 @@ def without(before: Revision, document: bytes, id: str) -> Revision:
     members = {one: disk for one, disk in before.members.items() if one != id}
     leaving = {one: where for one, where in before.leaving.items() if one != id}
     left = (*(one for one in before.left if one != id), id)[-REMEMBERED:]
-    return after(before, document, members=members, leaving=leaving, left=left)
+    newcomers = tuple(one for one in before.newcomers if one != id)
+    return after(before, document, members=members, leaving=leaving, left=left, newcomers=newcomers)

@@ -24,6 +24,7 @@ OUTCOMES = {
     "overtaken": "Nothing was done: somebody else has just changed it, too. The same command shows"
     " what it changes now.",
 }
+IGNORED = "warning: {} is node-local and is not applied; set it in each node's file and reload"
 AGAIN = "Ask again with the same command, here or on another server."
 AGAIN_REVERTED = "'flip config --history' tells, here or on another server."  # not the same again
 WITHOUT_VOTE = (
@@ -51,7 +52,8 @@ def add(subparsers: Any) -> None:
         "diff",
         help="show what a changed file would change",
         description="Show in what FILE differs from what all servers go by, and what would move:"
-        " 'flip apply FILE' without the change.",
+        " 'flip apply FILE' without the change. It runs the same checks on all hosts, and exits"
+        " with 1 if they would refuse it.",
     )
     _add_file(parser)
     add_node(parser)
@@ -83,7 +85,7 @@ def run(args: argparse.Namespace) -> int:
         example = f"flip {args.command} changed.json"
         print(f"flip {args.command}: name the changed file: {example}", file=sys.stderr)
         return BAD_CONFIGURATION
-    file = load_json(changed)
+    file = {name: value for name, value in load_json(changed).items() if name != "key_file"}
     if args.config is None and args.socket is None and ("id" in file or "control" in file):
         args.config = changed  # it says which node is asked
     return propose(args, file)
@@ -94,7 +96,7 @@ def add_answers(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--dry-run", action="store_true", help="only show what it changes")
     parser.add_argument("--yes", action="store_true", help="do not ask")
     parser.add_argument(
-        "--force", action="store_true", help="also when it cannot be used on some server"
+        "--force", action="store_true", help="commit it even if the checks predict an outage"
     )
     parser.add_argument("--json", action="store_true", help="print JSON; asks nothing")
 
@@ -113,9 +115,15 @@ def propose(
     path = control_socket(args)
     ask = {"file": file, "force": args.force, "timeout": PATIENCE}
     answer = request(path, "apply", dry=True, seen=seen, **ask)
-    if not args.json and answer["outcome"] != "overtaken":
+    if not args.json and answer["outcome"] in ("in force", "not asked"):
         _describe(answer)
-    if not args.dry_run and answer["outcome"] not in ("in force", "overtaken"):
+        for reason in answer.get("refusals", ()) if args.force else ():
+            print(f"forced: {escape_line(reason)}")
+    for name in answer.get("ignored", ()):
+        print(f"flip {args.command}: {IGNORED.format(name)}", file=sys.stderr)
+    if answer.get("refusals") and not args.force:
+        return _refuse(args, answer)
+    if not args.dry_run and answer["outcome"] == "not asked":
         if not (args.yes or args.json or _agreed(args.command)):
             print("Nothing was done.", file=sys.stderr)
             return REFUSED
@@ -129,6 +137,16 @@ def propose(
             print("Somebody else has just changed it, too. By now this means:")
         return OVERTAKEN
     return told(args, answer)
+
+
+def _refuse(args: argparse.Namespace, answer: dict[str, Any]) -> int:
+    if args.json:
+        print(json.dumps(answer, indent=2))
+    print(f"flip {args.command}: the change is refused:", file=sys.stderr)
+    for reason in answer["refusals"]:
+        print(f"  {escape_line(reason)}", file=sys.stderr)
+    print("Nothing was changed. Correct it, or commit it with --force.", file=sys.stderr)
+    return REFUSED
 
 
 def told(args: argparse.Namespace, answer: dict[str, Any]) -> int:
@@ -174,6 +192,8 @@ def show(args: argparse.Namespace) -> int:
     else:
         answer = request(control_socket(args), "config")
         file, number = answer["file"], answer["revision"]
+        if answer.get("key_file"):  # the output is then fit for version control, too
+            file = {"key_file": answer["key_file"]} | {k: v for k, v in file.items() if k != "key"}
         own = "no revision yet: each server goes by its own file"
         print(f"# revision {number}" if number else f"# {own}", file=sys.stderr)
     for line in json.dumps(file, indent=2, ensure_ascii=False).split("\n"):

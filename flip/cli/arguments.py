@@ -6,13 +6,18 @@ import argparse
 import os
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from flip import config
 from flip.cli.running import find, ids_here
 from flip.config import Config
+from flip.config.loading import locate, read_document
 from flip.errors import ConfigError
+
+if TYPE_CHECKING:
+    from flip.cli.committed import PlacedCluster
 
 BAD_CONFIGURATION = 2  # the exit code
 
@@ -54,6 +59,12 @@ def control_socket(args: argparse.Namespace) -> Path:
     if args.config is None:
         return find(args.id or os.environ.get("FLIP_ID"))
     _name_server(args)
+    # A node can run although its file is outdated, or has a key file that this user cannot read.
+    if args.command != "reload" and os.path.isfile(args.config):
+        with suppress(ConfigError):
+            located = locate(args.config, read_document(args.config), args.id)
+            if located is not None and located[1].control.is_socket():
+                return located[1].control
     return load_config(args).control
 
 
@@ -75,12 +86,34 @@ def load_config(args: argparse.Namespace) -> Config:
 
     :raises SystemExit: it cannot be used; the report is printed.
     """
-    return _or_exit(lambda: config.load(args.config, id=args.id))
+    return or_exit(lambda: config.load(args.config, id=args.id))
 
 
 def load_cluster(args: argparse.Namespace) -> Config:
     """The same, for commands to which it does not matter whose configuration it is."""
-    return _or_exit(lambda: config.load_cluster(args.config, id=args.id)[0])
+    return or_exit(lambda: config.load_cluster(args.config, id=args.id)[0])
+
+
+def add_placement(parser: argparse.ArgumentParser) -> None:
+    """Add the option that `load_placed` reads."""
+    parser.add_argument(
+        "--file-only",
+        action="store_true",
+        help="ignore the committed configuration and placement of a node on this host",
+    )
+
+
+def load_placed(args: argparse.Namespace, *, file_only: bool = False) -> PlacedCluster:
+    """Return the cluster of ``-c``, with the committed placement if this host has it.
+
+    :raises ConfigError: the file cannot be used.
+    """
+    from flip.cli.committed import FILE_ALONE, PlacedCluster, as_committed
+
+    loaded, file = config.load_cluster(args.config, id=getattr(args, "id", None), environ={})
+    if file_only or args.file_only:
+        return PlacedCluster(loaded, file, FILE_ALONE)
+    return as_committed(args.config, loaded, file)
 
 
 def load_json(path: str) -> Mapping[str, Any]:
@@ -90,10 +123,10 @@ def load_json(path: str) -> Mapping[str, Any]:
     """
     from flip.agreement.revision import LARGEST
 
-    return _or_exit(lambda: config.load_cluster(path, most=LARGEST)[1])
+    return or_exit(lambda: config.load_cluster(path, most=LARGEST)[1])
 
 
-def _or_exit(load: Callable[[], T]) -> T:
+def or_exit(load: Callable[[], T]) -> T:
     try:
         return load()
     except ConfigError as error:

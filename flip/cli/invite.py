@@ -28,7 +28,8 @@ def add(subparsers: Any) -> None:
     add_node(parser)
     add_server(parser, known=True)
     parser.add_argument("--yes", action="store_true", help="do not ask")
-    parser.set_defaults(run=run, dry_run=False, force=False, json=False)
+    parser.add_argument("--force", action="store_true", help="as for 'flip apply'")
+    parser.set_defaults(run=run, dry_run=False, json=False)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -49,7 +50,8 @@ def run(args: argparse.Namespace) -> int:
         status = propose(args, file, answer.get("seen"))
     if status:
         return status
-    if not request(path, "config")["revision"]:
+    answer = request(path, "config")  # the key may have changed in the meantime
+    if not answer["revision"]:
         print(
             f"flip invite: each server goes by its own file yet, and {args.server} is in it:"
             " copy that file there, in place of this",
@@ -57,7 +59,15 @@ def run(args: argparse.Namespace) -> int:
         )
         return BAD_CONFIGURATION
     print(f"For 'flip join' on {args.server}; it has the key:", file=sys.stderr)
-    print(invitation.write(_needed(args.server, file, request(path, "status")["witness"])))
+    print(
+        invitation.write(
+            _needed(
+                args.server,
+                file | {"key": answer["file"]["key"]},
+                request(path, "status")["witness"],
+            )
+        )
+    )
     return 0
 
 

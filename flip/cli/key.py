@@ -23,12 +23,23 @@ def add(subparsers: Any) -> None:
     what = parser.add_mutually_exclusive_group(required=True)
     what.add_argument("--rotate", action="store_true", help="take a new key")
     what.add_argument("--drop", action="store_true", help="end the one before")
+    what.add_argument("--show", action="store_true", help="print the current key, for a key file")
     add_answers(parser)
     parser.set_defaults(run=run)
 
 
 def run(args: argparse.Namespace) -> int:
+    if args.show:
+        return _show(args)
     return _drop(args) if args.drop else _rotate(args)
+
+
+def _show(args: argparse.Namespace) -> int:
+    from flip.control.client import request
+
+    key = request(control_socket(args), "config")["file"]["key"]
+    print(key if isinstance(key, str) else "\n".join(key))
+    return 0
 
 
 def _rotate(args: argparse.Namespace) -> int:
@@ -37,9 +48,8 @@ def _rotate(args: argparse.Namespace) -> int:
     answer = request(control_socket(args), "config")
     status = propose(args, answer["file"] | {"key": new_key()}, answer.get("seen"))
     if status == 0 and not (args.dry_run or args.json):
-        print("'flip key --drop' ends the old key, when nobody is away that knows no other.")
-        print("Write the new one into your files ('flip config' prints it): who reloads one with")
-        print("the old key after an edit brings that back.")
+        print("Write the new key ('flip key --show') into each node's file or key file: a node")
+        print("that loses its state needs it. 'flip key --drop' then revokes the old key.")
     return status
 
 
@@ -47,7 +57,7 @@ def _drop(args: argparse.Namespace) -> int:
     from flip.control.client import request
 
     path = control_socket(args)
-    answer = request(path, "drop-key", dry=True)
+    answer = request(path, "drop-key", dry=True, timeout=PATIENCE)
     away = ", ".join(answer["away"])
     if away and not args.force:
         print(
@@ -56,6 +66,6 @@ def _drop(args: argparse.Namespace) -> int:
             file=sys.stderr,
         )
         return 1
-    if not args.dry_run and answer["outcome"] != "in force":
-        answer = request(path, "drop-key", timeout=PATIENCE)
+    if not args.dry_run and answer["outcome"] == "not asked":
+        answer = request(path, "drop-key", force=args.force, timeout=PATIENCE)
     return told(args, answer)

@@ -38,7 +38,7 @@ class Order(NamedTuple):
 def _changes(changed: list[str]) -> str:
     if not changed:
         return "The file says nothing new."
-    return "\n".join(("The node has read its file:", *(f"  {one}" for one in changed)))
+    return "\n".join(("Reloaded:", *(f"  {one}" for one in changed)))
 
 
 def _nothing(parser: argparse.ArgumentParser) -> None:
@@ -61,14 +61,14 @@ def _claim(parser: argparse.ArgumentParser) -> None:
 
 ORDERS = {
     "reload": Order(
-        "have a running node take its configuration anew",
-        "Have a running node go by what its configuration file says now, without a restart. What"
-        " the change does not concern goes on untouched. A file that cannot be used is refused as"
-        " 'flip check' refuses it, and the node goes on as before.",
+        "commit the edits in a node's file, and activate its node-local settings",
+        "Submit what was edited in the node's file since the node last accepted it, and nothing"
+        " else. Exit status 0 means that the edits are committed. If they conflict with a change"
+        " made in the cluster, or would cause an outage, nothing changes.",
         "",
         _nothing,
         told=_changes,
-        patience=60.0,
+        patience=120.0,
     ),
     "retry": Order(
         "let a running node try failed hooks again, now",

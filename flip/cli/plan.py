@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from flip.cli.arguments import BAD_CONFIGURATION, add_config, load_cluster
+from flip.cli.arguments import BAD_CONFIGURATION, add_config, add_placement, load_placed, or_exit
 from flip.cli.page import Cell, Page, Row, listing
 from flip.config.places import meant, shown
 
@@ -37,10 +37,12 @@ def add(subparsers: Any) -> None:
     parser = subparsers.add_parser(
         "plan",
         help="show who would hold what",
-        description="Show who would hold what, by the configuration alone: no node is asked.",
+        description="Show which node would own each data point. If a node on this host has a"
+        " revision of this cluster, its committed placement is used; the output says so.",
         epilog="example: flip plan -c etc/flip.json --down flip1 --then-down flip2",
     )
     add_config(parser)
+    add_placement(parser)
     for option, meaning in (
         ("--down", "servers that are down"),
         ("--then-down", "servers that go down after that: show what moves"),
@@ -55,7 +57,7 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     from flip.allocation import plan
 
-    config = load_cluster(args)
+    config, _, source = or_exit(lambda: load_placed(args))
     first, later = _ids(args.down), _ids(args.then_down)
     unknown = sorted((first | later) - config.servers.keys())
     for name in unknown:
@@ -67,6 +69,8 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         answer = _json(config, before, after) if later else _described(config, before.plan)
         print(json.dumps(answer, indent=2))
+        if config.revision:
+            print(f"Placement: {source}.", file=sys.stderr)
         return 0
     page = Page()
     active = Case(frozenset(), plan(config))
@@ -80,6 +84,8 @@ def run(args: argparse.Namespace) -> int:
         _print_moves(page, config, before, after)
     for case in cases:
         _print_note(page, config, case)
+    page.line()
+    page.paragraph(Cell("Placement:"), f"{source}.")
     return 0
 
 

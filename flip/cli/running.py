@@ -57,12 +57,17 @@ def _nobody(silent: Sequence[Path], user: int) -> str:
 
 
 def ids_here() -> set[str]:
-    """Those of the nodes that answer."""
+    """Return the IDs of the nodes that answer on this host."""
+    return {*files_here()}
+
+
+def files_here() -> dict[str, str]:
+    """Return the configuration file of each node that answers on this host."""
     from flip.control.whereabouts import directories, look
 
     user = os.geteuid()
     found: Iterable[Path] = look(directories(os.environ, user), user).answering
-    return {id for id, _ in map(_who, found) if id}
+    return {id: file for id, file in map(_who, found) if id}
 
 
 def _who(control: Path) -> tuple[str, str]:

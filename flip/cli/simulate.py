@@ -11,8 +11,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from flip.cli.arguments import BAD_CONFIGURATION
-from flip.cli.page import Page
+from flip.cli.arguments import BAD_CONFIGURATION, add_placement
+from flip.cli.page import Cell, Page
 from flip.errors import BadFault, BadSchedule, ConfigError, UnusableOption
 
 if TYPE_CHECKING:
@@ -28,7 +28,8 @@ DESCRIPTION = """\
 Run all nodes of a configuration on virtual time, break what you name, and tell what happens: when
 each failure is seen, when each data point has a live owner again, whether there were two owners or
 none, what moved in vain, and what it costs in traffic. Nothing of it is real: no socket is opened,
-no hook is run, no file of a node is read or written. The same seed gives the same run."""
+no hook is run, no file of a node is written. If a node on this host has a revision of this cluster,
+the run starts from its committed placement. The same seed gives the same run."""
 
 EPILOG = """\
 NODE is an id of the configuration, TIME counts seconds from the start; the faults last until the
@@ -62,6 +63,7 @@ def add(subparsers: Any) -> None:
         metavar="FILE",
         help="play a file of tests/schedules instead: it says the cluster, seed and faults",
     )
+    add_placement(parser)
     option("--seed", type=int, metavar="N", help="of everything left to chance (default: 1)")
     option(
         "--duration",
@@ -98,7 +100,7 @@ def add(subparsers: Any) -> None:
     option("--json", action="store_true", help="print only JSON, with everything")
     faults = parser.add_argument_group("faults")
     for kind, cls in KINDS.items():
-        if not cls.can_happen:
+        if not cls.offered:
             continue
         faults.add_argument(
             f"--{kind}",
@@ -134,7 +136,10 @@ def run(args: argparse.Namespace) -> int:
     except (BadFault, BadSchedule, UnusableOption) as error:
         print(f"flip simulate: {error}", file=sys.stderr)
         return BAD_CONFIGURATION
-    return _run_once(args, asked) if args.repeat is None else _run_often(args, asked)
+    status = _run_once(args, asked) if args.repeat is None else _run_often(args, asked)
+    if asked.source and not args.json:
+        Page().paragraph(Cell("Placement:"), f"{asked.source}.")
+    return status
 
 
 def _run_once(args: argparse.Namespace, asked: Input) -> int:
@@ -146,7 +151,12 @@ def _run_once(args: argparse.Namespace, asked: Input) -> int:
         from flip.simulation.report.timeline import timeline
 
         lines = [line.as_json() for line in timeline(rehearsal.recording)]
-        print(json.dumps(rehearsal.answers.as_json() | {"timeline": lines}, indent=2))
+        print(
+            json.dumps(
+                rehearsal.answers.as_json() | {"timeline": lines, "placement": asked.source},
+                indent=2,
+            )
+        )
     else:
         from flip.cli.simulation_page import show
 
@@ -179,7 +189,14 @@ def _run_often(args: argparse.Namespace, asked: Input) -> int:
     spread = spreads(answers)
     if args.json:
         each = [found.as_json() for found in answers]
-        print(json.dumps({"runs": len(answers)} | spread.as_json() | {"each": each}, indent=2))
+        print(
+            json.dumps(
+                {"runs": len(answers)}
+                | spread.as_json()
+                | {"each": each, "placement": asked.source},
+                indent=2,
+            )
+        )
     else:
         show_spreads(Page(), spread, answers)
     if args.picture is not None and not stopped:

@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from flip.cli.arguments import load_placed
 from flip.config import Config, load_cluster
 from flip.config.places import meant, shown
 from flip.errors import BadFault, UnusableOption
@@ -41,10 +42,14 @@ NOT_WITH_SCHEDULE = {
 
 @dataclass(frozen=True)
 class Input:
-    """What to play, and how."""
+    """What to play, and how.
+
+    :ivar source: says which placement is used; None for a schedule file.
+    """
 
     schedule: Schedule
     play: Play
+    source: str | None = None
 
 
 def read_input(args: argparse.Namespace) -> Input:
@@ -62,7 +67,7 @@ def read_input(args: argparse.Namespace) -> Input:
     if args.config is None:
         raise UnusableOption("name the cluster, -c FILE, or a schedule, --schedule FILE")
     # Which of its servers the file is for does not matter, nor what this host lacks.
-    given, description = load_cluster(args.config, environ={})
+    given, description, source = load_placed(args, file_only=args.nodes is not None)
     servers = len(description["servers"])
     if args.nodes is not None:
         if not servers <= args.nodes <= MOST_NODES:
@@ -78,11 +83,15 @@ def read_input(args: argparse.Namespace) -> Input:
     config, later = configured(description), {name: configured(one) for name, one in files.items()}
     check(faults, config, duration, later)
     seed = SEED if args.seed is None else args.seed
-    schedule = Schedule(description, seed, duration, tuple(map(str, faults)), files=files)
+    homes = {name: system.homes for name, system in given.systems.items() if system.homes}
+    schedule = Schedule(
+        description, seed, duration, tuple(map(str, faults)), files=files, homes=homes
+    )
     for one in (config, *later.values()):
         _check_work(schedule, one, args.repeat or 1)
     carrier = _uplink(args.gossip_interface, given)
-    return Input(schedule, partial(rehearse, hook_time=_hook_time(args.hook_time), uplink=carrier))
+    play = partial(rehearse, hook_time=_hook_time(args.hook_time), uplink=carrier)
+    return Input(schedule, play, source)
 
 
 def _check_numbers(args: argparse.Namespace) -> None:
@@ -166,7 +175,7 @@ def _files(
         if not Path(fault.file).exists():
             raise UnusableOption(f"--{fault}: there is no file {shown(fault.file)}")
         after, description = load_cluster(fault.file, environ={})
-        follow(before, after)
+        follow(replace(before, keys=after.keys), after)  # a revision rotates the key safely
         before = after
         files[fault.file] = simulated(description, known)
         known = files[fault.file]["servers"] | known

@@ -130,6 +130,8 @@ def _show_node(status: Status, page: Page) -> None:
         f"flip {status['version']}, incarnation {status['incarnation']}, boot {status['boot']}, "
         f"{config['path']} (digest {config['digest']}{version})",
     )
+    for note in config.get("notes", ()):
+        page.paragraph(Cell("note:", "yellow"), note)
     page.line()
 
 

@@ -8,9 +8,19 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from types import MappingProxyType
+from typing import Any, NamedTuple
 
-from flip.config import address_provider, checks, exclusive, http, points, realtime, witness
+from flip.config import (
+    address_provider,
+    checks,
+    exclusive,
+    http,
+    key_file,
+    points,
+    realtime,
+    witness,
+)
 from flip.config.addresses import normal
 from flip.config.parts import Parts, Section, listed
 from flip.config.paths import Paths
@@ -24,10 +34,10 @@ ABOVE_FILES = 1 << 40  # a `config_version` that no file has
 
 def config(parts: Parts, id: str, file: Path, paths: Paths) -> Config:
     """All of it, without warnings."""
-    servers, systems = _servers(parts), _systems(parts)
+    servers, systems = layout(parts.top)
     quorum = int(parts.top.get("quorum", len(servers) // 2 + 1))
     bind = parts.top.get("bind")
-    key = parts.top["key"]
+    key, key_path = parts.top["key"], parts.top.get("key_file")
     value = partial(value_of, TOP, parts.top)
     return Config(
         id=id,
@@ -54,7 +64,21 @@ def config(parts: Parts, id: str, file: Path, paths: Paths) -> Config:
         notify=parts.top.get("notify"),
         joining="cluster" not in parts.top,
         log_format=value("log_format"),
+        key_file=key_path and key_file.location(key_path, file.parent),
     )
+
+
+class Layout(NamedTuple):
+    """The servers and systems of a configuration, which are the same on every host."""
+
+    servers: Mapping[str, Server]
+    systems: Mapping[str, System]
+
+
+def layout(file: Section) -> Layout:
+    """Interpret the servers and systems of a valid configuration."""
+    parts = Parts(file)
+    return Layout(_servers(parts), _systems(parts))
 
 
 def _servers(parts: Parts) -> dict[str, Server]:
@@ -122,10 +146,15 @@ def _system(name: str, system: Section, common: Mapping[str, Any], parts: Parts)
     )
 
 
-def agreed(config: Config, revision: int, homes: Mapping[str, Mapping[str, str]]) -> Config:
-    """The same, as what all servers have agreed on: it goes before what any file says."""
+def agreed(
+    config: Config,
+    revision: int,
+    homes: Mapping[str, Mapping[str, str]],
+    fenced: Mapping[str, frozenset[str]] = MappingProxyType({}),
+) -> Config:
+    """Return a configuration as that of a revision, which takes precedence over any file."""
     systems = {
-        name: replace(system, homes=homes[name]) if name in homes else system
+        name: replace(system, homes=homes.get(name, {}), fenced=fenced.get(name, frozenset()))
         for name, system in config.systems.items()
     }
     digest = digest_of(config.quorum, config.servers.values(), systems.values())

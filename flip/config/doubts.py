@@ -127,7 +127,7 @@ def key(config: Config, host: Host) -> Iterator[Misfit]:
         weak = True
         yield Misfit(("key",) if len(config.keys) == 1 else ("key", number), message)
     if not weak and host.mode & stat.S_IROTH:
-        message = f"every user of this host can read it: chmod o-r {config.path}"
+        message = f"every user of this host can read it: chmod o-r {config.key_file or config.path}"
         yield Misfit(("key",), message)
 
 

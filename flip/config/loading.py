@@ -19,6 +19,7 @@ from flip.config import (
     checks,
     exclusive,
     http,
+    key_file,
     points,
     rules,
     shape,
@@ -28,7 +29,7 @@ from flip.config.document import Document, Unreadable, read
 from flip.config.doubts import Host, warnings
 from flip.config.parts import Parts, usable
 from flip.config.paths import Paths
-from flip.config.places import JsonPath, Misfit, meant, shown
+from flip.config.places import JsonPath, Misfit, is_text, meant, shown
 from flip.config.values import Config, Problem
 from flip.errors import ConfigError
 
@@ -56,8 +57,8 @@ def load_file(
 
     :raises ConfigError: as with `load`.
     """
-    document = _document(path)
-    return _config(path, document, id, environ), document.value
+    document = read_document(path)
+    return from_document(path, document, id, environ), document.value
 
 
 def load_cluster(
@@ -75,12 +76,12 @@ def load_cluster(
         it only once.
     :raises ConfigError: as with `load`; or it does not say what the cluster holds.
     """
-    document = _document(path)
+    document = read_document(path)
     if most is not None:
         _check_size(path, document.value, most)
     servers = document.value.get("servers")
     first = next(iter(servers), None) if isinstance(servers, dict) else None
-    config = _config(path, document, id or first, environ)
+    config = from_document(path, document, id or first, environ)
     if config.joining:
         message = (
             "missing, for this file only lets a server join; 'flip config' on one that runs prints"
@@ -109,11 +110,14 @@ def assemble(
 
     :raises ConfigError: as with `load`.
     """
-    return _config(path, Document(dict(value), (), OWNERS_ONLY), id, environ)
+    return from_document(path, Document(dict(value), (), OWNERS_ONLY), id, environ)
 
 
-def _document(path: Path | str) -> Document:
-    """The file, whose JSON is an object."""
+def read_document(path: Path | str) -> Document:
+    """Read a configuration file and its key file, without validating the settings.
+
+    :raises ConfigError: the file cannot be read, or is not a JSON object.
+    """
     try:
         document = read(os.fspath(path))
         if not isinstance(document.value, dict):
@@ -123,12 +127,36 @@ def _document(path: Path | str) -> Document:
             raise Unreadable(Problem("", f"expected an object, {{...}}, not {found}"))
     except Unreadable as error:
         raise ConfigError(str(path), (error.problem,)) from None
-    return document
+    return key_file.with_key(document, Path(os.path.abspath(path)).parent)
 
 
-def _config(
-    path: Path | str, document: Document, id: str | None, environ: Mapping[str, str]
+def locate(
+    path: Path | str, document: Document, id: str | None, environ: Mapping[str, str] = os.environ
+) -> tuple[str, Paths] | None:
+    """Return a node's ID and paths, whatever is wrong with the other settings.
+
+    Returns None if the ID is not given, or one of the paths is invalid.
+    """
+    value = document.value
+    me = id or environ.get("FLIP_ID") or value.get("id")
+    settings = {name: value[name] for name in ("state_dir", "control") if name in value}
+    if not all(_is_path(one) for one in (me, *settings.values())):
+        return None
+    paths = Paths(settings, str(me), Path(os.path.abspath(path)).parent, environ, os.geteuid())
+    return None if paths.faults else (str(me), paths)
+
+
+def _is_path(value: object) -> bool:
+    return isinstance(value, str) and value != "" and "\0" not in value and is_text(value)
+
+
+def from_document(
+    path: Path | str, document: Document, id: str | None, environ: Mapping[str, str] = os.environ
 ) -> Config:
+    """Validate a document and return its configuration.
+
+    :raises ConfigError: as with `load`.
+    """
     value = document.value
     faults = [*document.faults, *shape.faults(value)]
     parts = usable(value, faults)

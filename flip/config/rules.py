@@ -8,6 +8,7 @@ from typing import Any
 
 from flip.config.parts import Parts, listed
 from flip.config.places import Guesses, JsonPath, Misfit, shown
+from flip.config.vocabulary import KEYS
 
 MAX_NAME = 64  # bytes; a packet of 512 bytes has to hold several
 MAX_ARGUMENT = 100_000  # bytes; Linux gives 131,072 to one argument of a program
@@ -19,6 +20,11 @@ def faults(parts: Parts) -> Iterator[Misfit]:
     """Everything in which the settings do not agree, addresses aside."""
     for rule in RULES:
         yield from rule(parts)
+
+
+def key_given(parts: Parts) -> Iterator[Misfit]:
+    if not any(name in parts.top or (name,) in parts.lost for name in ("key", "key_file")):
+        yield Misfit(("key",), f'missing; expected {KEYS["description"]}, or "key_file"')
 
 
 def quorum_in_range(parts: Parts) -> Iterator[Misfit]:
@@ -100,6 +106,7 @@ def _fits(config: Mapping[str, Any], path: JsonPath, base: str) -> Iterator[Misf
 
 
 RULES: tuple[Rule, ...] = (
+    key_given,
     quorum_in_range,
     names_fit_packets,
     one_list_of_systems,

@@ -57,6 +57,14 @@ TOP = (
         "The cluster's secret: 32 bytes in base64 (`flip keygen`) or a passphrase. A list rotates"
         " keys: the first seals, all open.",
     ),
+    Setting(
+        "key_file",
+        PATH,
+        None,
+        "A file that contains the key, instead of `key`, so that this file holds no secret. It has"
+        " one key per line and at most 64 KiB. A relative path starts at this file's directory.",
+        "none",
+    ),
     Setting("ping_per_interval", whole(1, 1000), 3, "Members probed per round."),
     Setting(
         "ping_timeout",
@@ -224,4 +232,5 @@ def schema() -> dict[str, Any]:
     }
     # The command line and the environment may name the node instead.
     top["required"].remove("id")
+    top["required"].remove("key")  # `key_file` can replace it: see `flip.config.rules.key_given`
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **top}

@@ -199,6 +199,7 @@ class System:
         `down` are blank then.
     :ivar addressing: of the provider "address".
     :ivar homes: by data point, its server, where the cluster keeps a map of them.
+    :ivar fenced: the data points that voters must not grant yet; see `flip.agreement.fences`.
     """
 
     name: str
@@ -229,6 +230,7 @@ class System:
     homes: Mapping[str, str] = field(default_factory=dict)
     on_acquire: str | None = None
     on_release: str | None = None
+    fenced: frozenset[str] = frozenset()
 
     @cached_property
     def points(self) -> Points:
@@ -279,6 +281,7 @@ class Config:
     notify: str | None = None
     joining: bool = False
     log_format: str = "text"
+    key_file: Path | None = None
 
     @property
     def me(self) -> Server:

@@ -110,6 +110,7 @@ class Configuration(TypedDict):
     digest: str
     version: int
     revision: NotRequired[int]
+    notes: NotRequired[list[str]]
 
 
 class JournalStatus(TypedDict):

@@ -58,6 +58,7 @@ def status(node: NodeParts) -> dict[str, Any]:
             "digest": config.digest.hex(),
             "version": 0 if config.revision else config.config_version,
             "revision": config.revision,
+            "notes": _notes(node),
         },
         "uptime": round(now - node.started, 3),
         "witness": _witness(membership, now),
@@ -76,6 +77,13 @@ def status(node: NodeParts) -> dict[str, Any]:
         ],
     }
     return answer | {"troubles": [trouble.plain() for trouble in troubles(answer)]}
+
+
+def _notes(node: NodeParts) -> list[str]:
+    """Return remarks about the configuration that do not affect the node's health."""
+    agreement = node.agreement
+    notes = () if agreement is None else (agreement.file_note, agreement.discarded)
+    return [note for note in notes if note is not None]
 
 
 def _witness(membership: Membership, now: float) -> dict[str, Any] | None:

@@ -124,7 +124,7 @@ class Voter:
         for name, system in config.systems.items():
             if config.id in system.voters:
                 self._claimants[name] = frozenset(config.servers_of(name))
-                self._data[name] = frozenset(system.data)
+                self._data[name] = frozenset(system.data) - system.fenced
                 self._hashes[name] = voters_hash(system.voters)
                 self._leases[name] = Terms.of(system).asked_for()
 

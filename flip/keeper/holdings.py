@@ -85,6 +85,14 @@ class Book:
             if holding.phase is not None:
                 self._record(datum, named.get(datum, Phase.UNSURE))
 
+    def doubt(self, data: Iterable[str]) -> None:
+        """Claim as unsure those of `data` that this node has not dealt with yet."""
+        for datum in data:
+            holding = self.holdings.get(datum)
+            if holding is None or (holding.phase is None and holding.running is None):
+                self.holdings[datum] = Holding(Phase.UNSURE)
+                self._record(datum, Phase.UNSURE)
+
     def _suspect(self, data: Iterable[str], *, complete: bool) -> None:
         """An earlier life may have left these here, though no record names them."""
         for datum in data:

@@ -95,6 +95,7 @@ class Keeper:
         self.leftovers = Leftovers(config.id, clock, self._turn, journal, runner)
         self._overlap = Overlap(self.systems, self.leftovers, hooks)
         self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
+        self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
         self.difference = Difference(config, clock, self.cluster_view, journal)
         self.distress = Distress(self.systems, self.cluster_view, journal)
         self._last_word = LastWord(
@@ -209,6 +210,23 @@ class Keeper:
         for name, phases in self.leftovers.claims().items():
             claims[name] = {**claims.get(name, {}), **phases}
         return {name: phases for name, phases in claims.items() if phases}
+
+    def _fenced(self, name: str) -> frozenset[str]:
+        return self.systems[name].system.fenced if name in self.systems else frozenset()
+
+    def _fence(self, name: str, datum: str) -> str | None:
+        fenced = datum in self._fenced(name)
+        return "a lease under an earlier configuration may not have ended" if fenced else None
+
+    @property
+    def holds_outdated(self) -> bool:
+        """Whether anything acquired under an earlier configuration remains to be released."""
+        holdings = (one for keeper in self.systems.values() for one in keeper.holdings.values())
+        return any(self.leftovers.left()) or any(one.outdated is not None for one in holdings)
+
+    def reannounce(self) -> None:
+        """Announce everything that this node holds again, as after a split brain."""
+        self._last_word.repeat()
 
     def retry(self, system: str | None = None) -> None:
         """Try failed hooks again now and declare this node eligible again."""

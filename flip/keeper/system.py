@@ -215,6 +215,11 @@ class SystemKeeper:
                 holding.again = True
                 self.mark((datum,))
 
+    def doubt(self, data: Collection[str]) -> None:
+        """Treat data points as possibly active here, like those at a start without a journal."""
+        self._book.doubt(data)
+        self.mark(data)
+
     def pending(self, datum: str) -> bool:
         """Whether this node should have a data point, and has not."""
         holding = self.holdings.get(datum)

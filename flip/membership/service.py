@@ -7,7 +7,8 @@ this node's record with `amend`, and subscribe to what changes.
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from types import MappingProxyType
 from typing import Any
 
 from twisted.application.service import Service
@@ -215,9 +216,20 @@ class Membership(Service):
         """
         await self._listening.move(self._config, config)
 
-    def admit(self, guests: Collection[str]) -> None:
-        """Hear these over TCP, though they are no members yet."""
-        self._guests = tuple(guests)
+    def admit(
+        self,
+        guests: Collection[str],
+        addresses: Mapping[str, tuple[str, int]] = MappingProxyType({}),
+        revoked: Sequence[bytes] = (),
+    ) -> None:
+        """Exchange questions about revisions with servers that are not members.
+
+        :param addresses: of the guests that this node may contact.
+        :param revoked: former keys; a peer that uses one is told that it was revoked.
+        """
+        self._guests, self.sync.guests = tuple(guests), addresses
+        self._seal.admit(self._config.servers, self._guests)
+        self._seal.revoked = revoked
 
     def switch(self, config: Config, keys: Sequence[bytes], echo: Echo | None) -> None:
         """Go by another configuration from now on; `switched` has to follow.

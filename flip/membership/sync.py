@@ -23,6 +23,8 @@ from twisted.python.failure import Failure
 
 from flip.errors import (
     MalformedPacket,
+    OwnKeyRevoked,
+    RevokedKeyPacket,
     SyncFailed,
     TooManyConnections,
     UnknownSender,
@@ -34,6 +36,7 @@ from flip.membership.roster import Roster
 from flip.wire.messages import (
     CouncilAnswer,
     CouncilQuestion,
+    KeyRevoked,
     SyncMessage,
     SyncRequest,
     SyncResponse,
@@ -78,6 +81,7 @@ class Sync(Factory):
     :param learnt: called with a peer once both know what either knew.
     :param dropped: called with what was wrong with a frame and where it came from.
     :ivar answers: what this node says to questions about revisions.
+    :ivar guests: the addresses of servers that are not members but can be asked about revisions.
     """
 
     noisy = False
@@ -96,6 +100,7 @@ class Sync(Factory):
         dropped: Callable[[WireError, Address], None],
     ) -> None:
         self.answers: Callable[[str, CouncilQuestion], Deferred[CouncilAnswer]] | None = None
+        self.guests: Mapping[str, Address] = {}
         self.errors: dict[str, str] = {}
         self.last: dict[str, float] = {}
         self._clock = clock
@@ -204,10 +209,14 @@ class Sync(Factory):
         protocol.close()
 
     def _turned_away(self, failure: Failure, protocol: SyncProtocol, address: Address) -> None:
-        protocol.abort()
+        error = failure.value
+        if isinstance(error, RevokedKeyPacket):
+            # The peer closes the connection: closing it here could discard the reply.
+            protocol.send(error.sender, KeyRevoked(), error.key)
+        else:
+            protocol.abort()
         # A peer that hangs up early notices it itself; what matters here is
         # whether something unauthentic came in.
-        error = failure.value
         if isinstance(error, WireError):
             self._dropped(error, address)
         elif not isinstance(error, SyncFailed):
@@ -228,9 +237,10 @@ class Sync(Factory):
 
     async def _converse(self, peer: str, message: SyncMessage) -> SyncMessage:
         """Say one thing to a member; returns what it says to that."""
-        if peer not in self._addresses:  # it has come in, and this node has not heard of that
+        address = self._addresses.get(peer) or self.guests.get(peer)
+        if address is None:  # it has joined, and this node has not applied that revision yet
             raise SyncFailed(f"({peer} is not known here)")
-        host, port = self._addresses[peer]
+        host, port = address
         endpoint_type = TCP6ClientEndpoint if ":" in host else TCP4ClientEndpoint
         endpoint = endpoint_type(self._reactor, host, port, timeout=TIME_LIMIT)
         protocol = SyncProtocol(self._clock, self._seal)
@@ -240,6 +250,8 @@ class Sync(Factory):
         protocol.close()
         if sender != peer:
             raise SyncFailed(f"({sender} gave the answer to another question)")
+        if isinstance(answer, KeyRevoked):
+            raise OwnKeyRevoked(f"({peer} reports that this node's key was revoked)")
         return answer
 
     @property
@@ -347,6 +359,8 @@ class SyncProtocol(Int32StringReceiver):
             return  # refused or complete: what else comes costs nothing
         try:
             message = self._take(string)
+        except RevokedKeyPacket as error:
+            self._fail(error)
         except WireError as error:
             self._refuse(error)
         else:
@@ -368,13 +382,13 @@ class SyncProtocol(Int32StringReceiver):
             raise MalformedPacket(f"(a message over {LARGEST} bytes)")
         return decode_sync(self._payload) if more == LAST else None
 
-    def send(self, peer: str, message: SyncMessage) -> None:
-        """Send one message, in as many frames as it takes."""
+    def send(self, peer: str, message: SyncMessage, key: bytes = b"") -> None:
+        """Send one message, in `key` or in that of the request, as one or more frames."""
         payload = encode(message)
         for at in range(0, len(payload), CHUNK):
             last = at + CHUNK >= len(payload)
             chunk = (LAST if last else MORE) + payload[at : at + CHUNK]
-            frame = self._seal.seal(chunk, Transport.TCP, peer, self._key)
+            frame = self._seal.seal(chunk, Transport.TCP, peer, key or self._key)
             self.sendString(frame)
 
     def close(self) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred
 
+from flip.config import Config
 from flip.errors import CheckFailed
 from flip.simulation.distributions import Uniform
 from flip.simulation.machine import Machine
@@ -14,16 +15,22 @@ FLAPS = 0.5  # of the checks of a system that flaps fail
 
 
 class SimulatedProber:
-    """The checks of one process: they end well, fail or hang as their machine says."""
+    """The checks of one process: they end well, fail or hang as their machine says.
 
-    def __init__(self, machine: Machine, reactor: VirtualReactor) -> None:
+    :param config: has the checks, if the machine's own does not.
+    """
+
+    def __init__(
+        self, machine: Machine, reactor: VirtualReactor, config: Config | None = None
+    ) -> None:
         self._machine = machine
+        self._config = config
         self._reactor = reactor
 
     def probe(self, system: str) -> Deferred[None]:
         machine = self._machine
         ailing, rng = machine.ailing, machine.rng
-        check = machine.config.systems[system].check
+        check = (self._config or machine.config).systems[system].check
         assert check is not None, f"{system} has no check"
         fails = system in ailing.fails or (system in ailing.flaps and rng.random() < FLAPS)
         takes = CHECK_TIME.draw(rng)

@@ -6,24 +6,26 @@ import random
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from twisted.internet.defer import Deferred, maybeDeferred, succeed
+from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from flip.addresses.provider import AddressProvider, Results
-from flip.agreement.loaded import Loaded
+from flip.agreement.loaded import Loaded, starting
+from flip.agreement.revision import Revision
 from flip.config import Config
-from flip.config.values import System
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.journal.journal import Journal
 from flip.node import Node
-from flip.programs.call import Hook, HookCall, HookResult
-from flip.reload import Reload
-from flip.simulation.agreed import ledger
+from flip.programs.call import HookCall, HookResult
+from flip.reconfiguration.file_watch import FileWatch
+from flip.reconfiguration.proposing import Proposing
+from flip.reconfiguration.reload import Reload
 from flip.simulation.checks import SimulatedProber
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import guard_of
 from flip.simulation.hooks import SimulatedHooks
+from flip.simulation.host import SimulatedHost, found_hooks, ledger
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
@@ -31,13 +33,15 @@ from flip.wire.seal import stretch
 
 
 class SimulatedNode(Node):
-    """The node of one life of a machine's daemon.
+    """The node of one run of a machine's daemon.
 
-    :param life: tells it from the other lives on its machine.
+    On a machine with a file it has the production code for reloads, commands and consensus.
+
+    :param life: distinguishes it from the other runs on its machine.
     """
 
     def __init__(self, machine: Machine, reactor: VirtualReactor, life: int) -> None:
-        config, world, mount = machine.config, machine.world, machine.disk.mount()
+        world, mount, host = machine.world, machine.disk.mount(), SimulatedHost(machine)
         reactor.at_end.append(mount.vanish)
         runner = SimulatedHooks(machine, reactor)
 
@@ -45,58 +49,79 @@ class SimulatedNode(Node):
             latency = machine.disk.latency
             return deferLater(reactor, latency, sync) if latency else maybeDeferred(sync)
 
+        stored, loaded = None, _loaded(machine.config)
+        if machine.file is not None:
+            stored = ledger(mount, f"{machine.id}{life}", elsewhere, machine.wall)
+            loaded = starting(host, host.read(), machine.id, stored.page)
+            machine.adopt(loaded.config)
+
+        def prober(of: Loaded) -> SimulatedProber:
+            return SimulatedProber(machine, reactor, of.config)
+
+        self._reload = Reload(loaded, lambda: self.parts, maybeDeferred, self._switch, host, prober)
+        self.proposing = Proposing(lambda: self.parts, self._reload)
+        self.file_watch = FileWatch(lambda: self.parts, self._reload, self.proposing)
         super().__init__(
-            config,
+            loaded.config,
             reactor,
             random.Random(f"{world.seed} {machine.id} {life}"),
-            keys=_keys(config),
+            keys=loaded.keys,
             wall=machine.wall,
             journal=Journal(mount, now=machine.wall, elsewhere=elsewhere),
             runner=runner,
-            hooks=_found(config),
+            hooks=loaded.hooks,
             failed=machine.stop,
             guard=guard_of(machine, reactor, runner),
             kernel=lambda: SimulatedKernel(machine, reactor),
             prober=SimulatedProber(machine, reactor),
             echo=_echo(machine, reactor, life),
             ciphers=world.ciphers,
-            agreed=None
-            if machine.host is None
-            else (
-                ledger(mount, f"{machine.id}{life}", elsewhere, machine.wall),
-                machine.host(machine),
-            ),
+            agreed=None if stored is None else (stored, self._reload),
         )
         self._machine = machine
         self._life = life
         self._make_guard = partial(guard_of, machine, reactor, runner)
 
+    @property
+    def committed(self) -> Revision | None:
+        """The latest revision that this node knows."""
+        return None if self.parts.agreement is None else self.parts.agreement.revision
+
+    @property
+    def fingerprint(self) -> str:
+        """The fingerprint of the cluster-wide settings that this node runs."""
+        return self._reload.fingerprint
+
     def startService(self) -> None:
-        """Start; what it asks of the kernel is told to all observers, as hooks are."""
+        """Start; observers see its requests to the kernel as they see hooks."""
         super().startService()
+        self.file_watch.start()
         if self.parts.addresses is not None:
             _overhear(self._machine, self.parts.addresses.provider)
 
+    def stopService(self) -> Deferred[None]:
+        """Leave the cluster."""
+        self.file_watch.stop()
+        return super().stopService()
+
     def reload(self, config: Config) -> None:
-        """SIGHUP, when the file has become another one.
+        """Reload a node that takes no part in the consensus.
 
-        :raises ConfigError: it is refused, and all is as it was.
+        :raises ConfigError: the configuration is refused, and nothing has changed.
         """
-
-        async def switch(loaded: Loaded) -> None:
-            self.follow(loaded.config)
-
-        def read(*what: object) -> Deferred[Loaded]:
-            return succeed(_loaded(config))
-
         failures: list[Failure] = []
-        asked = Reload(_loaded(self.config), lambda: self.parts, read, switch).reload()
+        self._reload.loaded = _loaded(self.config)
+        asked = Deferred.fromCoroutine(self._reload.admit(_loaded(config)))
         asked.addErrback(failures.append)  # nothing takes time here
         if failures:
             failures[0].raiseException()
 
+    async def _switch(self, loaded: Loaded) -> None:
+        await self.parts.membership.move(loaded.config)
+        self.follow(loaded.config)
+
     def follow(self, config: Config) -> None:
-        """Go by another configuration."""
+        """Switch to a different configuration."""
         machine, reactor, before = self._machine, self.reactor, self.parts
         machine.adopt(config)
         longest = longest_hook(config)
@@ -105,7 +130,7 @@ class SimulatedNode(Node):
         self.switch(
             config,
             keys=_keys(config),
-            hooks=_found(config),
+            hooks=found_hooks(config),
             prober=SimulatedProber(machine, reactor),
             guard=before.guard or self._make_guard(),
             echo=_echo(machine, reactor, self._life),
@@ -115,16 +140,12 @@ class SimulatedNode(Node):
 
 
 def _loaded(config: Config) -> Loaded:
-    """What `flip.agreement.loaded.read` would make of a file."""
-    return Loaded(config, _found(config), _keys(config), {}, {})
+    """Return what `flip.agreement.loaded.read` would make of a file."""
+    return Loaded(config, found_hooks(config), _keys(config), {}, {})
 
 
 def _keys(config: Config) -> tuple[bytes, ...]:
     return tuple(map(stretch, config.keys))
-
-
-def _found(config: Config) -> dict[str, dict[str, Hook]]:
-    return {name: _hooks(config.systems[name]) for name in config.me.systems}
 
 
 def _echo(machine: Machine, reactor: VirtualReactor, life: int) -> SimulatedEcho | None:
@@ -132,17 +153,6 @@ def _echo(machine: Machine, reactor: VirtualReactor, life: int) -> SimulatedEcho
         return None
     rng = random.Random(f"{machine.world.seed} {machine.id} {life} echo")
     return SimulatedEcho(reactor, machine.world.network, rng)
-
-
-def _hooks(system: System) -> dict[str, Hook]:
-    """What `flip.programs.hooks.find_hooks` would find."""
-    programs = {"on_acquire": system.on_acquire, "on_release": system.on_release}
-    found = {}
-    if system.provider is None:
-        programs |= {"alive": system.alive, "down": system.down, "verify": system.verify}
-    else:
-        found = dict.fromkeys(("alive", "down", "verify"), Hook(system.provider, ()))
-    return found | {event: Hook(name, (name,)) for event, name in programs.items() if name}
 
 
 def _overhear(machine: Machine, provider: AddressProvider) -> None:

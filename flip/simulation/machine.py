@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from itertools import count
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
@@ -16,7 +17,6 @@ from flip.kernel.interface import Address, Assigned, Link, Put, Remove
 from flip.membership.roster import Change, State
 from flip.node import Node
 from flip.programs.call import HookCall
-from flip.simulation.agreed import SimulatedFile
 from flip.simulation.clock import Clock
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.distributions import Distribution, Uniform
@@ -58,7 +58,8 @@ class Machine:
     :ivar failing: (event, datum) whose hook fails; also `hanging` ones, and `slow`
         ones, which end well just before their timeout.
     :ivar state_calls: by system and member, the last state hook call.
-    :ivar host: makes what goes by the revisions that all agree on; None: it knows of none.
+    :ivar file: its configuration file; None if its node takes no part in the consensus.
+    :ivar interfaces: all that it has had; `lacks`: those that it will never have.
     :ivar pids: the process ids that are to be given out.
     :ivar guards_starve: the guards get no processor, nor does one that starts.
     :ivar guards_thawed: when they went on last, or a daemon did whose guard had died: with what
@@ -96,7 +97,8 @@ class Machine:
         self.wall_offset = 0.0
         self.leaving = self.retired = False
         self.stopped = False  # the node ended by itself
-        self.host: Callable[[Machine], SimulatedFile] | None = None
+        self.file: Mapping[str, Any] | None = None
+        self.disks_lost = 0
         self.pids = count(1)
         self.guards_starve = False
         self.guards_thawed = -math.inf
@@ -111,7 +113,8 @@ class Machine:
             (),
             len(world.machines),
         )
-        self._interfaces: set[str] = set()
+        self.interfaces: set[str] = set()
+        self.lacks: set[str] = set()
         self._equip(config)
         self.stack.watch(self)
         self.stack.lapsing = self._lapsing
@@ -232,8 +235,8 @@ class Machine:
     def _equip(self, config: Config) -> None:
         """Have all interfaces that a configuration names."""
         for name in interfaces(config):
-            if name not in self._interfaces:  # it may be pulled out at the moment
-                self._interfaces.add(name)
+            if name not in self.interfaces | self.lacks:  # it may be pulled out at the moment
+                self.interfaces.add(name)
                 self.stack.plug_in(name)
 
     def stop(self) -> None:
@@ -268,6 +271,7 @@ class Machine:
     def lose_disk(self) -> None:
         """The disk is replaced by an empty one."""
         self.told.clear()
+        self.disks_lost += 1
         self.disk.lose()
 
     def leave(self) -> Deferred[None]:

@@ -226,6 +226,7 @@ class _UDPPort:
 
     def stopListening(self) -> Deferred[None]:
         self.close()
+        self._protocol.doStop()
         return succeed(None)
 
     def connect(self, host: str, port: int) -> None:

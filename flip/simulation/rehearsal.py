@@ -67,7 +67,7 @@ def rehearse(
     :param uplink: the interface of every machine that the gossip goes over, too.
     :raises ConfigError: the schedule's configuration cannot be used.
     """
-    world = World(schedule.config, schedule.seed, schedule.files)
+    world = schedule.world()
     if len(world.machines) <= LARGE:
         Invariants(world)
     recording, violation = Recording(world), None

@@ -14,7 +14,7 @@ from flip.config import Config, load
 from flip.config.vocabulary import MAX_VOTERS
 
 FIRST_ADDRESS = int(IPv4Address("10.0.0.1"))
-OF_THE_HOST = ("bind", "state_dir", "control", "hook_dir")  # nothing here is the host's
+OF_THE_HOST = ("bind", "state_dir", "control", "hook_dir", "key_file")  # nothing here is the host's
 
 
 def simulated(

@@ -6,25 +6,25 @@ do; a broken one raises `Violation` with the seed and the last things that happe
 
 from __future__ import annotations
 
-import json
 import random
-import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
-from functools import lru_cache
 from typing import Any
 
+from msgspec import structs
 from twisted.internet.defer import Deferred
 
-from flip.agreement.voters import untimely
-from flip.config import Config, load
-from flip.config.places import Misfit
+from flip.agreement.ledger import AGREEMENT, LedgerPage, serialized
+from flip.agreement.revision import encode, first, shared
+from flip.config import Config
+from flip.config.build import agreed
 from flip.errors import ConfigError
-from flip.keeper.keeper import Keeper
 from flip.simulation.acquaintance import acquaint
-from flip.simulation.agreed import SimulatedFile
+from flip.simulation.administrator import Administrator
 from flip.simulation.daemon import SimulatedNode
 from flip.simulation.disk import MemoryDisk
+from flip.simulation.faults.changes import Method
+from flip.simulation.host import validated
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.rollout import Rollout, follow
@@ -71,12 +71,16 @@ class World(Surroundings[Machine]):
         self.configurations = [self.base]
         self._files = files
         self._rollout: Rollout | None = None
+        self._description = description
+        self._consensus = False
+        self._administrator: Administrator | None = None
+        self.observers.reconfigured.append(self._reconfigured)
         for id in self.base.servers:
             self.machines[id] = self._machine(self.configuration_of(id))
 
     def configure(self, description: Mapping[str, Any]) -> Config:
         """Read a configuration as a node would."""
-        return _read(json.dumps(description), next(iter(description["servers"])))
+        return validated(description)
 
     def configuration_of(self, id: str, base: Config | None = None) -> Config:
         """A configuration as the node `id` sees it."""
@@ -162,32 +166,48 @@ class World(Surroundings[Machine]):
     @property
     def changing(self) -> bool:
         """Whether some machines still have to take the last change."""
-        return self._rollout is not None and not self._rollout.done
+        return self.administered or (self._rollout is not None and not self._rollout.done)
+
+    @property
+    def administered(self) -> bool:
+        """Whether the administrator is still at work."""
+        return self._administrator is not None and not self._administrator.done
 
     def agree(self, description: Mapping[str, Any], *ids: str) -> None:
-        """From their next start on, nodes know of revisions, and have this file."""
-
-        def host(machine: Machine) -> SimulatedFile:
-            def adopt(config: Config) -> None:
-                self.reload(machine.id, config)
-
-            def voters(config: Config) -> Iterable[Misfit]:
-                node = machine.running_node
-                return untimely(
-                    node.config,
-                    config,
-                    node.parts.membership.roster,
-                    since=node.parts.keeper.difference.since,
-                    now=node.reactor.seconds(),
-                )
-
-            def keeper() -> Keeper:
-                return machine.running_node.parts.keeper
-
-            return SimulatedFile(description, machine.id, self.configure, adopt, voters, keeper)
-
+        """Give machines a file; from their next start on, they take part in the consensus."""
+        self._consensus = True
         for id in ids or self.machines:
-            self.machines[id].host = host
+            self.machines[id].file = description
+
+    def found(self, homes: Mapping[str, Mapping[str, str]]) -> None:
+        """Before any node starts, store a first revision with this placement on every disk."""
+        self.agree(self._description)
+        file = shared(self._description)
+        revision = first(file, {id: id for id in self.machines})
+        document = encode(structs.replace(revision, homes={k: dict(v) for k, v in homes.items()}))
+        for id, machine in self.machines.items():
+            page = LedgerPage(id, revision.number, document, base=encode(file))
+            machine.disk.saved[AGREEMENT] = serialized(page)
+            machine.adopt(agreed(machine.config, revision.number, homes))
+
+    def change(self, method: Method, file: str | None = None) -> None:
+        """Have the administrator make a change, with one of `files` if the method takes one."""
+        if self._administrator is None:
+            self._administrator = Administrator(self, self._description, self._install_with)
+        self._administrator.change(method, None if file is None else self._files[file])
+
+    def _install_with(self, id: str, description: Mapping[str, Any]) -> None:
+        self.install(id, self.configure(description))
+        self.machines[id].file = description
+
+    def _reconfigured(self, machine: Machine) -> None:
+        """With consensus, `base` is the configuration of the latest revision that a member runs."""
+        config = machine.config
+        if not self._consensus or machine.retired or config.joining:
+            return
+        latest = max(one.config.revision for one in self.machines.values())
+        if config.revision == latest:
+            self._follow(config)
 
     def start_acquainted(self) -> None:
         """Start all processes, as if their nodes had known one another for long.
@@ -301,15 +321,6 @@ class World(Surroundings[Machine]):
         for machine in list(self.machines.values())[:DESCRIBED]:
             lines.append(f"{machine.id} serves {sorted(machine.served)}; {describe(machine)}")
         return Violation(invariant, self.now, "\n".join(lines))
-
-
-@lru_cache(maxsize=128)
-def _read(text: str, id: str) -> Config:
-    """A file's configuration: many worlds have the same."""
-    with tempfile.NamedTemporaryFile("w", prefix="flip-", suffix=".json") as file:
-        file.write(text)
-        file.flush()
-        return load(file.name, id=id, environ={})
 
 
 def describe(machine: Machine) -> str:

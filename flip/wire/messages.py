@@ -318,6 +318,14 @@ class CouncilQuestion(msgspec.Struct, array_like=True, tag=12, gc=False):
     disk: Name = ""
 
 
+class Unservable(NamedTuple):
+    """Data points that a host could not serve: those on `interface`, or all if that is empty."""
+
+    system: str
+    interface: str
+    reason: str
+
+
 class CouncilAnswer(msgspec.Struct, array_like=True, tag=13, gc=False):
     """What a member says to the `CouncilQuestion` with this `nonce`.
 
@@ -325,6 +333,11 @@ class CouncilAnswer(msgspec.Struct, array_like=True, tag=13, gc=False):
     promised; `accepted` and `document` are what it has accepted last. `in_force` is the
     number of the revision that it goes by; where that is `number` or a later one, `document`
     is that revision. `complaints` are sentences.
+
+    Older nodes omit the remaining fields. `running` is the digest of the cluster-wide settings
+    that the member runs, and `pending` that of a file with which it started and whose edits are
+    not committed. `released` is the number of its revision once it has released everything that
+    the revision no longer configures. `unservable` answers `Matter.EXAMINE`.
     """
 
     incarnation: Incarnation
@@ -335,11 +348,21 @@ class CouncilAnswer(msgspec.Struct, array_like=True, tag=13, gc=False):
     accepted: Ballot | None = None
     document: bytes = b""
     complaints: tuple[str, ...] = ()
+    running: str = ""
+    pending: str = ""
+    released: Incarnation = 0
+    unservable: tuple[Unservable, ...] = ()
+
+
+class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):
+    """The only reply to a TCP message that was encrypted with a revoked key, in that key."""
+
+    incarnation: Incarnation = 0
 
 
 GrantMessage = GrantRequest | GrantAnswer | GrantRelease | GrantQuery | GrantRenewal | AllGranted
 Datagram = Ping | Ack | PingReq | Nack | Gossip | GrantMessage
-SyncMessage = SyncRequest | SyncResponse | CouncilQuestion | CouncilAnswer
+SyncMessage = SyncRequest | SyncResponse | CouncilQuestion | CouncilAnswer | KeyRevoked
 
 _encoder = msgspec.msgpack.Encoder()
 _datagrams = msgspec.msgpack.Decoder(Datagram)

@@ -33,6 +33,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from flip.errors import (
     MalformedPacket,
     ReplayedPacket,
+    RevokedKeyPacket,
     UnauthenticPacket,
     UnknownProtocolVersion,
     UnknownSender,
@@ -145,6 +146,7 @@ class Seal:
     :param members: whose packets are opened at all.
     :param ciphers: makes a `Cipher`; many nodes in one process may share them.
     :param wall: seconds of the wall clock, for `renumber`.
+    :ivar revoked: former keys. Over TCP, a packet in one of them is recognized but not opened.
     """
 
     def __init__(
@@ -174,6 +176,7 @@ class Seal:
             for channel in Transport
         }
         self._senders = _senders(tuple(members))
+        self.revoked: Sequence[bytes] = ()
         self.overhead = (
             len(self._headers[OLDEST_VERSION, Transport.UDP]) + _BOOT_AND_COUNTER.size + TAG_SIZE
         )
@@ -185,9 +188,7 @@ class Seal:
 
         :param guests: who is heard over TCP only, for they are to become members.
         """
-        by_udp, _ = _senders(tuple(members))
-        _, by_tcp = _senders((*members, *guests))
-        self._senders = by_udp, by_tcp
+        self.admit(members, guests)
         if tuple(keys) == self._keys:
             return
         self._keys = tuple(keys)
@@ -196,6 +197,12 @@ class Seal:
         for sender, lives in self._lives.items():
             for boot, life in lives.items():
                 life.ciphers = [self._ciphers(key, sender, boot) for key in self._keys]
+
+    def admit(self, members: Collection[str], guests: Collection[str]) -> None:
+        """Open the packets of `members`, and over TCP those of `guests` as well."""
+        by_udp, _ = _senders(tuple(members))
+        _, by_tcp = _senders((*members, *guests))
+        self._senders = by_udp, by_tcp
 
     def seal(self, payload: bytes, channel: Transport, peer: str, key: bytes = b"") -> bytes:
         """One packet, in the version that `speak` was told of `peer`, or the oldest.
@@ -206,7 +213,10 @@ class Seal:
         self._counter += 1
         start = self._headers[self.spoken(peer), channel]
         header = start + _BOOT_AND_COUNTER.pack(self._boot, self._counter)
-        return header + self._own.get(key, self._cipher).encrypt(header, payload)
+        cipher = self._own.get(key, self._cipher)
+        if key and key in self.revoked:
+            cipher = self._ciphers(key, self._sender, self._boot)
+        return header + cipher.encrypt(header, payload)
 
     def renumber(self) -> None:
         """Go on with numbers that no packet of this life has had.
@@ -223,6 +233,7 @@ class Seal:
         :raises UnknownProtocolVersion: this node does not speak that version.
         :raises UnknownSender: the sender is not a member.
         :raises UnauthenticPacket: none of the keys opens it.
+        :raises RevokedKeyPacket: only a revoked key does.
         :raises ReplayedPacket: it was opened before, or is too old to tell.
         """
         named = 3 + packet[2] if len(packet) > 2 else 3
@@ -236,7 +247,14 @@ class Seal:
         life = self._lives.get(sender, _NONE).get(boot)
         ciphers = life.ciphers if life else [self._ciphers(key, sender, boot) for key in self._keys]
         header = packet[:end]
-        payload, key = _open(ciphers, header, packet[end:], sender)
+        try:
+            payload, key = _open(ciphers, header, packet[end:], sender)
+        except UnauthenticPacket:
+            if channel is Transport.UDP:
+                raise
+            former = [self._ciphers(key, sender, boot) for key in self.revoked]
+            _, key = _open(former, header, packet[end:], sender)
+            raise RevokedKeyPacket(sender, self.revoked[key]) from None
         if life is None:
             life = self._lives.setdefault(sender, {})[boot] = _Life(ciphers)
             self._forget_lives(sender)

@@ -12,7 +12,7 @@ import msgspec
 from hamcrest import assert_that, calling, equal_to, raises
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.agreement.ledger import AGREEMENT, LedgerPage
+from flip.agreement.ledger import AGREEMENT, LedgerPage, serialized
 from flip.agreement.loaded import read, start
 from flip.agreement.revision import Revision, encode, first, shared
 from flip.errors import ConfigError
@@ -51,13 +51,48 @@ class LoadedTests(SynchronousTestCase):
         refused = raises(ConfigError, "agreement.json cannot be read .*Move it away")
         assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
 
-    def test_taken_out(self) -> None:
-        """A server that was taken out does not start, and hears how it comes in again."""
+    def test_changed_byte(self):
+        """Damage that leaves valid JSON is found: by the checksum, or in older files the digest."""
+        self.write()
+        revision = first(shared(self.description), {"flip1": "disk"})
+        page = LedgerPage("disk", 1, encode(revision))
+        altered = msgspec.structs.replace(page, document=page.document.replace(b"0.2", b"0.7"))
+        for content in (
+            serialized(page).replace(b':"disk"', b':"dusk"'),
+            msgspec.json.encode(altered),
+        ):
+            (self.directory / AGREEMENT).write_bytes(content)
+            refused = raises(ConfigError, "agreement.json cannot be read .*does not match")
+            assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
+
+    def test_intact(self):
+        """Unusual JSON values survive the verification."""
+        odd = {"big": 10**30, "float": 1e-7, "zero": -0.0, "text": "\u2028\U0001f600", "whole": 2.0}
+        self.description["cluster"]["config"] = odd
+        self.write()
+        page = LedgerPage("disk", 1, encode(first(shared(self.description), {"flip1": "disk"})))
+        (self.directory / AGREEMENT).write_bytes(serialized(page))
+        assert_that(start(str(self.path), "flip1", str)[1], equal_to(page))
+
+    def test_stale_file(self):
+        """Cluster-wide settings in the file cannot prevent a start, but node-local ones can."""
+        self.agree(first(shared(self.description), {"flip1": "disk"}))
+        gone = system(alive="/no/such/hook", down="/bin/true")["cluster"]
+        for stale in ({"cluster": gone}, {"quorum": 9}, {"servers": {}}, {"key_file": "/nowhere"}):
+            self.write(**stale)
+            config = start(str(self.path), "flip1", str)[0].config
+            assert_that((config.revision, config.systems["ip"].alive), equal_to((1, "/bin/true")))
+        self.write(log_level="loud")
+        refused = raises(ConfigError, "log_level")
+        assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
+
+    def test_taken_out(self):
+        """A removed node starts without systems, so that it can learn that it is wanted again."""
         self.write()
         servers = {id: one for id, one in self.description["servers"].items() if id != "flip1"}
         self.agree(first(shared(self.description | {"servers": servers}), {"flip": "disk"}))
-        refused = raises(ConfigError, "taken out of the cluster.*flip invite flip1")
-        assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
+        config = start(str(self.path), "flip1", str)[0].config
+        assert_that((config.joining, config.systems), equal_to((True, {})))
 
     def addresses(self, agreed: Sequence[str], written: Sequence[str]) -> list[str]:
         """Where the servers are for flip1, by what all have agreed on and by its file."""

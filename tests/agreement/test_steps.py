@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from hamcrest import assert_that, equal_to, none
+from msgspec.structs import replace
 from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -10,7 +11,7 @@ from flip.agreement.attendance import Attendance
 from flip.agreement.ledger import Ledger, LedgerPage
 from flip.agreement.revision import encode, first
 from flip.agreement.steps import next_step
-from flip.agreement.successors import with_member
+from flip.agreement.successors import with_file, with_member
 from flip.membership.roster import Roster
 from flip.wire.messages import Record, Status, Update
 from tests.agreement.test_successors import FILE
@@ -59,3 +60,34 @@ class NewcomerTests(SynchronousTestCase):
         step = next_step(self.revision, self.document, self.attendance)
         assert step is not None
         assert_that(step().newcomers, equal_to(()))
+
+
+class LeavingTests(SynchronousTestCase):
+    """The file replaces c and d, which are down, with e and f; this is a."""
+
+    def step(self, *joined, behind=()):
+        """Return the next step when these new servers have joined."""
+        before = first(FILE, dict.fromkeys("abcd", "disk"))
+        servers = {id: {"ip": f"10.0.1.{n}", "port": 2200} for n, id in enumerate("ef", 1)}
+        servers |= {id: FILE["servers"][id] for id in "ab"}
+        revision = with_file(before, encode(before), FILE | {"servers": servers})
+        revision = replace(revision, members=revision.members | dict.fromkeys(joined, "disk"))
+        page = LedgerPage("disk", revision.number, encode(revision))
+        ledger = Ledger(page, lambda content: None, lambda work: succeed(work()), lambda: 0.0)
+        roster = Roster("a", [*revision.members], 2, {})
+        for id in ("b", *joined):
+            number = revision.number + (id not in behind)
+            record = Record(id, 1, 1, Status.ACTIVE, 1, 1, b"digest", revision=number)
+            roster.merge((Update(id, record, b""),), id)
+        for id in "cd":
+            roster.accuse(id, 0, "ab")
+        return next_step(revision, page.document, Attendance("a", ledger, roster))
+
+    def test_half_is_not_enough(self):
+        """No member leaves until a majority of the wanted servers runs the revision."""
+        assert_that(self.step(), none())
+        assert_that(self.step("e", behind="e"), none())
+
+    def test_majority(self):
+        """Then they leave one at a time."""
+        assert_that([*self.step("e")().leaving], equal_to(["d"]))

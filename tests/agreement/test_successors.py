@@ -11,7 +11,9 @@ from flip.agreement.revision import encode, first
 from flip.agreement.successors import with_member, with_shares
 
 DATA = [f"d{n}" for n in range(12)]
-SERVERS = {id: {"ip": f"10.0.0.{n}", "systems": ["web"]} for n, id in enumerate("abcd", 1)}
+SERVERS = {
+    id: {"ip": f"10.0.0.{n}", "port": 2200, "systems": ["web"]} for n, id in enumerate("abcd", 1)
+}
 FILE = {
     "key": "secret",
     "servers": SERVERS,

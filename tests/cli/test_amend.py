@@ -51,10 +51,10 @@ class AmendTests(SynchronousTestCase):
             if self.overtaking:
                 self.overtaking -= 1
                 self.file["cluster"]["system"]["ip"]["data"].append(f"o{self.overtaking}")
-        else:
-            self.asked.append(request["file"])
-            if self.dies:
-                raise ControlUnavailable("(it ended just now)")
+            return known | {"outcome": "not asked"}
+        self.asked.append(request["file"])
+        if self.dies:
+            raise ControlUnavailable("(it ended just now)")
         return known | self.outcome
 
     @property

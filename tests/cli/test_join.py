@@ -159,9 +159,9 @@ class InviteTests(CommandCase):
             return {"revision": self.revision, "file": self.file, "former": None}
         if command == "status":
             return {"witness": self.witness}
-        outcome = "in force" if request["file"] == self.file else "decided"
+        outcome = "in force" if request["file"] == self.file else "not asked"
         if not request.get("dry"):
-            self.file = request["file"]
+            self.file, outcome = request["file"], "decided"
         return {"changes": [], "moves": [], "revision": self.revision, "outcome": outcome}
 
     def invite(self, *words: str) -> int:

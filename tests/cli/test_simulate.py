@@ -224,7 +224,7 @@ class OneRunTests(SimulateCase):
         self.description = self.addresses()
         addresses = self.write()
         for kind, cls in KINDS.items():
-            if "guard" not in kind and kind != "apply" and cls.can_happen:
+            if "guard" not in kind and kind != "apply" and cls.offered:
                 self.out.truncate(0)
                 config = addresses if kind in OF_ADDRESSES else FILE
                 options = f"--{kind}", cls.example, "--duration", "130"

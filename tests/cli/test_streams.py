@@ -28,7 +28,7 @@ class EscapingTests(CommandCase):
         """Each change stays on one line, even if a data point contains a newline."""
         name = f"{RAW}\n"
         move = {"system": "ip", "source": "a", "target": "b", "datum": name}
-        answer = {"outcome": "dry", "changes": [name], "doubts": [name], "moves": [move]}
+        answer = {"outcome": "not asked", "changes": [name], "doubts": [name], "moves": [move]}
         self.ask(answer, "diff", self.write())
         self.assert_escaped(self.out)
         assert_that(self.out.getvalue().count("\n"), equal_to(3))

@@ -205,10 +205,10 @@ class LoopTests(AgreementCase):
         away: list[bool] = []
         found: set[tuple[bool, int]] = set()
 
-        def elsewhere(work: Callable[[], Any]) -> Deferred[Any]:
+        def elsewhere(work: Callable[..., Any], *args: Any) -> Deferred[Any]:
             away.append(True)
             try:
-                return maybeDeferred(work)
+                return maybeDeferred(work, *args)
             finally:
                 away.pop()
 
@@ -587,6 +587,21 @@ class ExclusiveTests(AgreementCase):
         world.heal()
         world.run(40)
         assert_that(sum(map(len, holdings(world).values())), equal_to(4))
+
+    def test_every_disk_lost(self):
+        """A revision that has outlived all of its votes starts a new era."""
+        world = self.running(self.exclusive(3))
+        self.decided(world, self.apply(world, "n0", self.exclusive(3) | {"ping_timeout": 1400}))
+        world.cut(("n0",), ("n1", "n2"))
+        for id in ("n1", "n2", "n0"):
+            world[id].reboot()
+            world[id].lose_disk()
+            world[id].start()
+            world.run(0.3)  # enough to learn the revision, but not to get a vote
+        world.heal()
+        world.run(40)
+        assert_that(sum(map(len, holdings(world).values())), equal_to(4))
+        assert_that(self.agreement(world, "n0").number, greater_than(ERA - 1))
 
     def test_dead_owner(self) -> None:
         """A server that died with data is left out: what it was granted is over in time."""

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from flip.agreement.council import Ruling
 from flip.agreement.revision import Revision
 from flip.errors import CannotAgree
-from flip.simulation.agreed import SimulatedFile
+from flip.reconfiguration.reload import Reload
 from tests.cluster.case import larger
 from tests.cluster.test_agreement import AgreementCase
 from tests.cluster.test_confirm_down import confirm
@@ -28,10 +28,10 @@ class RefusalTests(AgreementCase):
         world = self.running(larger(3, 6))
         self.decided(world, self.apply(world, "n1", larger(3, 7)))
 
-        async def examine(host: SimulatedFile, revision: Revision) -> tuple[str, ...]:
+        async def examine(host: Reload, revision: Revision) -> tuple[str, ...]:
             return ("no such hook",)
 
-        self.patch(SimulatedFile, "examine", examine)
+        self.patch(Reload, "examine", examine)
         asked = self.apply(world, "n1", larger(3, 8))
         world.run(3)
         self.refused(asked, "n2: no such hook")

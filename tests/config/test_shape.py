@@ -171,7 +171,7 @@ class KeyTests(ConfigurationCase):
     def test_missing(self) -> None:
         """There is no cluster without one."""
         del self.description["key"]
-        assert_that(self.problems(), equal_to([f"key: missing; expected {KEYS}"]))
+        assert_that(self.problems(), equal_to([f'key: missing; expected {KEYS}, or "key_file"']))
 
 
 class NameTests(ConfigurationCase):

@@ -62,7 +62,7 @@ class ApplyTests(DaemonTestCase):
         cluster.system["data"].append(THREE)
         edited = str(cluster.write())
         told = cluster.flip("reload", "-c", edited, "--id", "flip1")
-        assert_that(told.stdout, contains_string("all servers go by that: revision 4"))
+        assert_that(told.stdout, contains_string("committed for all nodes: revision 4"))
         cluster.wait(lambda: self.revisions(cluster) == [4, 4, 4], 5, "all go by the edited file")
 
     def test_one_is_missing(self) -> None:

@@ -53,6 +53,14 @@ class SiteTests(ClusterTestCase):
         answer = get(site, "/v1/ready")
         assert_that((answer.code, answer.json), equal_to((200, {"ready": True})))
 
+    def test_not_ready_before_the_initial_sync(self):
+        """A quorum alone is not enough: every peer must have answered or timed out."""
+        world = self.cluster()
+        world.start("flip", "flip1")
+        world.await_touch("flip", 5)
+        assert_that(world["flip"].running_node.parts.membership.settled, equal_to(False))
+        assert_that(get(site_of(world, "flip"), "/v1/ready").code, equal_to(503))
+
     def test_health(self) -> None:
         """All is well, or it is said what is not."""
         world = self.story()

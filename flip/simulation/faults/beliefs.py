@@ -32,7 +32,7 @@ class Mistrust(NodeFault):
             if not names or not all(config.systems[name].exclusive for name in names):
                 yield f"{shown(node)} lists systems that are not exclusive, which rely on trust"
 
-    can_happen: ClassVar[bool] = False
+    offered: ClassVar[bool] = False
 
     def befall(self, machine: Machine) -> None:
         from flip.simulation.solitude import Alone  # and Twisted, of which the language has no need

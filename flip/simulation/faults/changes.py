@@ -1,8 +1,9 @@
-"""What administrators change: all nodes go by another file."""
+"""Changes to the configuration, made by an administrator."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import enum
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Self
 
@@ -14,19 +15,29 @@ if TYPE_CHECKING:
     from flip.simulation.world import World
 
 
+class Method(enum.Enum):
+    """How a change is made."""
+
+    APPLY = "flip apply on one node"
+    RELOAD = "deploy the file everywhere, and reload every node"
+    RESTART = "deploy the file everywhere, and restart every node"
+    DROP_KEY = "flip key --drop"
+
+
 @dataclass(frozen=True)
 class Apply(Fault):
-    """``flip reload`` on all nodes, with what docs/changing.md has one do before and after."""
+    """``flip apply`` on one node, repeated until it is committed."""
 
     kind: ClassVar[str] = "apply"
     form: ClassVar[str] = "FILE@TIME"
     example: ClassVar[str] = "changed.json@20"
     meaning: ClassVar[str] = (
-        "all nodes go by another configuration, one after the other within a second; servers"
-        " that it does not name are stopped first, new ones started last."
+        "the operator runs flip apply until it succeeds, starts the servers that it adds, and stops"
+        " those that it removes."
     )
 
     word: ClassVar[str] = "CHANGE"
+    method: ClassVar[Method | None] = Method.APPLY  # None: without consensus
 
     file: str
 
@@ -50,7 +61,54 @@ class Apply(Fault):
         return False
 
     def impose(self, world: World) -> None:
-        world.roll_out(self.file)
+        if self.method is None:
+            world.roll_out(self.file)
+        else:
+            world.change(self.method, self.file)
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         raise AssertionError("it has no end")
+
+
+@dataclass(frozen=True)
+class ReloadAll(Apply):
+    """The file is deployed on all hosts, and every node is reloaded."""
+
+    kind: ClassVar[str] = "reload"
+    method: ClassVar[Method | None] = Method.RELOAD
+    offered: ClassVar[bool] = False
+
+
+@dataclass(frozen=True)
+class Redeploy(Apply):
+    """The file is deployed on all hosts, and every node is restarted."""
+
+    kind: ClassVar[str] = "deploy"
+    method: ClassVar[Method | None] = Method.RESTART
+    offered: ClassVar[bool] = False
+
+
+@dataclass(frozen=True)
+class Rotate(Apply):
+    """``flip apply`` of a file with a new key, then ``flip key --drop``."""
+
+    kind: ClassVar[str] = "rotate"
+    offered: ClassVar[bool] = False
+
+    def impose(self, world: World) -> None:
+        super().impose(world)
+        world.change(Method.DROP_KEY)
+
+
+@dataclass(frozen=True)
+class FileByFile(Apply):
+    """A local reload of each node, as in a cluster that cannot commit a first revision."""
+
+    kind: ClassVar[str] = "rollout"
+    method: ClassVar[Method | None] = None
+    offered: ClassVar[bool] = False
+
+
+def need_consensus(faults: Iterable[Fault]) -> bool:
+    """Return whether any of these faults is a change through consensus."""
+    return any(isinstance(fault, Apply) and fault.method is not None for fault in faults)

@@ -24,7 +24,7 @@ class Fault(ABC):
     :cvar form: the rest of its text, as a pattern.
     :cvar example: the rest of a text that can be read.
     :cvar meaning: what breaks.
-    :cvar can_happen: whether it does, outside of tests of the safety rules.
+    :cvar offered: whether `flip simulate` has an option for it; the others are for schedules.
     :cvar word: what it is, in a story of what happened.
     """
 
@@ -32,7 +32,7 @@ class Fault(ABC):
     form: ClassVar[str]
     example: ClassVar[str]
     meaning: ClassVar[str]
-    can_happen: ClassVar[bool] = True
+    offered: ClassVar[bool] = True
     word: ClassVar[str] = "FAULT"
 
     span: Span

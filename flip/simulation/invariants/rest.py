@@ -35,7 +35,7 @@ class Rest:
     def __init__(self, world: World, neighbours: Neighbours) -> None:
         self._world = world
         self._neighbours = neighbours
-        self._plans: dict[tuple[tuple[str, tuple[str, ...]], ...], Plan] = {}
+        self._plans: dict[object, Plan] = {}
 
     def reached(self) -> bool:
         """Whether nothing is left to say; asked after every step, so it gives up early."""
@@ -77,9 +77,9 @@ class Rest:
             standings = {id: machines[id].standing(name) for id in servers}
             chosen = candidates(standings, system.all_unfit).servers
             unavailable.append((name, tuple(id for id in servers if id not in chosen)))
-        key = tuple(unavailable)
+        key = base.digest, tuple(unavailable)
         if key not in self._plans:
-            self._plans[key] = plan(base, dict(key))
+            self._plans[key] = plan(base, dict(unavailable))
         return self._plans[key]
 
     def _astray(self, division: Plan) -> Iterator[str]:
@@ -121,7 +121,8 @@ class Patience:
         if world.now < self._looked + PACE:
             return False
         self._looked = world.now
-        if any(next(_pending(one), None) for one in world.machines.values() if one.node):
+        pending = (next(_pending(one), None) for one in world.machines.values() if one.node)
+        if world.administered or any(pending):
             self._waited = world.now
         systems = world.base.systems.values()
         lease = max((kept(system.lease) for system in systems if system.exclusive), default=0.0)

@@ -33,7 +33,8 @@ class Served(Invariant):
     The time begins anew after what nobody can help: packets are lost, or late ones still arrive
     (those of a dead holder renew its grants); a hook of the system fails or hangs, or waits for
     another try; a voter has to be silent, or cannot write, a guard stands still, or a member takes
-    all others for dead; somebody runs another configuration than the world's (R7).
+    all others for dead; somebody runs another configuration than the world's (R7); a
+    fence blocks the system.
     """
 
     def __init__(self, world: World, truth: Truth) -> None:
@@ -54,6 +55,11 @@ class Served(Invariant):
         """It has to be served by the new configuration, in the time that this takes."""
         self._go_by()
         self._since.clear()
+
+    def process_changed(self, machine: Machine) -> None:
+        """A restart between two looks interrupts the quorum as well."""
+        if machine.node is None:
+            self._since.clear()
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Keep since when it runs."""
@@ -126,7 +132,7 @@ class Served(Invariant):
         servers = [one for one in side if system.name in one.config.me.systems]
         if any(self._hindered(machine, system) for machine in servers):
             return False
-        if system.exclusive and any(map(_cannot_vote, side)):
+        if system.fenced or (system.exclusive and any(map(_cannot_vote, side))):
             return False
         return any(
             machine.standing(system.name) is Standing.FIT

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import copy
 import random
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -19,6 +20,7 @@ from flip.simulation.schedules.schedule import Schedule
 MOST = 3  # changes
 CALM = 0.4  # of the schedules: hardly anything else happens
 STALE = 0.2  # of the changes: nobody thinks of `config_version`
+DISASTERS = 0.08  # of the schedules with consensus: half of the servers or more are confirmed down
 TRIES = 20  # until a change is found that a cluster can take
 AFTER = 1.5  # seconds from the last change to the end of the faults, at least
 SPARE = "eth1"  # the other interface of every machine
@@ -27,8 +29,14 @@ OTHER = "t"  # the system that comes and goes
 Settings = dict[str, Any]
 
 
-def changing(rng: random.Random, schedule: Schedule) -> Schedule:
-    """The same schedule with some changes; of what befalls it not all may be left."""
+def changing(rng: random.Random, schedule: Schedule, *, consensus: bool = False) -> Schedule:
+    """Add changes to a schedule, and drop the faults that would not fit them.
+
+    :param consensus: make them by commands, reloads and restarts instead of file by file.
+    """
+    ordinary = not _system(dict(schedule.config)).get("exclusive")
+    if consensus and ordinary and rng.random() < 2 * DISASTERS:
+        return _disaster(rng, schedule)
     faults = schedule.faults
     if rng.random() < CALM:
         faults = faults[: rng.randint(0, 2)]
@@ -36,15 +44,44 @@ def changing(rng: random.Random, schedule: Schedule) -> Schedule:
     files: dict[str, Settings] = {}
     description, config = copy.deepcopy(dict(schedule.config)), configured(schedule.config)
     for at in moments[: rng.randint(1, MOST)]:
-        found = _change(rng, description, config)
+        found = _change(rng, description, config, consensus)
         if found is not None:
             what, description, config = found
             name = f"{len(files) + 1}-{what}"
             files[name] = description
-            faults = (*faults, f"apply {name}@{at}")
+            faults = (*faults, f"{_method(rng, what) if consensus else 'rollout'} {name}@{at}")
     duration = max(schedule.duration, round(moments[-1] + AFTER, 2))
     fitting = tuple(_bearable(faults, (schedule.config, *files.values())))
     return replace(schedule, faults=fitting, files=files, duration=duration)
+
+
+def _method(rng: random.Random, what: str) -> str:
+    if what == "key":
+        return "rotate"
+    return (
+        "apply"
+        if what == "server"
+        else rng.choice(("apply", "apply", "reload", "reload", "deploy"))
+    )
+
+
+def _disaster(rng: random.Random, schedule: Schedule) -> Schedule:
+    """Force a minority to continue alone, and sometimes the other half after it."""
+    first = copy.deepcopy(dict(schedule.config))
+    ids = rng.sample([*first["servers"]], len(first["servers"]))
+    left, lost = ",".join(ids[: len(ids) // 2]), ",".join(ids[len(ids) // 2 :])
+    versions = {}
+    for number in range(3):
+        first = copy.deepcopy(first)
+        _system(first)["data"].append(f"192.0.2.{60 + number}")
+        versions[f"{number + 1}-more"] = first
+    back = round(rng.uniform(15, 17), 2)
+    faults = ["apply 1-more@2", f"reboot {lost}@6-{back}", f"confirm-down {lost}@11"]
+    faults.append("apply 2-more@11.5")
+    if len(ids) % 2 == 0 and rng.random() < 0.7:
+        faults += [f"reboot {left}@14-{back + 12}", f"confirm-down {left}@{back + 6}"]
+        faults.append(f"apply 3-more@{back + 6.5}")
+    return replace(schedule, faults=tuple(faults), files=versions, duration=back + 13)
 
 
 def _bearable(faults: Iterable[str], descriptions: Iterable[Mapping[str, Any]]) -> Iterator[str]:
@@ -59,12 +96,13 @@ def _bearable(faults: Iterable[str], descriptions: Iterable[Mapping[str, Any]]) 
 
 
 def _change(
-    rng: random.Random, description: Settings, before: Config
+    rng: random.Random, description: Settings, before: Config, consensus: bool
 ) -> tuple[str, Settings, Config] | None:
     """What is changed, and to what; None where nothing was found that may follow."""
+    changes = CHANGES | BY_CONSENSUS if consensus else CHANGES
     for _ in range(TRIES):
-        changed, what = copy.deepcopy(description), rng.choice(list(CHANGES))
-        CHANGES[what](rng, changed)
+        changed, what = copy.deepcopy(description), rng.choice(list(changes))
+        changes[what](rng, changed)
         if changed == description:
             continue
         if rng.random() >= STALE:
@@ -73,7 +111,7 @@ def _change(
             after = configured(changed)
         except ConfigError:
             continue  # settings that do not go together
-        if next(obstacles(before, after), None) is None:
+        if what == "key" or next(obstacles(before, after), None) is None:
             return what, changed, after
     return None
 
@@ -205,6 +243,19 @@ def _server(rng: random.Random, description: Settings) -> None:
         servers[f"n{number}"]["systems"] = ["s"]
 
 
+def _key(rng: random.Random, description: Settings) -> None:
+    description["key"] = base64.b64encode(rng.randbytes(32)).decode()
+
+
+def _regroup(rng: random.Random, description: Settings) -> None:
+    """Give a data point a different ID, which makes it a different one with the same resource."""
+    data = _system(description)["data"]
+    number = rng.randrange(len(data))
+    # A simulated host maps an address to one data point only.
+    if isinstance(data[number], str) and "provider" not in _system(description):
+        data[number] = {"id": f"group{rng.randrange(1000)}", "members": [data[number]]}
+
+
 CHANGES: dict[str, Callable[[random.Random, Settings], None]] = {
     "more": _more,
     "front": _in_front,
@@ -219,3 +270,4 @@ CHANGES: dict[str, Callable[[random.Random, Settings], None]] = {
     "system": _other,
     "server": _server,
 }
+BY_CONSENSUS = {"key": _key, "regroup": _regroup}

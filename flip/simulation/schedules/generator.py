@@ -26,13 +26,15 @@ HURRIES = 0.15  # of the schedules of ordinary systems: minds change while claim
 SLOW_GUARDS = 0.3  # of the schedules where guards run hooks: some get no processor for long
 CROWDS = 0.05  # of the schedules of addresses: there are hundreds
 CHANGING = 1_000_000  # the first seed of those with changes: the others keep their histories
+CONSENSUS = 2_000_000  # the first seed of those whose changes go through consensus
 SIEGES = 0.4  # of the schedules of exclusive systems: the part aimed at their grants
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
     """The schedule of a seed; every other one is of an exclusive system.
 
-    From seed `CHANGING` on the configuration changes as well.
+    From seed `CHANGING` on the configuration changes as well: file by file, or from seed
+    `CONSENSUS` on by consensus.
 
     :param servers: of the cluster; two to five if it is for chance to say.
     """
@@ -44,7 +46,7 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
         schedule = replace(schedule, config=crowded(schedule.config))
     if seed < CHANGING:
         return schedule
-    changed = changing(random.Random(f"{seed} changes"), schedule)
+    changed = changing(random.Random(f"{seed} changes"), schedule, consensus=seed >= CONSENSUS)
     return replace(changed, faults=tuple(sorted(changed.faults, key=_begin)))
 
 

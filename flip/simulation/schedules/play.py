@@ -73,7 +73,7 @@ def play(schedule: Schedule, watch: Callable[[World], object] = lambda world: No
         a node logged an error that it did not expect.
     :raises BadFault: it contains a fault that cannot be read.
     """
-    world = World(schedule.config, schedule.seed, schedule.files)
+    world = schedule.world()
     invariants = Invariants(world)
     failures: list[Failure] = []
     with overheard(failures):

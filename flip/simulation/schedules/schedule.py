@@ -11,7 +11,9 @@ from typing import Any, Self
 
 from flip.errors import BadSchedule
 from flip.simulation.faults import Fault, read
+from flip.simulation.faults.changes import need_consensus
 from flip.simulation.faults.notation import LONGEST
+from flip.simulation.world import World
 
 
 @dataclass(frozen=True)
@@ -25,6 +27,7 @@ class Schedule:
     :ivar description: what it shows, and why that went wrong once.
     :ivar rule: the rule without which it ends in a violation; None when nobody knows.
     :ivar files: other configurations, by the name that a fault `apply` has for them.
+    :ivar homes: the committed placement, where it differs from that of the file alone.
     """
 
     config: Mapping[str, Any]
@@ -34,6 +37,16 @@ class Schedule:
     description: str = ""
     rule: str | None = None
     files: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    homes: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+
+    def world(self) -> World:
+        """Return the cluster, with no process started."""
+        world = World(self.config, self.seed, self.files)
+        if self.homes:
+            world.found(self.homes)
+        elif need_consensus(self.parsed):
+            world.agree(self.config)
+        return world
 
     @cached_property
     def parsed(self) -> tuple[Fault, ...]:

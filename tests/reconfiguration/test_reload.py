@@ -1,11 +1,10 @@
-"""Tests for `flip.reload`: a file in force at once, or not at all."""
+"""Tests for `flip.reconfiguration.reload`: a file in force at once, or not at all."""
 
 from __future__ import annotations
 
 import copy
 import json
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 from hamcrest import (
@@ -13,9 +12,7 @@ from hamcrest import (
     contains_string,
     empty,
     equal_to,
-    has_entries,
     has_items,
-    none,
     not_,
 )
 from twisted.internet.defer import Deferred, maybeDeferred
@@ -23,9 +20,8 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from flip.agreement.loaded import Loaded, read
 from flip.agreement.revision import first, shared
 from flip.errors import CannotListen, ConfigError
-from flip.reload import Reload
+from flip.reconfiguration.reload import Reload
 from flip.simulation.world import World
-from tests.alarms import Alarms
 from tests.cluster.case import ClusterTestCase, system
 
 
@@ -43,7 +39,6 @@ class ReloadTests(ClusterTestCase):
         self.description["state_dir"] = "/nowhere"
         self.switched: list[Loaded] = []
         self.refusal: Exception | None = None
-        self.alarms = Alarms()
 
     def write(self, **changes: Any) -> None:
         self.path.write_text(json.dumps(self.description | changes))
@@ -62,21 +57,6 @@ class ReloadTests(ClusterTestCase):
             self.switch,
         )
 
-    def agreed(self, *files: Any) -> Reload:
-        """The node goes by a revision; these files were in force so far, the last one is now."""
-        path, alarms = str(self.path), self.alarms
-        known = [shared(file) for file in files]
-        parts: Any = SimpleNamespace(
-            agreement=SimpleNamespace(number=3, revision=None, was_in_force=known.__contains__),
-            alarms=alarms,
-        )
-        loaded = read(path, "flip1")._replace(shared=known[-1])
-        return Reload(loaded, lambda: parts, maybeDeferred, self.switch)
-
-    def edit(self, reload: Reload) -> Any:
-        """What somebody wants of all servers."""
-        return self.successResultOf(Deferred.fromCoroutine(reload.edit()))
-
     def test_first(self) -> None:
         """The first revision is refused where another file runs."""
         self.begin()
@@ -85,43 +65,11 @@ class ReloadTests(ClusterTestCase):
             examined = self.reload.examine(first(file, dict.fromkeys(file["servers"], "")))
             assert_that(self.successResultOf(Deferred.fromCoroutine(examined)), found)
 
-    def test_edited(self) -> None:
-        """An edit is for all servers; a file that was in force before is only an old one."""
-        self.write()
-        reload = self.agreed(self.description, self.description | {"ping_timeout": 900})
-        assert_that(self.edit(reload), none())
-        self.write(ping_timeout=900)
-        assert_that(self.edit(reload), none())
-        self.write(ping_timeout=950)
-        assert_that(self.edit(reload), has_entries(ping_timeout=950))
-
-    def test_edited_before_the_start(self) -> None:
-        """Nobody asks for that any more: no signal has all servers go by it, an alarm tells."""
-        self.write(ping_timeout=900)
-        reload = self.agreed(self.description)
-        assert_that(self.edit(reload), none())
-        reload.compare()
-        assert_that(
-            self.alarms, has_entries("config-uncommitted", contains_string("never in force"))
-        )
-
-    def test_state_directory(self) -> None:
-        """It is in use until the end of the process, whoever says what all share."""
-        self.write()
-        reload = self.agreed(self.description)
+    def test_state_directory(self):
+        """It stays in use until the process ends."""
+        self.begin()
         self.write(state_dir="/elsewhere")
-        refusal = self.failureResultOf(reload.reload(), ConfigError)
-        assert_that(str(refusal.value), contains_string("until it is restarted"))
-
-    def test_unheeded(self) -> None:
-        """Who reloads hears why the others do not go by the file."""
-        self.write(ping_timeout=900)
-        edited = self.description | {"ping_timeout": 900}
-        assert_that(self.agreed(self.description, edited).unheeded(), empty())
-        told = self.agreed(edited, self.description).unheeded()
-        assert_that(told, has_items(contains_string("an earlier state")))
-        told = self.agreed(self.description).unheeded()
-        assert_that(told, has_items(contains_string("never in force")))
+        assert_that(self.refused(), contains_string("until it is restarted"))
 
     async def switch(self, loaded: Loaded) -> None:
         if self.refusal is not None:
@@ -196,40 +144,28 @@ class ReloadTests(ClusterTestCase):
         self.write(servers=self.description["servers"] | server)
         assert_that(self.refused(), contains_string("flip goes by yet another configuration"))
 
-    def hold_up(self) -> list[Deferred[Any]]:
-        """Whatever takes long waits from now on; each goes on when its Deferred fires."""
-        waiting: list[Deferred[Any]] = []
+    def test_revision_does_not_read_the_file(self):
+        """Node-local settings change only when the node is reloaded."""
+        self.begin()
+        self.write(log_level="debug")
+        revision = first(shared(self.description), dict.fromkeys(self.description["servers"], ""))
+        self.successResultOf(Deferred.fromCoroutine(self.reload.follow(revision)))
+        assert_that(self.switched[-1].config.log_level, equal_to("info"))
 
-        def elsewhere(work: Any, *args: object) -> Deferred[Any]:
+    def test_two_at_once(self):
+        """Concurrent requests are served one after the other."""
+        self.begin()
+        waiting = []
+
+        def elsewhere(work, *args):
             waiting.append(Deferred())
             return waiting[-1].addCallback(lambda _: work(*args))
 
         self.reload.elsewhere = elsewhere
-        return waiting
-
-    def test_revision_meanwhile(self) -> None:
-        """A revision never brings back what the file said before it was edited, and reloaded."""
-        self.begin()
-        waiting = self.hold_up()
-        revision = first(shared(self.description), dict.fromkeys(self.description["servers"], ""))
-        reloaded = self.reload.reload()
-        followed = Deferred.fromCoroutine(self.reload.follow(revision))
-        assert_that(len(waiting), equal_to(1))
-        self.write(log_level="debug")
-        for one in waiting:  # the second begins when the first has ended
-            one.callback(None)
-        assert_that(self.successResultOf(reloaded), equal_to(["log_level: changed"]))
-        self.successResultOf(followed)
-        assert_that(self.switched[-1].config.log_level, equal_to("debug"))
-
-    def test_two_at_once(self) -> None:
-        """Two who ask at once are served one after the other."""
-        self.begin()
-        waiting = self.hold_up()
-        self.write(ping_timeout=700)
-        first, second = self.reload.reload(), self.reload.reload()
+        file = self.description | {"ping_timeout": 700}
+        one, other = self.reload.take(file), self.reload.take(file)
         assert_that(len(waiting), equal_to(1))
         waiting[0].callback(None)
-        assert_that(self.successResultOf(first), equal_to(["ping_timeout: changed"]))
+        assert_that(self.successResultOf(one), equal_to(["ping_timeout: changed"]))
         waiting[1].callback(None)
-        assert_that(self.successResultOf(second), empty())
+        assert_that(self.successResultOf(other), empty())

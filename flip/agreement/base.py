@@ -1,0 +1,32 @@
+"""The base of a reload: the cluster-wide settings of the file as this node last accepted it."""
+
+from __future__ import annotations
+
+import msgspec
+
+from flip.agreement.divergence import has_diverged
+from flip.agreement.ledger import LedgerPage
+from flip.agreement.revision import Values, decode, file_digest
+from flip.config.canonical import equivalent
+
+
+def base_of(page: LedgerPage) -> Values | None:
+    """Return the stored base, or None if it is unknown."""
+    return msgspec.json.decode(page.base, type=dict) if page.base else None
+
+
+def carried_over(page: LedgerPage, document: bytes) -> bytes:
+    """Return the base that remains valid when `document` replaces the committed revision.
+
+    A base stands for edits that the cluster has committed. That does not hold for the file with
+    which a node started after losing its state, nor for edits that a divergence has discarded.
+    """
+    if page.number and not has_diverged(page.document, document):
+        return page.base
+    base = base_of(page)
+    if base is None:
+        return b""
+    if page.number:
+        return page.base if file_digest(base) in decode(document).files else b""
+    founded = page.proposal and "cluster" in base and equivalent(base, decode(page.proposal).file)
+    return page.base if founded else b""

@@ -1,0 +1,99 @@
+"""The committed placement for `flip plan` and `flip simulate`, from a local state directory."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from flip.agreement.base import base_of
+from flip.agreement.ledger import AGREEMENT, LedgerPage
+from flip.agreement.loaded import stored
+from flip.agreement.revision import Revision, Values, decode, encode, local, shared
+from flip.agreement.successors import with_file
+from flip.cli.running import files_here
+from flip.config import Config
+from flip.config.build import agreed, layout
+from flip.config.canonical import equivalent
+from flip.config.document import Document
+from flip.config.loading import OWNERS_ONLY, assemble, locate, read_document
+from flip.config.merge import merge
+from flip.errors import ConfigError
+
+FILE_ALONE = "computed from the file alone"
+
+
+class PlacedCluster(NamedTuple):
+    """A configuration with its placement.
+
+    :ivar file: the settings that `config` was built from.
+    :ivar source: says which configuration and placement these are.
+    """
+
+    config: Config
+    file: Values
+    source: str
+
+
+def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
+    """Combine a file with the revision of a node on this host that is in the same cluster."""
+    for id, page, own in _local_nodes(path, file):
+        revision = decode(page.document)
+        servers = layout(revision.file).servers
+        if not any(
+            name in servers and servers[name].ip == one.ip for name, one in config.servers.items()
+        ):
+            continue
+        wanted, how = _wanted(shared(file), page, revision, own=own)
+        with suppress(ConfigError):  # the edits do not fit the committed configuration
+            assemble(path, wanted, id=next(iter(wanted["servers"])))
+            if wanted is not revision.file:
+                revision = with_file(revision, encode(revision), wanted)
+            return _cluster(path, file, revision, f"revision {page.number} as {id} has it{how}")
+    return PlacedCluster(config, file, f"{FILE_ALONE}; no local node has a revision")
+
+
+def _wanted(file: Values, page: LedgerPage, revision: Revision, *, own: bool) -> tuple[Values, str]:
+    """Return the settings that a file stands for, and a phrase that says why."""
+    base = base_of(page)
+    if equivalent(file, revision.file):
+        return revision.file, ""
+    if (base is None and own) or (base is not None and equivalent(file, base)):
+        return revision.file, ", not the file, which differs"
+    if own and base is not None and "cluster" in base:
+        merged = merge(base, file, revision.file)
+        if not merged.conflicts:
+            return merged.file, ", with the file's edits as 'flip reload' would commit them"
+    return file, ", changed as 'flip apply' of this file would change it"
+
+
+def _cluster(path: str, file: Values, revision: Revision, source: str) -> PlacedCluster:
+    settings = revision.cluster_settings()
+    # A witness is node-local, but decides the quorum.
+    settings |= {name: value for name, value in local(file).items() if name == "witness"}
+    config = assemble(path, settings, id=next(iter(settings["servers"])))
+    return PlacedCluster(agreed(config, revision.number, revision.homes), settings, source)
+
+
+def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, LedgerPage, bool]]:
+    """Yield the ID and state of each node here that has a revision, and whether `path` is its."""
+    running = files_here()
+    candidates = [(id, path, Document(dict(file), (), OWNERS_ONLY)) for id in file["servers"]]
+    for id, theirs in running.items():
+        with suppress(ConfigError):
+            candidates.append((id, theirs, read_document(theirs)))
+    # A running node has the latest revision.
+    for id, theirs, document in sorted(candidates, key=lambda one: one[0] not in running):
+        located = locate(theirs, document, id)
+        if located is None or not os.path.lexists(located[1].state_dir / AGREEMENT):
+            continue
+        try:
+            page = stored(theirs, located[1].state_dir, str)
+        except ConfigError as error:
+            print(f"warning: {error.problems[0].message}", file=sys.stderr)
+            continue
+        if page.number:
+            yield id, page, id in running and Path(running[id]).resolve() == Path(path).resolve()

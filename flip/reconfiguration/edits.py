@@ -1,0 +1,203 @@
+"""The rule for a node's file: a reload submits the edits since the base, and nothing else."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from flip.agreement.agreement import Agreement
+from flip.agreement.base import base_of
+from flip.agreement.host import HostAccess
+from flip.agreement.ledger import LedgerPage
+from flip.agreement.loaded import configure
+from flip.agreement.proposer import Ruling
+from flip.agreement.revision import Values, decode, file_digest, shared
+from flip.config.canonical import equivalent
+from flip.config.merge import merge
+from flip.config.places import place
+from flip.config.succession import differences, own_obstacles
+from flip.errors import (
+    CannotAgree,
+    ConfigError,
+    EditConflict,
+    FlipError,
+    NoFirstRevision,
+    OutcomeUnknown,
+)
+from flip.log import Logger, few
+from flip.reconfiguration.proposing import IN_FORCE, OVERTAKEN, Answer, Proposing, refusal
+from flip.reconfiguration.reload import Reload
+
+LISTED = 10  # differences or conflicts in one message
+RESOLVE = (
+    "Bring the file up to date with 'flip config', or make the cluster match it with 'flip apply"
+    " FILE'."
+)
+
+_log = Logger()
+
+
+class FileEdits:
+    """Commits the edits in a node's file."""
+
+    def __init__(self, node: Reload, proposing: Proposing) -> None:
+        self._node = node
+        self._proposing = proposing
+
+    @property
+    def _agreement(self) -> Agreement:
+        return self._proposing.agreement
+
+    async def reload(self, file: Values) -> list[str]:
+        """Commit the cluster-wide edits in a valid file, then activate its node-local settings.
+
+        :returns: the lines of a report.
+        :raises FlipError: the edits were not committed, and nothing has changed.
+        """
+        node, agreement, wanted = self._node, self._agreement, shared(file)
+        with node.staging(file):
+            if problems := [*own_obstacles(node.loaded.config, await node.parse(file))]:
+                raise ConfigError(node.host.path, tuple(one.problem for one in problems))
+            try:
+                report = await self.commit(wanted)
+            except NoFirstRevision as error:
+                return await self._reload_locally(file, error)
+            try:
+                local = await node.take(file)
+            except FlipError as error:
+                if report:
+                    raise CannotAgree(f"Only its cluster-wide part was. {error}") from error
+                raise
+        if not agreement.number:
+            await agreement.accept(wanted)
+        return [*report, *(change for change in local if change not in report)]
+
+    async def commit(self, wanted: Values, *, overrule: bool = False) -> list[str]:
+        """Commit the edits in a file's cluster-wide settings, and make these the base.
+
+        :param overrule: let the edits win conflicts.
+        :returns: the lines of a report; none if the file has no edits.
+        :raises FlipError: they were not committed.
+        """
+        agreement = self._agreement
+        if "cluster" not in self._node.shared:
+            return []  # a node that is still joining has nothing to change but its own file
+        if await self._node.elsewhere(_is_unedited, agreement.base, wanted):
+            return []
+        if not agreement.number:
+            await agreement.confirm()  # a node that has lost its state learns the revision here
+        try:
+            answer = await self._submit(wanted, overrule)
+        except EditConflict:
+            number = agreement.number  # the conflict may be with an outdated revision
+            await agreement.confirm()
+            if agreement.number == number:
+                raise
+            answer = await self._submit(wanted, overrule)
+        _check(answer)
+        await agreement.accept(wanted)
+        for change in answer["changes"]:
+            _log.info("committed from this node's file: {change}", change=change)
+        done = "already committed" if answer["outcome"] == IN_FORCE else "committed for all nodes"
+        warnings = [f"warning: {doubt}" for doubt in answer["doubts"]]
+        return [*answer["changes"], *warnings, f"{done}: revision {answer['revision']}"]
+
+    async def _submit(self, wanted: Values, overrule: bool) -> Answer:
+        def target(committed: Values) -> Values:
+            # The base is looked up late, because learning a revision can invalidate it.
+            result = edited(self._agreement.base, wanted, committed, overrule)
+            if result is not wanted and result is not committed:
+                _check_combination(self._node.host, result)
+            return result
+
+        return await self._proposing.submit(target)
+
+    async def _reload_locally(self, file: Values, why: NoFirstRevision) -> list[str]:
+        try:
+            outages = (await self._proposing.review(shared(file))).outages
+        except ConfigError:
+            outages = []  # `take` applies the rules for a local reload
+        if outages:
+            raise refusal(outages)
+        changes = await self._node.take(file)
+        if self._agreement.number:
+            raise CannotAgree("The first revision was committed in the meantime; reload again.")
+        await self._agreement.accept(shared(file))
+        text = f"applied to this node only; reload the other nodes as well. {why}"
+        _log.warn("the file was {text}", text=text)
+        return [*changes, text]
+
+
+class Comparison(NamedTuple):
+    """How a file relates to the base and to the committed revision.
+
+    :ivar outstanding: its edits that are not committed.
+    :ivar behind: all differences from it to the committed settings.
+    :ivar is_earlier: whether the base is unknown, and an earlier revision had this file.
+    """
+
+    outstanding: list[str]
+    behind: list[str]
+    is_base: bool
+    is_earlier: bool
+
+
+def compare(file: Values, page: LedgerPage) -> Comparison:
+    """Compare the cluster-wide settings of a valid file with a node's state; may block."""
+    base, revision = base_of(page), decode(page.document)
+    try:
+        outstanding = differences(revision.file, edited(base, file, revision.file))
+    except EditConflict as conflict:
+        outstanding = [*conflict.places]
+    behind = differences(file, revision.file) if "cluster" in file else []
+    is_earlier = base is None and file_digest(file) in revision.files
+    return Comparison(outstanding, behind, base == file, is_earlier)
+
+
+def _is_unedited(base: Values | None, wanted: Values) -> bool:
+    return base is not None and equivalent(base, wanted)
+
+
+def edited(
+    base: Values | None, wanted: Values, committed: Values, overrule: bool = False
+) -> Values:
+    """Return the committed settings with the edits between `base` and `wanted`.
+
+    :raises EditConflict: the cluster has changed the same values, or the base is unknown.
+    """
+    if base is not None and ("cluster" in base) == ("cluster" in wanted):
+        merged = merge(base, wanted, committed)
+        if merged.conflicts and not overrule:
+            lines = [f"  {conflict}" for conflict in merged.conflicts[:LISTED]]
+            places = tuple(place(conflict.path) for conflict in merged.conflicts)
+            raise EditConflict("\n".join(("", *lines, RESOLVE)), places)
+        return merged.file
+    found = differences(committed, wanted)
+    if not found:
+        return committed
+    lines = [f"  {one}" for one in found[:LISTED]]
+    unknown = "This node has no earlier version of the file, so any difference may be outdated:"
+    raise EditConflict("\n".join((unknown, *lines, RESOLVE)), tuple(found))
+
+
+def _check_combination(host: HostAccess, merged: Values) -> None:
+    """:raises EditConflict: the edits and the cluster's changes are invalid together."""
+    try:
+        configure(host, merged)
+    except ConfigError as error:
+        lines = [f"  {problem}" for problem in error.problems[:LISTED]]
+        places = tuple(problem.place for problem in error.problems)
+        raise EditConflict("\n".join(("Together they give:", *lines, RESOLVE)), places) from None
+
+
+def _check(answer: Answer) -> None:
+    """:raises CannotAgree: the answer of `Proposing.submit` says that nothing was committed."""
+    outcome = answer["outcome"]
+    if outcome in (IN_FORCE, Ruling.DECIDED.value):
+        return
+    if outcome == OVERTAKEN:
+        raise CannotAgree("Other changes kept coming first; reload again.")
+    complaints: Mapping[str, str] = answer["complaints"]
+    reasons = few([f"{id}: {complaints.get(id, 'no answer')}" for id in answer["missing"]])
+    error = OutcomeUnknown if outcome == Ruling.UNKNOWN.value else CannotAgree
+    raise error(f"There is no quorum ({reasons or 'concurrent changes'}); reload again later.")

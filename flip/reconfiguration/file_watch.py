@@ -1,0 +1,267 @@
+"""Tracks whether a node's file is in effect, and commits a file that all nodes restarted with."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.interfaces import IDelayedCall
+
+from flip.agreement.agreement import Agreement
+from flip.agreement.revision import Values, fingerprint, local, shared
+from flip.alarms import AlarmCode
+from flip.control.parts import NodeParts
+from flip.errors import ConfigError, EditConflict, FlipError, NoFirstRevision
+from flip.exclusive.lease import majority
+from flip.log import Logger, few
+from flip.reconfiguration.edits import Comparison, FileEdits, compare
+from flip.reconfiguration.proposing import Proposing
+from flip.reconfiguration.reload import Reload
+
+PAUSE = 1.0  # seconds between two looks while something is outstanding
+SLOW_PAUSE = 3.0  # while the file merely differs from the committed configuration
+RETRY = 10.0  # seconds before a refused commit is tried again
+LISTED = 3  # differences in an alarm or a note
+
+_log = Logger()
+
+
+class FileWatch:
+    """The entry point for reloads, and the source of alarms and notes about the file.
+
+    It is idle while the file matches the committed configuration. It never submits an edit on its
+    own unless every node was restarted with it.
+
+    :param running: returns the node's parts.
+    """
+
+    def __init__(
+        self, running: Callable[[], NodeParts], node: Reload, proposing: Proposing
+    ) -> None:
+        self._running = running
+        self._node = node
+        self._proposing = proposing
+        self._edits = FileEdits(node, proposing)
+        self._lock = DeferredLock()
+        self._timer: IDelayedCall | None = None
+        self._stopped = False
+        self._requested = False  # a start or reload has asked for a file that is not in effect
+        self._reason = ""  # why the last attempt failed
+        self._retry_at = 0.0
+        self._compared: tuple[object, Comparison] | None = None
+        self._replaced = ""  # the fingerprint of the file before a local reload
+        self._laggard: str | None = None  # the last peer that had not restarted with the file
+        node.on_followed(lambda: self._schedule(0))
+
+    @property
+    def _agreement(self) -> Agreement:
+        return self._proposing.agreement
+
+    def start(self) -> None:
+        """Compare the file with which the node has started with the base."""
+        if self._running().agreement is None:
+            return
+        loaded, agreement = self._node.loaded, self._agreement
+        file, base = shared(loaded.file), agreement.base
+        if loaded.invalid is not None:
+            self._requested = True
+        elif not agreement.number:
+            if base != loaded.shared:
+                agreement.accept(loaded.shared)
+            self._requested = file != loaded.shared
+        elif "cluster" not in file or (base is None and agreement.was_accepted(file)):
+            if base != file:
+                agreement.accept(file)
+        else:
+            self._requested = base != file
+        if self._requested and loaded.invalid is None and base is not None:
+            self._node.pending = fingerprint(file)
+        self._schedule(0)
+
+    def stop(self) -> None:
+        """Stop looking at the file."""
+        self._stopped = True
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+
+    def reload(self) -> Deferred[list[str]]:
+        """Reload the file; fires with the lines of a report.
+
+        :raises FlipError: the file is not in effect.
+        """
+        return self._lock.run(lambda: Deferred.fromCoroutine(self._reload()))
+
+    async def _reload(self) -> list[str]:
+        if self._running().agreement is None:
+            return await self._node.reload()
+        before = self._node.fingerprint
+        try:
+            report = await self._edits.reload(await self._node.read())
+        except FlipError as error:
+            self._requested, self._reason = True, summary(error)
+            self._schedule(0)
+            raise
+        if not self._agreement.number and self._node.fingerprint != before:
+            self._replaced = before
+        self._settle()
+        self._schedule(0)
+        if self._agreement.number:
+            self._note((await self._compare(self._node.loaded.file)).behind)
+        behind = self._agreement.file_note
+        if not report:
+            _log.info("{path} says nothing new", path=self._node.host.path)
+        return [*report, behind] if behind else report
+
+    def _schedule(self, delay: float) -> None:
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+        if not self._stopped:
+            self._timer = self._running().clock.callLater(delay, self._begin_look)
+
+    def _begin_look(self) -> None:
+        looking = self._lock.run(lambda: Deferred.fromCoroutine(self._look()))
+        looking.addErrback(lambda failure: _log.failure("cannot compare the file", failure))
+
+    async def _look(self) -> None:
+        if self._stopped:
+            return
+        try:
+            if self._agreement.number:
+                again = await self._compare_with_revision()
+            else:
+                again = await self._compare_with_peers()
+        except ConfigError as error:
+            again = True
+            if self._requested:
+                self._alarm(f"cannot be used: {few(error.problems, LISTED)}")
+        if again and not (self._timer is not None and self._timer.active()):
+            self._schedule(PAUSE if self._requested else SLOW_PAUSE)
+
+    async def _compare_with_revision(self) -> bool:
+        """Advance the base if the file's edits are committed; return whether to look again."""
+        agreement, loaded = self._agreement, self._node.loaded
+        self._replaced = ""
+        self._running().alarms.set(AlarmCode.CONFIG_MISMATCH, None, "file")
+        if loaded.invalid is None and "cluster" not in loaded.file and not agreement.has_base:
+            await agreement.accept(shared(loaded.file))  # the file of an invitation has no edits
+        file = await self._node.read()
+        found, started_with_it = await self._compare(file), file == loaded.file
+        if not found.outstanding and not found.is_base:
+            # This node's revision may be outdated until it has heard from a quorum.
+            if not (self._running().membership.settled and agreement.attendance.is_latest()):
+                self._schedule(PAUSE)
+                return True
+            await agreement.accept(shared(file))
+        # Without a base, the file of an earlier revision is taken to be merely outdated.
+        if not found.outstanding or (found.is_earlier and not self._reason):
+            if self._requested and local(file) != local(loaded.file):
+                self._alarm("has node-local settings that are not active")
+                return True
+            self._settle()
+            self._note(found.behind)
+            return bool(found.behind)
+        if self._requested or (started_with_it and not agreement.has_base):
+            self._alarm(f"has edits that are not committed ({few(found.outstanding, LISTED)})")
+            if started_with_it and self._is_due() and await self._all_restarted(file):
+                await self._attempt(shared(file))
+        return True
+
+    async def _compare(self, file: Values) -> Comparison:
+        """Compare a file with the base and the revision, unless none of them has changed."""
+        page = self._agreement.page
+        inputs = file, page.base, page.document
+        if self._compared is None or self._compared[0] != inputs:
+            self._compared = inputs, await self._node.elsewhere(compare, shared(file), page)
+        return self._compared[1]
+
+    async def _compare_with_peers(self) -> bool:
+        """Before the first revision, compare with what the peers run; see `_look`."""
+        node, parts = self._node, self._running()
+        if self._requested and not node.pending:  # a reload has failed
+            if await node.read() == node.loaded.file:
+                self._settle()
+            else:
+                self._alarm("was not reloaded")
+        if not (node.pending or self._replaced):
+            return self._requested
+        answers = await self._agreement.poll(parts.membership.roster.others)
+        if self._agreement.number:
+            return True
+        if node.pending:
+            running, pending = node.fingerprint, node.pending
+            waiting = [
+                id
+                for id, one in answers.items()
+                if one.running == running and one.pending != pending
+            ]
+            if waiting or not self._is_due():
+                self._alarm(f"has edits that {few(waiting) or 'the cluster'} did not restart with")
+            else:
+                await self._attempt(shared(node.loaded.file))
+            return True
+        stale = [id for id, answer in answers.items() if answer.running == self._replaced]
+        message = f"{few(stale)} still runs the previous file" if stale else None
+        parts.alarms.set(AlarmCode.CONFIG_MISMATCH, message, "file")
+        if not stale and len(answers) == len(parts.membership.roster.others):
+            self._replaced = ""
+        return True
+
+    def _is_due(self) -> bool:
+        return bool(self._node.pending) and self._running().clock.seconds() >= self._retry_at
+
+    async def _all_restarted(self, file: Values) -> bool:
+        """Return whether every member that the file keeps has started with it uncommitted."""
+        agreement, parts = self._agreement, self._running()
+        revision = agreement.revision
+        if revision is None or not parts.membership.settled:
+            return False
+        members = [id for id in revision.members if id in file["servers"]]
+        if len(members) < majority(len(revision.members)) and len(revision.members) > 2:
+            return False
+        # One at a time, starting with the last that disagreed: usually one question is enough.
+        for id in sorted(members, key=lambda id: id != self._laggard):
+            answers = await agreement.poll([id] if agreement.attendance.present(id) else [])
+            if id not in answers or answers[id].pending != self._node.pending:
+                self._laggard = id
+                return False
+        return True
+
+    async def _attempt(self, file: Values) -> None:
+        """Commit the file with which all nodes have started."""
+        node, agreement = self._node, self._agreement
+        try:
+            try:
+                await self._edits.commit(file, overrule=True)
+            except (NoFirstRevision, ConfigError):
+                if agreement.number:
+                    raise
+                await node.take(node.loaded.file, restarting=True)
+                await agreement.accept(file)
+        except FlipError as error:
+            self._reason, self._retry_at = summary(error), self._running().clock.seconds() + RETRY
+        else:
+            self._settle()
+
+    def _settle(self) -> None:
+        self._requested, self._reason, self._node.pending = False, "", ""
+        self._running().alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
+
+    def _alarm(self, condition: str) -> None:
+        reason = f". Last attempt: {self._reason}" if self._reason else ""
+        message = f"{self._node.host.path} {condition}{reason}"
+        self._running().alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message)
+
+    def _note(self, behind: list[str]) -> None:
+        self._agreement.file_note = None
+        if behind:
+            self._agreement.file_note = (
+                f"{self._node.host.path} is behind the cluster ({few(behind, LISTED)});"
+                " 'flip config' prints the committed settings"
+            )
+
+
+def summary(error: FlipError) -> str:
+    """Describe a failed reload in one line, without configuration values, which may be secret."""
+    if isinstance(error, EditConflict):
+        return f"conflict at {few(error.places, LISTED)}; 'flip reload' shows the details"
+    return " ".join(str(error).split())

@@ -1,0 +1,97 @@
+"""What a new configuration would mean on this host. The functions may block."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from ipaddress import ip_address
+from typing import Any
+
+from flip.agreement.host import HostAccess
+from flip.config import Config, System
+from flip.config.places import Misfit, shown
+from flip.wire.messages import Unservable
+
+ADDRESS_HOOK = "ip_up"
+
+
+def connectivity(host: HostAccess, before: Config, after: Config) -> list[str]:
+    """Return the reasons why this node and its peers could not reach each other."""
+    found = [*_listening(host, before, after)]
+    for id, server in after.servers.items():
+        old = before.servers.get(id)
+        if id == after.id or old is None or old.ip == server.ip:
+            continue
+        error = host.route_error(server.ip)
+        if ip_address(server.ip).is_loopback and not ip_address(after.me.ip).is_loopback:
+            error = "a loopback address"
+        if error is not None:
+            message = f"this host cannot send to {server.ip} ({error})"
+            found.append(Misfit(("servers", id, "ip"), message))
+    return [str(one.problem) for one in found]
+
+
+def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[Misfit]:
+    old, new = before.me, after.me
+    # Behind NAT the host never had the address, so nothing can be concluded from it.
+    if new.ip != old.ip and host.has_address(old.ip) and not host.has_address(new.ip):
+        message = f"this host does not have the address {new.ip}; assign it first"
+        yield Misfit(("servers", after.id, "ip"), message)
+        return
+    was, will_be = before.bind or old.ip, after.bind or new.ip
+    collides_with_itself = new.port == old.port and (was == will_be or before.bind != after.bind)
+    error = None if collides_with_itself else host.bind_error(will_be, new.port)
+    if error is not None:
+        message = f"cannot listen on {will_be}, port {new.port} ({error})"
+        yield Misfit(("servers", after.id), message)
+
+
+def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list[Unservable]:
+    """Return the data points that depend on an interface which is missing or unusable."""
+    links = host.interfaces() if after.me.systems else None
+    if links is None:
+        return []
+
+    def problem(name: str) -> str | None:
+        reason = links.get(name, "does not exist")
+        return reason and f"interface {shown(name)} {reason}"
+
+    found = []
+    for name in after.me.systems:
+        system, former = after.systems[name], before.systems.get(name)
+        own = system.provider is not None or system.alive == ADDRESS_HOOK
+        # For other hooks, `interface` is a device only if its present value is one.
+        if own or (former is not None and any(one in links for one in interfaces_of(former))):
+            found += [
+                Unservable(name, one, why) for one in interfaces_of(system) if (why := problem(one))
+            ]
+        for route in system.addressing.companions if system.addressing is not None else ():
+            device = route.words.get("dev")
+            if device is not None and device not in links:
+                found.append(Unservable(name, "", f"a route's {problem(device)}"))
+    return found
+
+
+def interface_of(config: Mapping[str, Any]) -> str:
+    """Return the interface in a data point's `config`; empty if it has none."""
+    interface = config.get("interface")
+    return interface if isinstance(interface, str) else ""
+
+
+def interfaces_of(system: System) -> list[str]:
+    """Return the interfaces in the `config` of a system and of its data points."""
+    configs = (system.config, *(point.config for point in system.special.values()))
+    return sorted(filter(None, {*map(interface_of, configs)}))
+
+
+def decisive_checks(before: Config, after: Config) -> list[str]:
+    """Return the systems whose data points depend on a health check that has not passed yet."""
+    found = []
+    for name in after.me.systems:
+        system, former = after.systems[name], before.systems.get(name)
+        unchanged = former is not None and (former.check, former.all_unfit) == (
+            system.check,
+            system.all_unfit,
+        )
+        if system.check is not None and system.all_unfit == "release" and not unchanged:
+            found.append(name)
+    return found

@@ -1,0 +1,297 @@
+"""Switches a running node to a different configuration, completely or not at all."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred, DeferredLock
+
+from flip.agreement.host import HostAccess, LocalHost
+from flip.agreement.loaded import Loaded, build, committed, configure, resolve
+from flip.agreement.revision import Revision, Values, fingerprint, local
+from flip.agreement.voters import follows, untimely
+from flip.checks.prober import Prober
+from flip.config import Config
+from flip.config.canonical import equivalent
+from flip.config.document import Document
+from flip.config.places import Misfit
+from flip.config.succession import (
+    changes,
+    counts_otherwise,
+    moved_exclusive,
+    obstacles,
+    own_obstacles,
+)
+from flip.control.parts import NodeParts
+from flip.errors import CheckFailed, ConfigError
+from flip.exclusive.lease import kept
+from flip.log import Logger
+from flip.reconfiguration.inspection import connectivity, decisive_checks, unusable_interfaces
+from flip.wire.messages import CouncilAnswer, Unservable
+
+_log = Logger()
+
+
+class Reload:
+    """Owns the active configuration. Implements `flip.agreement.following.Configurable`.
+
+    Only `read` looks at the file, so a revision never activates node-local settings on its own.
+
+    :param running: returns the node's parts.
+    :ivar elsewhere: runs a function in a thread.
+    :param switch: activates a configuration, or raises and changes nothing.
+    :param prober: makes the health checks of a configuration.
+    :ivar pending: see `CouncilAnswer.pending`.
+    """
+
+    def __init__(
+        self,
+        loaded: Loaded,
+        running: Callable[[], NodeParts],
+        elsewhere: Callable[..., Deferred[Any]],
+        switch: Callable[[Loaded], Awaitable[None]],
+        host: HostAccess | None = None,
+        prober: Callable[[Loaded], Prober] | None = None,
+    ) -> None:
+        self.loaded = loaded
+        self.elsewhere = elsewhere
+        self.host = host or LocalHost(str(loaded.config.path))
+        self.pending = ""
+        self._running = running
+        self._switch = switch
+        self._prober = prober
+        self._valid: Document | None = None  # the last one that `read` has validated
+        self._staged: Values | None = None
+        self._fingerprint: tuple[Values | None, str] = None, ""
+        self._observers: list[Callable[[], object]] = []
+        self._lock = DeferredLock()
+
+    @property
+    def shared(self) -> Mapping[str, Any]:
+        """See `Configurable`."""
+        return self.loaded.shared
+
+    @property
+    def fingerprint(self) -> str:
+        """The fingerprint of `shared`."""
+        if self._fingerprint[0] is not self.shared:
+            self._fingerprint = self.shared, fingerprint(self.shared)
+        return self._fingerprint[1]
+
+    def on_followed(self, observer: Callable[[], object]) -> None:
+        """Call `observer` after each revision that this node has applied."""
+        self._observers.append(observer)
+
+    def annotate(self, answer: CouncilAnswer) -> CouncilAnswer:
+        """See `Configurable`."""
+        released = self.loaded.config.revision if self._has_released() else 0
+        return replace(answer, running=self.fingerprint, pending=self.pending, released=released)
+
+    def _has_released(self) -> bool:
+        parts, revision = self._running(), self._revision
+        lease = max((fence.lease for fence in revision.fences), default=0.0) if revision else 0.0
+        # Without its journal a node does not know what it held before the start.
+        aware = parts.journal.clean or parts.clock.seconds() - parts.started > kept(lease)
+        return aware and not parts.keeper.holds_outdated
+
+    async def examine(self, revision: Revision) -> tuple[str, ...]:
+        """See `Configurable`."""
+        founding = revision.number == 1 and self._revision is None
+        if founding and not equivalent(revision.file, self.shared):
+            return ("it runs a different file; the first revision needs the same on all nodes",)
+        if not revision.includes(self._id):
+            return ()
+        # If the revision moves this node, its own file must not stand in for a wrong address.
+        old, new = (one["servers"].get(self._id, {}) for one in (self.shared, revision.file))
+        file = self._file if old.get("ip") == new.get("ip") else local(self._file)
+        try:
+            after = (await self.elsewhere(self._build, file, revision)).config
+        except ConfigError as error:
+            return tuple(map(str, error.problems))
+        return tuple(await self.elsewhere(connectivity, self.host, self.loaded.config, after))
+
+    async def unservable(self, revision: Revision) -> tuple[Unservable, ...]:
+        """See `Configurable`."""
+        if revision.number == 1 or not revision.includes(self._id):
+            return ()
+        before, loaded = self.loaded.config, await self.load(revision)
+        found = await self.elsewhere(unusable_interfaces, self.host, before, loaded.config)
+        if self._prober is not None:
+            for name in decisive_checks(before, loaded.config):
+                try:
+                    await self._prober(loaded).probe(name)
+                except CheckFailed:
+                    found.append(Unservable(name, "", "the new health check fails"))
+        return tuple(found)
+
+    async def timely(self, revision: Revision) -> tuple[str, ...]:
+        """See `Configurable`."""
+        return tuple(str(one.problem) for one in self._voters(await self.view(revision)))
+
+    async def follow(self, revision: Revision) -> None:
+        """See `Configurable`."""
+        await self._lock.run(lambda: Deferred.fromCoroutine(self._follow(revision)))
+        for observer in self._observers:
+            observer()
+
+    def retire(self, *, retired: bool) -> None:
+        """See `Configurable`."""
+        keeper = self._running().keeper
+        if retired:
+            keeper.release_all()
+        else:
+            keeper.readiness.stay()
+
+    def reannounce(self) -> None:
+        """See `Configurable`."""
+        self._running().keeper.reannounce()
+
+    def read(self) -> Deferred[Values]:
+        """Read and validate the file; the programs that it names need not exist.
+
+        :raises ConfigError: with every problem.
+        """
+
+        def validated() -> Values:
+            document = self.host.read()
+            if document != self._valid:
+                self.host.configure(document, self._id)
+                self._valid = document
+            file: Values = document.value
+            return file
+
+        return self.elsewhere(validated)
+
+    def parse(self, file: Values) -> Deferred[Config]:
+        """Return the configuration of a file alone, without looking for its programs."""
+        return self.elsewhere(configure, self.host, file, self._id)
+
+    def view(self, revision: Revision) -> Deferred[Config]:
+        """Return a revision's configuration, even if it omits this node or its programs."""
+        return self.elsewhere(committed, self.host, self._id, self._file, revision)
+
+    def load(self, revision: Revision | None) -> Deferred[Loaded]:
+        """Resolve a revision for this host; with None, the file alone."""
+        return self.elsewhere(self._build, self._file, revision)
+
+    @contextmanager
+    def staging(self, file: Values) -> Iterator[None]:
+        """Use the node-local settings of a file during its reload; its edits may need them."""
+        self._staged = file
+        try:
+            yield
+        finally:
+            self._staged = None
+
+    def reload(self) -> Deferred[list[str]]:
+        """Read the file and `take` it."""
+        return self.read().addCallback(self.take)
+
+    def take(self, file: Values, *, restarting: bool = False) -> Deferred[list[str]]:
+        """Activate a file's node-local settings, or before the first revision all of it.
+
+        :param restarting: accept whatever a start would accept.
+        :returns: the changes.
+        :raises ConfigError: it cannot be used, or not without a restart.
+        :raises CannotListen: an address that it names cannot be bound.
+        """
+        return self._lock.run(lambda: Deferred.fromCoroutine(self._take(file, restarting)))
+
+    @property
+    def _id(self) -> str:
+        return self.loaded.config.id
+
+    @property
+    def _file(self) -> Values:
+        return self._staged or self.loaded.file
+
+    @property
+    def _revision(self) -> Revision | None:
+        agreement = self._running().agreement
+        return None if agreement is None else agreement.revision
+
+    def _build(self, file: Values, revision: Revision | None) -> Loaded:
+        if revision is not None:
+            return build(self.host, self._id, file, revision)
+        return resolve(self.host, configure(self.host, file, self._id), file, file)
+
+    async def _take(self, file: Values, restarting: bool) -> list[str]:
+        loaded = await self.elsewhere(self._build, file, self._revision)
+        return await self.admit(loaded, restarting=restarting)
+
+    async def admit(self, loaded: Loaded, *, restarting: bool = False) -> list[str]:
+        """Check and activate a resolved configuration; see `take`."""
+        before, after = self.loaded.config, loaded.config
+        problems = [*own_obstacles(before, after)]
+        if not after.revision and not after.joining and not restarting:
+            problems = [*obstacles(before, after), *self._untimely(after)]
+            problems += moved_exclusive(before, after)
+        if problems:
+            raise ConfigError(str(after.path), tuple({one.problem: None for one in problems}))
+        return await self._activate(loaded)
+
+    async def _follow(self, revision: Revision) -> None:
+        await self._activate(await self.load(revision))
+
+    async def _activate(self, loaded: Loaded) -> list[str]:
+        before = self.loaded
+        if loaded[:3] == before[:3] and loaded.notified == before.notified:
+            self.loaded = loaded
+            return []
+        await self._switch(loaded)
+        self.loaded = loaded
+        changed = changes(before.config, loaded.config)
+        if before.programs != loaded.programs and not changed:
+            changed = ["a hook is another program now"]
+        text = f"another configuration is in force: {'; '.join(changed)}"
+        if not changed:
+            text = f"all servers agree on what they run (revision {loaded.config.revision})"
+        _log.info("{text}", text=text)
+        self._running().journal.note_event("reloaded", text)
+        for doubt in set(loaded.config.warnings) - set(before.config.warnings):
+            _log.warn("doubtful configuration: {doubt}", doubt=doubt)
+        return changed
+
+    def _untimely(self, after: Config) -> Iterator[Misfit]:
+        """What others still have to do first."""
+        parts = self._running()
+        before, membership = self.loaded.config, parts.membership
+        for id in before.servers.keys() - after.servers.keys():
+            if membership.roster.present(id) and membership.contact.reachable.get(id):
+                message = f"{id} still runs: stop it first, so that it lets go of what it holds"
+                yield Misfit(("servers",), message)
+        if not counts_otherwise(before, after):
+            return
+        third = [one for one in membership.roster.others if self._follows(one, after) is False]
+        if third:
+            message = (
+                f"{', '.join(third)} goes by yet another configuration: have all nodes take the"
+                " last change before others decide"
+            )
+            yield Misfit(("servers",), message)
+        if not any(follows(id, after, membership.roster) for id in membership.roster.others):
+            yield from self._voters(after)  # else others have taken it already
+
+    def _voters(self, after: Config) -> Iterator[Misfit]:
+        parts = self._running()
+        return untimely(
+            self.loaded.config,
+            after,
+            parts.membership.roster,
+            since=parts.keeper.difference.since,
+            now=parts.clock.seconds(),
+        )
+
+    def _follows(self, id: str, after: Config) -> bool | None:
+        """Whether a member goes by the present configuration or already the new one.
+
+        None: it is not there, or not known.
+        """
+        roster = self._running().membership.roster
+        record = roster[id].record
+        if record is None or not roster.present(id):
+            return None
+        return record.config_digest in (self.loaded.config.digest, after.digest)

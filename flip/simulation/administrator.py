@@ -1,0 +1,245 @@
+"""An operator who changes a simulated cluster with the production commands, and retries."""
+
+from __future__ import annotations
+
+import random
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+from flip.agreement.proposer import Ruling
+from flip.agreement.revision import fingerprint, shared
+from flip.alarms import AlarmCode
+from flip.config.values import ERA
+from flip.errors import EditConflict, FlipError
+from flip.reconfiguration.file_watch import summary
+from flip.reconfiguration.proposing import IN_FORCE
+from flip.simulation.daemon import SimulatedNode
+from flip.simulation.faults.changes import Method
+from flip.simulation.machine import Machine
+from flip.simulation.surroundings import Surroundings
+
+PACE = 0.25  # seconds between two actions
+
+File = Mapping[str, Any]
+
+
+Task = Iterator[None]  # yields whenever it waits
+
+
+class Administrator:
+    """Makes one change after the other, and starts and stops the servers that come and go.
+
+    An acknowledged change is repeated only if the cluster may legitimately have lost it, so
+    `done` stays false if it loses one otherwise.
+
+    :param install: creates the machine of a new server with a file.
+    """
+
+    def __init__(
+        self, world: Surroundings[Machine], file: File, install: Callable[[str, File], None]
+    ) -> None:
+        self._world = world
+        self._install = install
+        self._rng = random.Random(f"{world.seed} administrator")
+        self._file, self._fingerprint = file, fingerprint(shared(file))
+        self._tasks: deque[Task] = deque()
+        self._refusals: set[str] = set()
+        self._ticking = False
+
+    @property
+    def done(self) -> bool:
+        """Whether all nodes run the last file, with nothing left to do."""
+        return not self._tasks and all(map(self._is_current, self._world.machines.values()))
+
+    def change(self, method: Method, file: File | None = None) -> None:
+        """Make a change after all earlier ones."""
+        self._tasks.append(self._drop_key() if file is None else self._change(method, file))
+        if not self._ticking:
+            self._ticking = True
+            self._tick()
+
+    def _tick(self) -> None:
+        self._world.schedule(PACE, self._tick)
+        self._tend_servers()
+        if not self._tasks and not self.done and self._may_have_lost_it():
+            self._tasks.append(self._recover())
+        if self._tasks and next(self._tasks[0], StopIteration) is StopIteration:
+            self._tasks.popleft()
+
+    def _change(self, method: Method, file: File) -> Task:
+        self._refusals.clear()
+        if method is Method.APPLY:
+            yield from self._apply(file)
+        self._file, self._fingerprint = file, fingerprint(shared(file))
+        if method is Method.RELOAD:
+            yield from self._reload_all()
+        elif method is Method.RESTART:
+            yield from self._restart_all()
+        self._deploy()
+
+    def _recover(self) -> Task:
+        if any(node.committed for node in self._nodes()):
+            yield from self._apply(self._file)
+        else:
+            yield from self._reload_all()
+        yield from self._pause(2.0)
+
+    def _apply(self, file: File) -> Task:
+        request = {"file": dict(file)}
+        while not _is_committed((yield from self._ask(lambda one: one.proposing.apply(request)))):
+            if not any(node.committed for node in self._nodes()):
+                yield from self._align()
+
+    def _align(self) -> Task:
+        """Before the first revision, make all nodes run the deployed file."""
+        for machine in self._members():
+            if (node := _node(machine)) is not None and node.fingerprint != self._fingerprint:
+                yield from self._command(machine, lambda one: one.file_watch.reload())
+
+    def _drop_key(self) -> Task:
+        request = {"force": False}
+        while not _is_committed(
+            (yield from self._ask(lambda one: one.proposing.drop_key(request)))
+        ):
+            if not any(node.committed for node in self._nodes()):
+                return
+
+    def _reload_all(self) -> Task:
+        waiting = self._members()
+        self._rng.shuffle(waiting)
+        while waiting:
+            machine = waiting.pop(0)
+            machine.file = self._file
+            result = yield from self._command(machine, lambda one: one.file_watch.reload())
+            if isinstance(result, EditConflict):  # the error recommends `flip apply`
+                yield from self._apply(self._file)
+                return
+            if not isinstance(result, list):
+                waiting.append(machine)
+
+    def _restart_all(self) -> Task:
+        for machine in self._members():
+            before, machine.file = machine.node, self._file
+            while machine.node is not None and machine.node is before:
+                self._stop(machine, restart=True)
+                yield
+            yield from self._pause(1.0)
+        # A node that has lost its state cannot tell edits from outdated settings, and says so.
+        yield from self._pause(3.0)
+        if not all(map(self._is_current, self._members())):
+            yield from self._reload_all()
+
+    def _ask(self, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
+        """Give a command on any member; evaluates to its result or error."""
+        return (yield from self._command(self._rng.choice(self._members()), command))
+
+    def _command(self, machine: Machine, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
+        node, reactor = _node(machine), machine.reactor
+        results: list[Any] = []
+        if node is not None and reactor is not None and not machine.leaving:
+            reactor.deliver(
+                lambda: command(node).addErrback(self._refused, machine).addCallback(results.append)
+            )
+            # Giving up earlier could let this command undo a later one.
+            while not results and machine.node is node:
+                yield
+        yield
+        return results[0] if results else None
+
+    def _refused(self, failure: Failure, machine: Machine) -> object:
+        failure.trap(FlipError)
+        assert isinstance(failure.value, FlipError)
+        why = summary(failure.value)
+        self._world.note(f"{machine.id} refuses the change: {why}")
+        if not self._refusals:
+            for refused in self._world.observers.refused:
+                refused(machine, why)
+        self._refusals.add(why)
+        return failure.value
+
+    def _pause(self, seconds: float) -> Task:
+        end = self._world.now + seconds
+        while self._world.now < end:
+            yield
+
+    def _deploy(self) -> None:
+        for id in self._file["servers"]:
+            if id not in self._world.machines:
+                self._install(id, self._file)
+            machine = self._world.machines[id]
+            machine.file = self._file
+            if machine.retired:
+                machine.retired = False
+                if machine.node is None:
+                    machine.start()
+
+    def _tend_servers(self) -> None:
+        """Stop the servers that were removed, and restart those that were locked out."""
+        for machine in self._world.machines.values():
+            node = _node(machine)
+            alarm = node and node.parts.agreement and node.parts.agreement.alarm
+            if machine.id not in self._file["servers"]:
+                if alarm and alarm.code is AlarmCode.NODE_REMOVED:
+                    machine.retired = True
+                    self._stop(machine, restart=False)
+                elif node is None and not machine.served and not self._is_member(machine.id):
+                    machine.retired = True
+            elif alarm and alarm.code is AlarmCode.KEY_REVOKED and node and not node.committed:
+                self._stop(machine, restart=True)
+
+    def _stop(self, machine: Machine, *, restart: bool) -> None:
+        if machine.reactor is not None and not machine.leaving:
+            machine.reactor.deliver(partial(_leave, machine, restart))
+
+    def _members(self) -> list[Machine]:
+        return [self._world.machines[id] for id in self._file["servers"]]
+
+    def _nodes(self) -> list[SimulatedNode]:
+        return [node for node in map(_node, self._world.machines.values()) if node is not None]
+
+    def _is_member(self, id: str) -> bool:
+        return any(id in node.config.servers for node in self._nodes()) or not self._nodes()
+
+    def _is_current(self, machine: Machine) -> bool:
+        node = _node(machine)
+        if machine.id not in self._file["servers"]:
+            return machine.retired and node is None
+        if node is None or node.fingerprint != self._fingerprint:
+            return False
+        revision = node.committed
+        if revision is None:
+            return not any(one.committed for one in self._nodes())
+        stepping = revision.leaving or revision.newcomers or revision.fences or not revision.sealing
+        joined = revision.members.keys() == revision.wanted.keys()
+        return joined and not stepping and node.config.revision == revision.number
+
+    def _may_have_lost_it(self) -> bool:
+        """Return whether running nodes lack the last file for a reason that consensus allows."""
+        nodes = self._nodes()
+        newest = max(nodes, key=lambda node: node.config.revision, default=None)
+        if newest is None or (newest.fingerprint == self._fingerprint and newest.config.revision):
+            return False
+        if all(node.fingerprint == self._fingerprint for node in nodes):
+            return False
+        lost = sum(machine.disks_lost for machine in self._world.machines.values())
+        return not 0 < newest.config.revision < ERA or 2 * lost >= len(self._file["servers"])
+
+
+def _node(machine: Machine) -> SimulatedNode | None:
+    return machine.node if isinstance(machine.node, SimulatedNode) else None
+
+
+def _is_committed(result: object) -> bool:
+    return isinstance(result, dict) and result["outcome"] in (IN_FORCE, Ruling.DECIDED.value)
+
+
+def _leave(machine: Machine, restart: bool) -> None:
+    if not machine.leaving:
+        left = machine.leave()
+        if restart:
+            left.addCallback(lambda _: machine.start())

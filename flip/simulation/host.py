@@ -1,0 +1,109 @@
+"""What a simulated node finds on its host: a file, programs, interfaces and stored revisions."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import lru_cache, partial
+from pathlib import Path
+from typing import Any
+
+from flip.agreement.host import Programs
+from flip.agreement.ledger import AGREEMENT, Ledger, read
+from flip.config import Config, Problem, System
+from flip.config.document import Document
+from flip.config.loading import OWNERS_ONLY, assemble
+from flip.errors import ConfigError
+from flip.journal.disk import Disk
+from flip.journal.register import Elsewhere
+from flip.programs.call import Hook
+from flip.reconfiguration.inspection import interfaces_of
+from flip.simulation.machine import Machine
+
+PATH = "/etc/flip/flip.json"
+STATE = Path("/var/lib/flip")
+
+
+class SimulatedHost:
+    """Implements `flip.agreement.host.HostAccess` for a machine.
+
+    Every program and interface that a configuration names exists, unless a fault says otherwise.
+    """
+
+    path = PATH
+
+    def __init__(self, machine: Machine) -> None:
+        self._machine = machine
+        self._named: set[str] = set()
+
+    def read(self) -> Document:
+        return Document(self._machine.file, (), OWNERS_ONLY)
+
+    def configure(self, document: Document, id: str | None) -> Config:
+        config = validated(document.value)
+        if id is None or id not in config.servers:
+            raise ConfigError(PATH, (Problem("id", f"there is no server {id}"),))
+        self._named.update(name for one in config.systems.values() for name in interfaces_of(one))
+        return replace(config, id=id)
+
+    def programs(self, config: Config) -> Programs:
+        return Programs(found_hooks(config), {})
+
+    def has_address(self, ip: str) -> bool:
+        return ip == self._machine.address
+
+    def bind_error(self, ip: str, port: int) -> str | None:
+        return None
+
+    def route_error(self, ip: str) -> str | None:
+        return None
+
+    def interfaces(self) -> Mapping[str, str | None] | None:
+        machine = self._machine
+        present = {
+            name: None if link.up else "is down" for name, link in machine.stack.links.items()
+        }
+        planned = dict.fromkeys(self._named - machine.interfaces - machine.lacks)
+        return planned | present
+
+
+def validated(description: Mapping[str, Any]) -> Config:
+    """Return a file's configuration for its first server.
+
+    :raises ConfigError: with every problem.
+    """
+    return _validated(json.dumps(description))
+
+
+@lru_cache(maxsize=256)  # all nodes of a world, and many worlds, have the same files
+def _validated(text: str) -> Config:
+    value = json.loads(text)
+    servers = value.get("servers")
+    id = next(iter(servers), "") if isinstance(servers, dict) else ""
+    config = assemble(PATH, value, id=id, environ={})
+    return replace(config, state_dir=STATE, control=STATE / "control.sock")
+
+
+def found_hooks(config: Config) -> dict[str, dict[str, Hook]]:
+    """Return what `flip.programs.hooks.find_hooks` would find."""
+    return {name: _hooks(config.systems[name]) for name in config.me.systems}
+
+
+def _hooks(system: System) -> dict[str, Hook]:
+    programs = {"on_acquire": system.on_acquire, "on_release": system.on_release}
+    found = {}
+    if system.provider is None:
+        programs |= {"alive": system.alive, "down": system.down, "verify": system.verify}
+    else:
+        found = dict.fromkeys(("alive", "down", "verify"), Hook(system.provider, ()))
+    return found | {event: Hook(name, (name,)) for event, name in programs.items() if name}
+
+
+def ledger(disk: Disk, name: str, elsewhere: Elsewhere, now: Callable[[], float]) -> Ledger:
+    """Return the consensus state on a machine's disk.
+
+    :param name: the identity of a new disk.
+    """
+    page = read(disk.load(AGREEMENT), lambda: name)
+    return Ledger(page, partial(disk.save, name=AGREEMENT), elsewhere, now)

@@ -1,0 +1,72 @@
+"""Tests for `flip.config.key_file`."""
+
+import json
+import os
+from pathlib import Path
+
+from hamcrest import assert_that, contains_exactly, contains_string, equal_to, has_item
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.config import load
+from flip.errors import ConfigError
+from tests.cluster.case import larger
+
+KEY = "c2l4dGVlbiBieXRlcyBhbmQgc2l4dGVlbiBtb3JlISE="
+
+
+class KeyFileTests(SynchronousTestCase):
+    def setUp(self):
+        self.directory = Path(self.mktemp()).resolve()
+        self.directory.mkdir()
+        self.key = self.directory / "key"
+        self.file = larger(3, 1, key_file="key", state_dir="/tmp/s", control="/tmp/c")
+        del self.file["key"]
+
+    def load(self):
+        path = self.directory / "flip.json"
+        path.write_text(json.dumps(self.file))
+        path.chmod(0o644)
+        return load(path, id="n0")
+
+    def problems(self):
+        return [*map(str, self.assertRaises(ConfigError, self.load).problems)]
+
+    def test_as_saved(self):
+        """Line ends, blanks and a byte order mark are not part of the key."""
+        for text in (KEY, f"{KEY}\n", f" {KEY} \r\n\r\n"):
+            for encoding in ("utf-8", "utf-8-sig", "utf-16"):
+                self.key.write_bytes(text.encode(encoding))
+                assert_that(self.load().keys, equal_to((KEY,)))
+
+    def test_several(self):
+        """Several lines are a list of keys."""
+        self.key.write_text(f"{KEY}\nthe previous passphrase\n")
+        assert_that(self.load().keys, equal_to((KEY, "the previous passphrase")))
+
+    def test_mode(self):
+        """The warning about permissions concerns the key file only."""
+        self.key.write_text(KEY)
+        self.key.chmod(0o600)
+        assert_that([one for one in self.load().warnings if one.place == "key"], equal_to([]))
+        self.key.chmod(0o644)
+        assert_that(map(str, self.load().warnings), has_item(contains_string(f"o-r {self.key}")))
+
+    def test_unusable(self):
+        """Each cause is one problem that names the file."""
+        for prepare, cause in (
+            (lambda: None, "No such file"),
+            (lambda: self.key.write_text("\n"), "empty"),
+            (lambda: self.key.write_text("k" * 70_000), "larger than 64 KiB"),
+            (lambda: self.key.write_bytes(b"\xe4\xf6\xfc\xe4"), "not UTF-8"),
+            (lambda: os.mkfifo(self.key), "not a regular file"),
+        ):
+            self.key.unlink(missing_ok=True)
+            prepare()
+            expected = contains_string(f"key_file: {self.key}: {cause}")
+            assert_that(self.problems(), contains_exactly(expected))
+
+    def test_both(self):
+        """Neither setting silently wins."""
+        self.key.write_text(KEY)
+        self.file["key"] = KEY
+        assert_that(self.problems(), contains_exactly(contains_string("remove one of the two")))

@@ -1,0 +1,278 @@
+"""What `flip apply`, `flip diff` and `flip key` check and report, on simulated nodes."""
+
+import copy
+
+from hamcrest import (
+    all_of,
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_item,
+    has_key,
+    starts_with,
+)
+from twisted.internet.defer import fail
+
+from flip.errors import CheckFailed, ConfigError
+from flip.simulation.checks import SimulatedProber
+from flip.simulation.faults import read
+from tests.cluster.case import holdings, larger
+from tests.cluster.test_confirm_down import confirm
+from tests.reconfiguration.case import ReconfigurationCase, renamed, with_data, with_system
+
+WITNESS = {"witness": {"ping": ["10.0.9.9"]}}
+N3 = {"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]}
+
+
+def with_servers(file, **servers):
+    """Return a copy of a file with changed servers; None removes one."""
+    file = copy.deepcopy(dict(file))
+    for id, settings in servers.items():
+        if settings is None:
+            del file["servers"][id]
+        else:
+            file["servers"].setdefault(id, {}).update(settings)
+    return file
+
+
+def addresses(count=3):
+    file = with_data(larger(count, 0), "192.0.2.10", "192.0.2.11")
+    system = file["cluster"]["system"]["ip"]
+    del system["alive"], system["down"]
+    system |= {"provider": "address", "config": {"interface": "eth0"}}
+    return file
+
+
+class RequestTests(ReconfigurationCase):
+    def test_too_large(self):
+        """A file that no message could carry is refused with its size."""
+        self.running()
+        error = self.refused(self.apply, self.file | {"padding": "x" * 16 * 1024 * 1024})
+        assert_that(error, contains_string("16.0 MiB, and 15 are the limit"))
+
+    def test_wrong_types(self):
+        """A client may send anything; each problem is reported with its place."""
+        self.running()
+        for change in ({"servers": 3}, {"cluster": {"system": 4}}, {"key": None}):
+            error = self.assertRaises(ConfigError, self.apply, self.file | change)
+            assert_that(error.problems[0].place, starts_with(*change))
+
+    def test_new_server(self):
+        """It is validated and warned about now, although it takes no part yet."""
+        self.running(larger(3, 3, quorum=2))
+        answer = self.apply(with_servers(self.file, n3=N3), dry=True)
+        assert_that(answer["changes"], equal_to(["servers: n3 comes in when it runs"]))
+        assert_that(answer["doubts"], has_item(starts_with("quorum: 2 of 4 is no majority")))
+        error = self.refused(self.apply, with_servers(self.file, n3=N3 | {"ip": "10.0.0.300"}))
+        assert_that(error, contains_string("servers.n3.ip"))
+
+    def test_any_spelling(self):
+        """A new server and a data point that prefers it are accepted together."""
+        file = larger(3, 3)
+        for server in file["servers"].values():
+            server["system"] = server.pop("systems")
+        world = self.running(file)
+        changed = with_data(with_servers(self.file, n3=N3), "d0", {"id": "d1", "prefer": "n3"})
+        self.apply(changed)
+        for id in ("n0", "n1", "n2"):  # they must still admit it after a restart
+            self.restart(id)
+        world.install("n3", world.configure(changed))
+        world["n3"].retired = False
+        self.restart("n3", changed)
+        self.await_holdings(world, {"n0": {"d0"}, "n1": set(), "n2": set(), "n3": {"d1"}})
+
+    def test_overtaken(self):
+        """A change that its author has not seen is not undone."""
+        self.running()
+        seen = self.node().proposing.config({})["seen"]
+        self.apply(self.file | {"ping_timeout": 1400}, "n1")
+        answer = self.apply(self.file | {"max_packet": 1000}, seen=seen)
+        assert_that(answer["outcome"], equal_to("overtaken"))
+
+    def test_voters(self):
+        """They change one at a time."""
+        self.running(with_system(larger(3, 3), exclusive=True))
+        error = self.refused(self.apply, with_system(self.file, voters=["n0"]), force=True)
+        assert_that(error, contains_string("one voter at a time"))
+
+    def test_first_server_leaves_and_returns(self):
+        """The coordinator can remove itself, and rejoins when it is wanted again."""
+        world = self.running()
+        self.apply(with_servers(self.file, n0=None), "n1")
+        world.run(5)
+        assert_that(self.alarms("n0"), has_key("node-removed"))
+        assert_that(self.refused(self.apply, self.file), contains_string("ask another one"))
+        self.restart("n0")
+        assert_that(self.alarms("n0"), has_key("node-removed"))
+        world["n0"].kill()
+        self.apply(self.file, "n1")
+        self.restart("n0")
+        world.run_until(lambda: all(holdings(world).values()), 15)
+
+    def test_firewall(self):
+        """Nodes that answer over UDP are not called absent."""
+        for founded in (False, True):
+            world = self.running(founded=founded)
+            read("block-tcp 0").impose(world)
+            changed = self.file | {"ping_timeout": 1600}
+            told = (
+                self.apply(changed)["complaints"]["n1"]
+                if founded
+                else self.refused(self.apply, changed)
+            )
+            assert_that(told, contains_string("firewall"))
+
+
+class EffectTests(ReconfigurationCase):
+    def assert_refused(self, file, reason):
+        """The diff shows the reason, and neither apply nor reload commits the file."""
+        before = self.committed()
+        assert_that(self.apply(file, dry=True)["refusals"], has_item(contains_string(reason)))
+        assert_that(self.refused(self.apply, file), contains_string(reason))
+        assert_that(self.refused(self.reload, "n0", file), contains_string(reason))
+        assert_that(self.committed(), equal_to(before))
+
+    def test_interface(self):
+        """A typo is refused for a system, for one data point, and in a renamed system."""
+        world = self.running(addresses())
+        for machine in world.machines.values():
+            machine.lacks.add("eht0")
+        typo = {"config": {"interface": "eht0"}}
+        self.assert_refused(with_system(self.file, **typo), '"eht0" does not exist')
+        self.assert_refused(with_data(self.file, {"id": "192.0.2.10", **typo}), "192.0.2.10")
+        self.assert_refused(renamed(with_system(self.file, **typo)), "web: no node could serve")
+        assert_that(
+            self.apply(with_system(self.file, **typo), force=True)["outcome"], equal_to("decided")
+        )
+
+    def test_interface_on_one_host(self):
+        """One host that has it is enough; the others get a warning."""
+        world = self.running(addresses())
+        world["n1"].lacks.add("eth1")
+        answer = self.apply(with_system(self.file, config={"interface": "eth1"}), dry=True)
+        assert_that(answer["refusals"], empty())
+        assert_that(answer["doubts"], has_item(starts_with("n1 cannot serve ip")))
+
+    def test_only_absent_servers(self):
+        """A system is not left to nodes that are down or have not joined."""
+        world = self.running()
+        world["n2"].reboot()
+        world.run(5)
+        idle = {"systems": []}
+        self.assert_refused(with_servers(self.file, n0=idle, n1=idle), "n2: not running")
+        self.assert_refused(with_servers(self.file, n0=idle, n1=idle, n2=idle, n3=N3), "not joined")
+        self.assert_refused(with_system(self.file, exclusive=True, voters=["n2"]), "its voters")
+        self.assert_refused(self.file | {"quorum": 3}, "quorum: 3 cannot be reached")
+
+    def test_failing_check(self):
+        """A new check that would release everything is tried first."""
+        self.running()
+        self.patch(SimulatedProber, "probe", lambda *_: fail(CheckFailed("(refused)")))
+        checked = with_system(self.file, check={"tcp": "127.0.0.1:1"}, all_unfit="release")
+        self.assert_refused(checked, "health check fails")
+
+    def test_addresses_of_servers(self):
+        """Ports change one server at a time, and an address must be on its host."""
+        world = self.running(larger(2, 2, **WITNESS))
+        port = {"port": 2300}
+        self.assert_refused(with_servers(self.file, n0=port, n1=port), "one server at a time")
+        self.assert_refused(with_servers(self.file, n1={"ip": "10.0.0.22"}), "does not have")
+        for file in (with_servers(self.file, n0=port), with_servers(self.file, n0=port, n1=port)):
+            self.apply(file)
+            world.run(10)
+            assert_that(self.node("n1").config.servers, equal_to(self.node("n0").config.servers))
+        assert_that(self.served(), equal_to(["d0", "d1"]))
+
+    def test_exclusive_address_twice(self):
+        """A second system must not serve an exclusive address."""
+        self.running(with_system(addresses(), exclusive=True))
+        both = with_servers(self.file, n0={"systems": ["ip", "web"]})
+        both["cluster"]["system"]["web"] = addresses()["cluster"]["system"]["ip"]
+        self.assert_refused(both, "a second system")
+
+
+class KeyTests(ReconfigurationCase):
+    def rotate(self, key="the second key", **options):
+        return self.result(
+            self.node().proposing.apply({"file": self.committed() | {"key": key}, **options})
+        )
+
+    def test_revoked_key_never_returns(self):
+        """The drop waits for the rotation; then neither a reload nor force restores the key."""
+        self.running()
+        self.rotate()
+        assert_that(self.drop_key()["outcome"], equal_to("decided"))
+        self.reload("n1", self.file | {"ping_timeout": 1600})
+        assert_that(self.node("n2").config.keys, contains_exactly("the second key"))
+        assert_that(self.refused(self.apply, self.file, force=True), contains_string("revoked"))
+        self.reload("n1", self.committed())
+        assert_that(self.refused(self.reload, "n1", self.file), contains_string("revoked"))
+
+    def test_offline_node(self):
+        """Both ways to revoke a key name the nodes that may depend on it, also invited ones."""
+        world = self.running()
+        self.apply(with_servers(self.file, n3=N3))
+        world["n2"].reboot()
+        world.run(5)
+        self.rotate()
+        world.run(5)
+        named = all_of(contains_string("n2, n3"), contains_string("--force"))
+        assert_that(self.refused(self.drop_key), named)
+        assert_that(self.refused(self.rotate, "the third key"), named)
+        assert_that(self.drop_key(force=True)["outcome"], equal_to("decided"))
+
+    def test_drop_with_a_list(self):
+        """The keys that the file lists after the first are revoked as well."""
+        self.running(larger(3, 3, key=["the new key", "the old key"]))
+        self.drop_key()
+        self.world.run(1)
+        assert_that(self.node("n1").config.keys, contains_exactly("the new key"))
+
+    def test_node_with_a_revoked_key(self):
+        """With a witness it would serve everything; it does so only once its peer is gone."""
+        file = larger(2, 2, **WITNESS)
+        self.begin(self.unchecked(file), file)
+        self.rotate()
+        self.drop_key()
+        self.restart("n1", lose_state=True)
+        self.restart("n0")
+        self.world.run(20)
+        assert_that(holdings(self.world), equal_to({"n0": {"d0", "d1"}, "n1": set()}))
+        assert_that(self.alarms("n1"), has_key("key-revoked"))
+        self.world["n0"].reboot()
+        self.await_holdings(self.world, {"n0": set(), "n1": {"d0", "d1"}}, 30)
+
+
+class DivergenceTests(ReconfigurationCase):
+    """Two nodes with a witness, each of which was forced to continue without the other."""
+
+    def diverge(self, change):
+        file = larger(2, 2, **WITNESS)
+        self.begin(self.unchecked(file), file)
+        self.apply(file | {"ping_timeout": 1400})
+        for id, other in (("n0", "n1"), ("n1", "n0")):
+            self.world[other].reboot()
+            self.restart(id)
+            confirm(self.world, id, other)
+            self.apply(change(file, id, other), id)
+        self.world["n0"].start()
+        self.world.run(40)
+        assert_that(self.node("n0").committed, equal_to(self.node("n1").committed))
+        notes = [self.node(id).parts.agreement.discarded for id in ("n0", "n1")]
+        (report,) = filter(None, notes)
+        return report, "n0" if notes[0] else "n1"
+
+    def test_converge(self):
+        """One revision survives, and the other node reports what it has discarded."""
+        report, loser = self.diverge(lambda file, id, _: with_data(file, "d0", "d1", f"by-{id}"))
+        assert_that(report, contains_string(f"by-{loser} added"))
+        winner = "n0" if loser == "n1" else "n1"
+        assert_that(self.served(), equal_to([f"by-{winner}", "d0", "d1"]))
+
+    def test_each_removed_the_other(self):
+        """They still find each other, and one stands down."""
+        _, loser = self.diverge(lambda file, _, other: with_servers(file, **{other: None}))
+        assert_that(self.alarms(loser), has_key("node-removed"))
+        assert_that(self.served(), equal_to(["d0", "d1"]))
