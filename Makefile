@@ -39,9 +39,10 @@ test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions t
 	$(LOWEST)/bin/flip demo
 	PYTHONPATH=. $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_TESTS)
 
-schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; and a tenth with changes
+schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; and two tenths with changes
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 1000000
+	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 2000000
 
 quiet: $(STAMP)  ## no member is ever down under 20 % loss: a sample, or RUNS per size
 	$(BIN)/python -m flip.simulation.bounds quiet --runs $(RUNS)

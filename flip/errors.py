@@ -177,6 +177,10 @@ class EditConflict(CannotAgree):
         self.places = places
 
 
+class PartlyReloaded(FlipError):
+    """The cluster-wide edits are committed, but this node could not activate its file."""
+
+
 class OutcomeUnknown(CannotAgree):
     """The change may still be committed."""
 

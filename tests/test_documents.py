@@ -253,7 +253,7 @@ class StoryTests(SynchronousTestCase):
     def test_plan(self) -> None:
         """``flip plan`` prints what is shown."""
         lines = printed("plan", "-c", str(self.file), "--down", "flip1").splitlines()
-        shown = "\n".join(f"    {line}" for line in lines)
+        shown = "\n".join(f"    {line}".rstrip() for line in lines)
         assert_that(self.page, contains_string(f"--down flip1\n{shown}\n"))
 
     def test_simulate(self) -> None:

@@ -190,10 +190,6 @@ class Agreement:
         """Make cluster-wide settings the base; fires when that is durable or has failed."""
         return self._ledger.write(base=encode(file), own_file="").addErrback(unwritten)
 
-    def was_accepted(self, file: Values) -> bool:
-        """Return whether an earlier version, which stored only a digest, last accepted `file`."""
-        return file_digest(file) == self._ledger.page.own_file
-
     @property
     def without_vote(self) -> list[str]:
         """The members that have lost the storage that holds their vote."""

@@ -30,3 +30,9 @@ def carried_over(page: LedgerPage, document: bytes) -> bytes:
         return page.base if file_digest(base) in decode(document).files else b""
     founded = page.proposal and "cluster" in base and equivalent(base, decode(page.proposal).file)
     return page.base if founded else b""
+
+
+def legacy_base(page: LedgerPage, file: Values) -> Values | None:
+    """Return the base of an earlier version, which stored only its digest, if it is at hand."""
+    stored = (decode(document).file for document in (page.document, page.former) if document)
+    return next((one for one in (file, *stored) if file_digest(one) == page.own_file), None)

@@ -24,7 +24,7 @@ async def first_revision(council: Council, membership: Membership, file: Values)
     if old:
         raise NoFirstRevision(f"{', '.join(old)}: its flip is too old for that; upgrade it first")
     servers = [member.id for member in roster]
-    answers = await council.poll(servers)
+    answers = await council.poll(filter(roster.present, servers))
     if council.in_force:
         return None
     exclusive = any(system.exclusive for system in layout(file).systems.values())

@@ -77,11 +77,12 @@ def with_file(before: Revision, document: bytes, file: Values) -> Revision:
 
 def _another_key(before: Revision, file: Values) -> dict[str, Any]:
     """A new key first opens only, or who takes it a moment later would hear nothing meanwhile."""
-    now = before.keys[0]
-    new = msgspec.structs.replace(before, file=dict(file), old_key="").keys[0]
-    if new != now:
-        return {"old_key": now, "sealing": False}
-    return {} if before.sealing else {"old_key": "", "sealing": True}
+    listed = msgspec.structs.replace(before, old_key="").keys
+    wanted = msgspec.structs.replace(before, file=dict(file), old_key="").keys
+    if wanted[0] != before.keys[0]:
+        return {"old_key": before.keys[0], "sealing": False}
+    removed = before.old_key in listed and before.old_key not in wanted
+    return {} if before.sealing and not removed else {"old_key": "", "sealing": True}
 
 
 def with_new_seal(before: Revision, document: bytes) -> Revision:

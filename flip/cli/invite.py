@@ -46,10 +46,12 @@ def run(args: argparse.Namespace) -> int:
     if complaint:
         print(f"flip invite: {complaint}", file=sys.stderr)
         return BAD_CONFIGURATION
-    with redirect_stdout(sys.stderr):  # the line may go to another program
-        status = propose(args, file, answer.get("seen"))
-    if status:
-        return status
+    # Inviting a member again changes nothing, and must work while a quorum depends on it.
+    if file != answer["file"]:
+        with redirect_stdout(sys.stderr):  # the line may go to another program
+            status = propose(args, file, answer.get("seen"))
+        if status:
+            return status
     answer = request(path, "config")  # the key may have changed in the meantime
     if not answer["revision"]:
         print(

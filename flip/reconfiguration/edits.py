@@ -23,6 +23,7 @@ from flip.errors import (
     FlipError,
     NoFirstRevision,
     OutcomeUnknown,
+    PartlyReloaded,
 )
 from flip.log import Logger, few
 from flip.reconfiguration.proposing import IN_FORCE, OVERTAKEN, Answer, Proposing, refusal
@@ -52,7 +53,7 @@ class FileEdits:
         """Commit the cluster-wide edits in a valid file, then activate its node-local settings.
 
         :returns: the lines of a report.
-        :raises FlipError: the edits were not committed, and nothing has changed.
+        :raises FlipError: it is not in effect. Nothing has changed, except with `PartlyReloaded`.
         """
         node, agreement, wanted = self._node, self._agreement, shared(file)
         with node.staging(file):
@@ -66,7 +67,7 @@ class FileEdits:
                 local = await node.take(file)
             except FlipError as error:
                 if report:
-                    raise CannotAgree(f"Only its cluster-wide part was. {error}") from error
+                    raise PartlyReloaded(str(error)) from error
                 raise
         if not agreement.number:
             await agreement.accept(wanted)
@@ -123,9 +124,8 @@ class FileEdits:
         if self._agreement.number:
             raise CannotAgree("The first revision was committed in the meantime; reload again.")
         await self._agreement.accept(shared(file))
-        text = f"applied to this node only; reload the other nodes as well. {why}"
-        _log.warn("the file was {text}", text=text)
-        return [*changes, text]
+        _log.warn("the file was applied to this node only: {why}", why=why.details)
+        return [*changes, f"applied to this node only; reload the other nodes as well. {why}"]
 
 
 class Comparison(NamedTuple):

@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IDelayedCall
 
 from flip.agreement.agreement import Agreement
+from flip.agreement.base import legacy_base
 from flip.agreement.revision import Values, fingerprint, local, shared
 from flip.alarms import AlarmCode
 from flip.control.parts import NodeParts
@@ -50,6 +51,7 @@ class FileWatch:
         self._retry_at = 0.0
         self._compared: tuple[object, Comparison] | None = None
         self._replaced = ""  # the fingerprint of the file before a local reload
+        self._unreloaded: list[str] = []  # the peers that may still run that file
         self._laggard: str | None = None  # the last peer that had not restarted with the file
         node.on_followed(lambda: self._schedule(0))
 
@@ -69,10 +71,13 @@ class FileWatch:
             if base != loaded.shared:
                 agreement.accept(loaded.shared)
             self._requested = file != loaded.shared
-        elif "cluster" not in file or (base is None and agreement.was_accepted(file)):
-            if base != file:
-                agreement.accept(file)
         else:
+            if "cluster" not in file:  # the file of an invitation has no edits
+                base = file
+            elif base is None:
+                base = legacy_base(agreement.page, file)
+            if base is not None and base != agreement.base:
+                agreement.accept(base)
             self._requested = base != file
         if self._requested and loaded.invalid is None and base is not None:
             self._node.pending = fingerprint(file)
@@ -102,7 +107,7 @@ class FileWatch:
             self._schedule(0)
             raise
         if not self._agreement.number and self._node.fingerprint != before:
-            self._replaced = before
+            self._replaced, self._unreloaded = before, [*self._running().membership.roster.others]
         self._settle()
         self._schedule(0)
         if self._agreement.number:
@@ -140,7 +145,6 @@ class FileWatch:
     async def _compare_with_revision(self) -> bool:
         """Advance the base if the file's edits are committed; return whether to look again."""
         agreement, loaded = self._agreement, self._node.loaded
-        self._replaced = ""
         self._running().alarms.set(AlarmCode.CONFIG_MISMATCH, None, "file")
         if loaded.invalid is None and "cluster" not in loaded.file and not agreement.has_base:
             await agreement.accept(shared(loaded.file))  # the file of an invitation has no edits
@@ -175,36 +179,37 @@ class FileWatch:
         return self._compared[1]
 
     async def _compare_with_peers(self) -> bool:
-        """Before the first revision, compare with what the peers run; see `_look`."""
-        node, parts = self._node, self._running()
-        if self._requested and not node.pending:  # a reload has failed
-            if await node.read() == node.loaded.file:
-                self._settle()
-            else:
-                self._alarm("was not reloaded")
-        if not (node.pending or self._replaced):
-            return self._requested
-        answers = await self._agreement.poll(parts.membership.roster.others)
-        if self._agreement.number:
-            return True
+        """Before the first revision, compare with the peers; return whether to look again."""
+        node = self._node
         if node.pending:
-            running, pending = node.fingerprint, node.pending
-            waiting = [
-                id
-                for id, one in answers.items()
-                if one.running == running and one.pending != pending
-            ]
-            if waiting or not self._is_due():
-                self._alarm(f"has edits that {few(waiting) or 'the cluster'} did not restart with")
-            else:
-                await self._attempt(shared(node.loaded.file))
-            return True
+            await self._resolve_restart()
+        elif self._requested and await node.read() != node.loaded.file:
+            self._alarm("was not reloaded")
+        else:
+            self._settle()
+        present = filter(self._agreement.attendance.present, self._unreloaded)
+        answers = await self._agreement.poll(present)
         stale = [id for id, answer in answers.items() if answer.running == self._replaced]
+        self._unreloaded = [id for id in self._unreloaded if id in stale or id not in answers]
         message = f"{few(stale)} still runs the previous file" if stale else None
-        parts.alarms.set(AlarmCode.CONFIG_MISMATCH, message, "file")
-        if not stale and len(answers) == len(parts.membership.roster.others):
-            self._replaced = ""
-        return True
+        self._running().alarms.set(AlarmCode.CONFIG_MISMATCH, message, "file")
+        return self._requested or bool(self._unreloaded)
+
+    async def _resolve_restart(self) -> None:
+        """Apply the file of the start, unless a peer still runs the previous one without it."""
+        node, peers = self._node, self._running().membership.roster.others
+        answers = await self._agreement.poll(filter(self._agreement.attendance.present, peers))
+        if self._agreement.number:
+            return
+        others = {id: one for id, one in answers.items() if one.pending != node.pending}
+        waiting = [id for id, one in others.items() if one.running == node.fingerprint]
+        if waiting:
+            self._alarm(f"has edits that {few(waiting)} did not restart with")
+        elif not self._is_due():
+            self._alarm("has edits that are not committed")
+        else:
+            together = not others and len(answers) == len(peers)
+            await self._attempt(shared(node.loaded.file), locally=not together)
 
     def _is_due(self) -> bool:
         return bool(self._node.pending) and self._running().clock.seconds() >= self._retry_at
@@ -216,7 +221,7 @@ class FileWatch:
         if revision is None or not parts.membership.settled:
             return False
         members = [id for id in revision.members if id in file["servers"]]
-        if len(members) < majority(len(revision.members)) and len(revision.members) > 2:
+        if len(members) < majority(len(revision.members)):
             return False
         # One at a time, starting with the last that disagreed: usually one question is enough.
         for id in sorted(members, key=lambda id: id != self._laggard):
@@ -226,16 +231,21 @@ class FileWatch:
                 return False
         return True
 
-    async def _attempt(self, file: Values) -> None:
-        """Commit the file with which all nodes have started."""
+    async def _attempt(self, file: Values, *, locally: bool = False) -> None:
+        """Commit the file of the start; where no first revision is possible, just run it."""
         node, agreement = self._node, self._agreement
         try:
-            try:
-                await self._edits.commit(file, overrule=True)
-            except (NoFirstRevision, ConfigError):
-                if agreement.number:
-                    raise
+            if not locally:
+                try:
+                    await self._edits.commit(file, overrule=True)
+                except (NoFirstRevision, ConfigError):
+                    if agreement.number:
+                        raise
+                    locally = True
+            if locally:
                 await node.take(node.loaded.file, restarting=True)
+                if agreement.number:  # it was learnt in the meantime, and takes precedence
+                    return
                 await agreement.accept(file)
         except FlipError as error:
             self._reason, self._retry_at = summary(error), self._running().clock.seconds() + RETRY

@@ -189,12 +189,14 @@ class Proposing:
         outages, moved = await self._host.elsewhere(_predict, change)
         # Before the first revision, an older node objects to any file but its own.
         heeded = [id for id, one in answers.items() if one.running or agreement.number]
+        informed = {id for id, one in answers.items() if one.in_force >= agreement.number}
+        behind = [id for id in agreement.behind() if id not in informed]
         refusals = [
             *complaints({id: answers[id] for id in heeded}),
             *outages,
             *effects.partitions(change),
             *effects.unfenced(wanted, answers),
-            *effects.lockouts(now, wanted, agreement.behind()),
+            *effects.lockouts(now, wanted, behind),
         ]
         doubts = [str(one) for one in final.warnings if one not in before.warnings]
         doubts += effects.degradations(change)

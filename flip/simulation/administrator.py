@@ -19,8 +19,8 @@ from flip.errors import EditConflict, FlipError
 from flip.reconfiguration.file_watch import summary
 from flip.reconfiguration.proposing import IN_FORCE
 from flip.simulation.daemon import SimulatedNode
-from flip.simulation.faults.changes import Method
 from flip.simulation.machine import Machine
+from flip.simulation.method import Method
 from flip.simulation.surroundings import Surroundings
 
 PACE = 0.25  # seconds between two actions

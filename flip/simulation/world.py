@@ -23,9 +23,9 @@ from flip.simulation.acquaintance import acquaint
 from flip.simulation.administrator import Administrator
 from flip.simulation.daemon import SimulatedNode
 from flip.simulation.disk import MemoryDisk
-from flip.simulation.faults.changes import Method
 from flip.simulation.host import validated
 from flip.simulation.machine import Machine
+from flip.simulation.method import Method
 from flip.simulation.observer import WorldObserver
 from flip.simulation.rollout import Rollout, follow
 from flip.simulation.surroundings import Observers, Surroundings

@@ -174,6 +174,16 @@ class InviteTests(CommandCase):
         assert_that(self.out.getvalue().splitlines(), has_length(1))
         return invitation.read([self.out.getvalue().encode()])
 
+    def test_member_without_quorum(self):
+        """The second node of a pair can be invited again, although nothing can be committed."""
+
+        def answer(path, command, **request):
+            assert command != "apply"
+            return self.answer(path, command, **request)
+
+        self.patch(flip.control.client, "request", answer)
+        assert_that(self.invite("flip1"), equal_to(0))
+
     def test_new(self) -> None:
         """All want it, and it learns where they are, and nothing of their data."""
         self.witness = {"answered": {"192.0.2.254": 0.1}}

@@ -65,7 +65,8 @@ class PlanTests(SynchronousTestCase):
         assert_that(self.run_plan(*options), equal_to(0))
         lines = self.out.getvalue().splitlines()
         assert_that(max(map(len, lines)), less_than(81))
-        return lines
+        assert_that(lines[-1], contains_string("Placement: computed from the file alone"))
+        return lines[:-2]
 
     def json(self, *options: str) -> Any:
         assert_that(self.run_plan(*options, "--json"), equal_to(0))

@@ -65,6 +65,28 @@ class ApplyTests(DaemonTestCase):
         assert_that(told.stdout, contains_string("committed for all nodes: revision 4"))
         cluster.wait(lambda: self.revisions(cluster) == [4, 4, 4], 5, "all go by the edited file")
 
+    def test_key_file(self):
+        """The key stays out of the file, of `flip config`, and of what is applied from that."""
+        cluster = self.cluster()
+        key = cluster.root / "key"
+        key.write_text(cluster.configuration.pop("key"))
+        cluster.configuration["key_file"] = "key"
+        cluster.start()
+        cluster.await_row(ALL_ACTIVE)
+        asked = ("-c", str(cluster.write()), "--id", "flip1")
+        for step in ("--rotate", "--drop"):
+            done = cluster.flip("key", *asked, step, "--yes")
+            assert_that((done.returncode, done.stderr), equal_to((0, "")))
+        printed = json.loads(cluster.flip("config", *asked).stdout)
+        assert_that(("key" in printed, printed["key_file"]), equal_to((False, str(key))))
+        changed = cluster.root / "changed.json"
+        changed.write_text(json.dumps(printed | {"ping_timeout": 400}))
+        refused = cluster.flip("apply", *asked, str(changed), "--yes")
+        assert_that(refused.stderr, contains_string("flip key --show"))
+        key.write_text(cluster.flip("key", *asked, "--show").stdout)
+        done = cluster.flip("apply", *asked, str(changed), "--yes")
+        assert_that((done.returncode, done.stderr), equal_to((0, "")))
+
     def test_one_is_missing(self) -> None:
         """The first change takes all servers; nothing has changed without one of them."""
         cluster = self.story()

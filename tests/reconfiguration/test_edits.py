@@ -22,6 +22,13 @@ IDS = ("n0", "n1", "n2")
 MORE = ["d0", "d1", "d2", "new"]
 
 
+def downgrade(machine, file):
+    """Rewrite a machine's consensus state as the previous release stored it."""
+    page = msgspec.to_builtins(read(machine.disk.saved[AGREEMENT], str))
+    del page["base"]
+    machine.disk.saved[AGREEMENT] = msgspec.json.encode(page | {"own_file": file_digest(file)})
+
+
 class ReloadTests(ReconfigurationCase):
     def test_keeps_commands(self):
         """A reload submits its edit, and does not undo what the file has never had."""
@@ -110,20 +117,27 @@ class ReloadTests(ReconfigurationCase):
         assert_that(self.served(), equal_to(MORE))
 
     def test_older_state(self):
-        """An earlier version stored a digest, which identifies the base if the file is unedited."""
+        """An earlier version stored a digest, which identifies a base that is still at hand."""
         world = self.running()
+        self.apply(with_data(self.file, "d0"))
         self.apply(with_data(self.file, *MORE))
         edited = self.file | {"ping_timeout": 1600}
         for id, file in (("n1", self.file), ("n2", edited)):
             world[id].kill()
-            page = msgspec.to_builtins(read(world[id].disk.saved[AGREEMENT], str))
-            del page["base"]
-            page["own_file"] = file_digest(self.file)
-            world[id].disk.saved[AGREEMENT] = msgspec.json.encode(page)
+            downgrade(world[id], self.file)
             self.restart(id, file)
         assert_that(self.refused(self.reload, "n2"), contains_string("no earlier version"))
         self.reload("n1", edited)
         assert_that(self.committed(), equal_to(with_data(edited, *MORE)))
+
+    def test_older_state_and_a_new_file(self):
+        """The digest may be that of the committed file."""
+        world = self.running()
+        world["n1"].kill()
+        downgrade(world["n1"], self.file)
+        self.restart("n1", self.file | {"ping_timeout": 1600})
+        self.reload("n1")
+        assert_that(self.committed(), has_entry("ping_timeout", 1600))
 
     def test_node_local(self):
         """A revision does not activate them; their reload needs no quorum."""
@@ -201,6 +215,20 @@ class RestartTests(ReconfigurationCase):
         for id in IDS:
             self.restart(id, with_data(self.file, *MORE))
         assert_that(self.served(), equal_to(data_of(self.file)))
+
+    def test_one_of_two_removes_the_other(self):
+        """That node alone is not every node."""
+        self.running(larger(2, 2))
+        self.restart("n0", self.file | {"servers": {"n0": self.file["servers"]["n0"]}})
+        assert_that(self.committed("n1"), equal_to(self.file))
+
+    def test_beside_an_older_node(self):
+        """It cannot say how it was started, so one restart must not commit anything."""
+        self.running(founded=False)
+        for id in IDS[1:]:
+            self.patch(self.node(id)._reload, "annotate", lambda answer: answer)
+        self.restart("n0", with_data(self.file, *MORE))
+        assert_that(self.node("n1").committed, none())
 
     def test_cold_start(self):
         """A new cluster that was stopped starts with the new file, even without all nodes."""

@@ -223,6 +223,14 @@ class KeyTests(ReconfigurationCase):
         assert_that(self.refused(self.rotate, "the third key"), named)
         assert_that(self.drop_key(force=True)["outcome"], equal_to("decided"))
 
+    def test_rotation_by_list(self):
+        """Removing a key from the list revokes it."""
+        self.running(larger(3, 3, key="old"), founded=False)
+        for keys in (["old", "new"], ["new", "old"], "new"):
+            self.reload("n0", self.file | {"key": keys})
+            self.world.run(3)
+        assert_that(self.node("n1").config.keys, contains_exactly("new"))
+
     def test_drop_with_a_list(self):
         """The keys that the file lists after the first are revoked as well."""
         self.running(larger(3, 3, key=["the new key", "the old key"]))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Self
@@ -10,18 +9,10 @@ from typing import TYPE_CHECKING, ClassVar, Self
 from flip.errors import BadFault
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault
+from flip.simulation.method import Method
 
 if TYPE_CHECKING:
     from flip.simulation.world import World
-
-
-class Method(enum.Enum):
-    """How a change is made."""
-
-    APPLY = "flip apply on one node"
-    RELOAD = "deploy the file everywhere, and reload every node"
-    RESTART = "deploy the file everywhere, and restart every node"
-    DROP_KEY = "flip key --drop"
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,12 @@
+"""The ways in which a simulated administrator changes the configuration."""
+
+import enum
+
+
+class Method(enum.Enum):
+    """How a change is made."""
+
+    APPLY = "flip apply on one node"
+    RELOAD = "deploy the file everywhere, and reload every node"
+    RESTART = "deploy the file everywhere, and restart every node"
+    DROP_KEY = "flip key --drop"

@@ -1,0 +1,68 @@
+"""`flip plan` and `flip simulate` with the committed placement of a local node."""
+
+import json
+from pathlib import Path
+
+from hamcrest import assert_that, contains_string, equal_to, not_
+
+from flip.agreement.ledger import AGREEMENT, LedgerPage, serialized
+from flip.agreement.revision import encode, first, shared
+from flip.agreement.successors import with_file
+from tests.cli.case import CommandCase
+from tests.cluster.case import larger
+from tests.reconfiguration.case import data_of, with_data
+
+
+class CommittedTests(CommandCase):
+    """A command has removed the first of six data points; the file still has it."""
+
+    def setUp(self):
+        super().setUp()
+        self.state = Path(self.mktemp()).resolve()
+        self.state.mkdir()
+        self.description = larger(3, 6, state_dir=str(self.state), control="/tmp/none")
+        file = shared(self.description)
+        before = first(file, dict.fromkeys(file["servers"], "disk"))
+        self.revision = with_file(before, encode(before), with_data(file, *data_of(file)[1:]))
+        page = LedgerPage("disk", 2, encode(self.revision), base=encode(file))
+        (self.state / AGREEMENT).write_bytes(serialized(page))
+
+    def output(self, command, *words):
+        self.out.truncate(0)
+        self.out.seek(0)
+        assert_that(
+            self.flip(command, "-c", self.write(), *words), equal_to(0), self.err.getvalue()
+        )
+        return self.out.getvalue()
+
+    def owners(self, *words):
+        shares = json.loads(self.output("plan", "--json", *words))["ip"]
+        return {datum: id for id, data in shares.items() for datum in data}
+
+    def test_plan(self):
+        """An outdated file and an updated one both give the committed owners."""
+        for data in (data_of(self.description), data_of(self.revision.file)):
+            self.description = with_data(self.description, *data)
+            assert_that(self.owners(), equal_to(self.revision.homes["ip"]))
+            assert_that(self.output("plan"), contains_string("Placement: revision 2"))
+        assert_that(self.owners("--file-only"), not_(equal_to(self.revision.homes["ip"])))
+
+    def test_changed_file(self):
+        """A different file is placed as applying it would."""
+        self.description = with_data(self.description, "new", *data_of(self.revision.file))
+        owners = self.owners()
+        del owners["new"]
+        assert_that(owners, equal_to(self.revision.homes["ip"]))
+
+    def test_other_cluster(self):
+        """A revision with the same IDs at different addresses is ignored."""
+        for server in self.description["servers"].values():
+            server["ip"] = server["ip"].replace("10.", "11.")
+        assert_that(self.output("plan"), contains_string("from the file alone"))
+
+    def test_simulate(self):
+        """The simulated nodes start with the committed placement."""
+        answer = json.loads(self.output("simulate", "--duration", "5", "--json"))
+        assert_that(answer["placement"], contains_string("revision 2"))
+        owners = {one["datum"]: one["owners"][0] for one in answer["data"]}
+        assert_that(owners, equal_to(self.revision.homes["ip"]))

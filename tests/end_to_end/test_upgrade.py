@@ -1,0 +1,96 @@
+"""A cluster of an earlier release is upgraded node by node."""
+
+import json
+import subprocess
+from pathlib import Path
+from signal import SIGTERM
+
+from hamcrest import assert_that, contains_string, equal_to, not_
+from twisted.trial.unittest import SkipTest
+
+from flip.demo.story import ALL_ACTIVE, IDS
+from tests.end_to_end.case import DaemonTestCase
+from tests.end_to_end.processes import BIN
+from tests.required import require
+
+RELEASE = "8b399aa"
+ROOT = Path(__file__).resolve().parent.parent.parent
+
+
+class UpgradeTests(DaemonTestCase):
+    def setUp(self):
+        require("git")
+        self.nodes = self.cluster()
+        self.old = self.nodes.root / RELEASE
+        self.old.mkdir()
+        words = ["git", "-C", ROOT, "archive", RELEASE, "flip", "twisted"]
+        archive = subprocess.run(words, capture_output=True, check=False)
+        if archive.returncode:
+            raise SkipTest(f"this checkout does not have commit {RELEASE}")
+        subprocess.run(["tar", "-x", "-C", self.old], input=archive.stdout, check=True)
+        self.path = self.nodes.write()
+
+    def start(self, id, *, old):
+        cluster, environ = self.nodes, {"PYTHONPATH": str(self.old)} if old else {}
+        words = cluster.command(id, self.path)
+        cluster.nodes[id] = cluster.spawn(words, log=cluster.workplace.log(id), environ=environ)
+
+    def flip(self, id, *words, old=False):
+        """Run a command that must succeed; return its output."""
+        control = str(self.nodes.root / id / "control")
+        done = subprocess.run(
+            [BIN / "flip", *words, "--socket", control],
+            env={"PYTHONPATH": str(self.old if old else ROOT)},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert_that(done.returncode, equal_to(0), f"{words}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def await_agreement(self, *data):
+        """Wait until all nodes are ready, run one revision, and serve these data points."""
+        cluster = self.nodes
+
+        def agreed():
+            statuses = [cluster.status(id) for id in IDS]
+            if not all(status and status["settled"] for status in statuses):
+                return False
+            known = {one["revision"] for each in statuses for one in each["members"].values()}
+            served = [datum for id in IDS for datum in cluster.workplace.files(id)]
+            return len(known) == 1 and all(served.count(datum) == 1 for datum in data)
+
+        cluster.wait(agreed, 10, f"all agree, and serve {data}")
+
+    def test_upgrade(self):
+        """Old and new nodes commit changes at each stage, and a revoked key stays revoked."""
+        cluster, first_key = self.nodes, self.nodes.configuration["key"]
+        for id in IDS:
+            self.start(id, old=True)
+        cluster.await_row(ALL_ACTIVE)
+        self.await_agreement()
+        self.flip("flip", "key", "--rotate", "--yes", old=True)
+        cluster.wait(lambda: cluster.status("flip")["config"]["revision"] == 3, 10, "it rotates")
+        self.await_agreement()
+        self.flip("flip", "key", "--drop", "--yes", old=True)
+        added = []
+        for number, id in enumerate(IDS):
+            self.await_agreement(*added)
+            assert_that(cluster.status(id)["config"].get("notes"), equal_to(None))
+            cluster.nodes[id].send(SIGTERM)
+            cluster.nodes[id].wait(10)
+            self.start(id, old=False)
+            self.await_agreement(*added)
+            # On the upgraded node, and on the next one with the old client.
+            for asked, old in ((id, False), (IDS[(number + 1) % 3], True)):
+                added.append(f"192.168.1.{len(added) + 1}")
+                self.flip(asked, "data", "add", "ip", added[-1], "--yes", old=old)
+                self.await_agreement(*added)
+        cluster.write(ping_timeout=400)
+        assert_that(self.flip("flip1", "reload"), contains_string("is behind the cluster"))
+        self.await_agreement(*added)
+        committed = json.loads(self.flip("flip2", "config"))
+        assert_that(committed["ping_timeout"], equal_to(400))
+        assert_that(committed["key"], not_(equal_to(first_key)))
+        refused = cluster.flip("apply", "-c", str(self.path), "--id", "flip", "--yes", "--force")
+        assert_that(refused.stderr, contains_string("revoked key"))
