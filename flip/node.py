@@ -267,9 +267,9 @@ class Node(MultiService):
         self._post.switch(config.max_packet - self._seal.overhead)
         parts.state_hooks.switch(config, hooks)
         self._switch_systems()
-        self._doubt_unknown(before)
         parts.health.switch(config, prober, before.me.systems)
         parts.membership.switched()
+        self._doubt_unknown(before)
 
     def _doubt_unknown(self, before: Config) -> None:
         """After losing its state, a member may still hold data points that its file lacks."""
@@ -281,6 +281,7 @@ class Node(MultiService):
             for name, keeper in self.parts.keeper.systems.items():
                 known = before.systems[name].points if name in before.me.systems else ()
                 keeper.doubt([datum for datum in keeper.system.data if datum not in known])
+            self.parts.membership.amend(claims=self.parts.keeper.claims())
 
     def _switch_systems(self) -> None:
         """Go by the configuration, and by what is left of systems that are no more as they were."""

@@ -49,6 +49,7 @@ class Administrator:
         self._file, self._fingerprint = file, fingerprint(shared(file))
         self._tasks: deque[Task] = deque()
         self._refusals: set[str] = set()
+        self._unseen: set[str] = set()  # the nodes that had not accepted the previous file
         self._ticking = False
 
     @property
@@ -73,6 +74,7 @@ class Administrator:
 
     def _change(self, method: Method, file: File) -> Task:
         self._refusals.clear()
+        self._unseen = {one.id for one in self._members() if not self._has_accepted(one)}
         if method is Method.APPLY:
             yield from self._apply(file)
         self._file, self._fingerprint = file, fingerprint(shared(file))
@@ -116,7 +118,10 @@ class Administrator:
             machine = waiting.pop(0)
             machine.file = self._file
             result = yield from self._command(machine, lambda one: one.file_watch.reload())
-            if isinstance(result, EditConflict):  # the error recommends `flip apply`
+            # A node whose base is older than the previous file misses edits that undo that one.
+            node = _node(machine)
+            behind = node and node.parts.agreement and node.parts.agreement.file_note
+            if isinstance(result, EditConflict) or (machine.id in self._unseen and behind):
                 yield from self._apply(self._file)
                 return
             if not isinstance(result, list):
@@ -201,6 +206,11 @@ class Administrator:
 
     def _nodes(self) -> list[SimulatedNode]:
         return [node for node in map(_node, self._world.machines.values()) if node is not None]
+
+    def _has_accepted(self, machine: Machine) -> bool:
+        node = _node(machine)
+        agreement = None if node is None else node.parts.agreement
+        return agreement is not None and agreement.base == shared(self._file)
 
     def _is_member(self, id: str) -> bool:
         return any(id in node.config.servers for node in self._nodes()) or not self._nodes()

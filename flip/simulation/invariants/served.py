@@ -169,4 +169,5 @@ class Served(Invariant):
 
 
 def _cannot_vote(machine: Machine) -> bool:
-    return bool(machine.running_node.parts.silence.alarm) or not machine.disk.writable
+    parts = machine.running_node.parts
+    return bool(parts.silence.alarm) or parts.granting.voter.barred() or not machine.disk.writable

@@ -21,6 +21,8 @@ def state_hook_mismatches(world: World) -> Iterator[str]:
             continue
         served = set(_served(machine))
         called = (one for one in machine.state_calls if _is_paired(world, one[0]))
+        if machine.disks_lost:  # without its journal, a node knows only what is still configured
+            called = (one for one in called if _is_configured(machine, *one))
         for resource in sorted(served.union(called)):
             last = machine.state_calls.get(resource)
             if last != ("acquire" if resource in served else "release"):
@@ -37,6 +39,11 @@ def _is_paired(world: World, name: str) -> bool:
     """Whether a system has had both programs in every configuration."""
     systems = (one.systems[name] for one in world.configurations if name in one.systems)
     return all(system.on_acquire and system.on_release for system in systems)
+
+
+def _is_configured(machine: Machine, name: str, member: str) -> bool:
+    system = machine.config.systems.get(name)
+    return system is not None and any(member in one.members for one in system.points.values())
 
 
 def _served(machine: Machine) -> Iterator[tuple[str, str]]:

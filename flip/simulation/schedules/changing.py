@@ -60,7 +60,7 @@ def _method(rng: random.Random, what: str) -> str:
         return "rotate"
     return (
         "apply"
-        if what == "server"
+        if what in ("server", "regroup")
         else rng.choice(("apply", "apply", "reload", "reload", "deploy"))
     )
 
