@@ -11,7 +11,7 @@ from flip.config import Config, System
 from flip.config.resources import slots
 from flip.exclusive.lease import majority
 from flip.log import few
-from flip.reconfiguration.inspection import interface_of
+from flip.reconfiguration.inspection import interface_of, sets_addresses
 from flip.wire.messages import CouncilAnswer
 
 LISTED = 5  # data points or nodes in one message
@@ -105,7 +105,7 @@ def double_owners(change: Proposal) -> Iterator[str]:
 
 
 def _shared_addresses(config: Config) -> set[tuple[str, str]]:
-    systems = [system for system in config.systems.values() if system.provider is not None]
+    systems = [*filter(sets_addresses, config.systems.values())]
     if not any(system.exclusive for system in systems):
         return set()
     found = [one for system in systems for one in slots(system)]

@@ -58,9 +58,10 @@ def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list
     found = []
     for name in after.me.systems:
         system, former = after.systems[name], before.systems.get(name)
-        own = system.provider is not None or system.alive == ADDRESS_HOOK
         # For other hooks, `interface` is a device only if its present value is one.
-        if own or (former is not None and any(one in links for one in interfaces_of(former))):
+        if sets_addresses(system) or (
+            former is not None and any(one in links for one in interfaces_of(former))
+        ):
             found += [
                 Unservable(name, one, why) for one in interfaces_of(system) if (why := problem(one))
             ]
@@ -69,6 +70,11 @@ def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list
             if device is not None and device not in links:
                 found.append(Unservable(name, "", f"a route's {problem(device)}"))
     return found
+
+
+def sets_addresses(system: System) -> bool:
+    """Return whether flip's provider or its own hook treats a system's data as IP addresses."""
+    return system.provider is not None or system.alive == ADDRESS_HOOK
 
 
 def interface_of(config: Mapping[str, Any]) -> str:
