@@ -325,6 +325,9 @@ def _settings(before: Config, after: Config, wanted: Revision) -> list[str]:
 
 def _servers(now: Revision, wanted: Revision) -> list[str]:
     joining = [id for id in wanted.wanted if id not in now.members]
-    return [f"servers: {id} comes in when it runs" for id in joining] + [
-        f"servers: {id} lets go of its data, then it is left out" for id in wanted.leaving
+    uninvited = [id for id in now.wanted if id not in now.members and id not in wanted.wanted]
+    return [
+        *(f"servers: {id} comes in when it runs" for id in joining),
+        *(f"servers: {id} is no longer invited" for id in uninvited),
+        *(f"servers: {id} lets go of its data, then it is left out" for id in wanted.leaving),
     ]

@@ -67,6 +67,8 @@ class RequestTests(ReconfigurationCase):
         assert_that(answer["doubts"], has_item(starts_with("quorum: 2 of 4 is no majority")))
         error = self.refused(self.apply, with_servers(self.file, n3=N3 | {"ip": "10.0.0.300"}))
         assert_that(error, contains_string("servers.n3.ip"))
+        self.apply(with_servers(self.file, n3=N3))
+        assert_that(self.apply(self.file)["changes"], has_item("servers: n3 is no longer invited"))
 
     def test_any_spelling(self):
         """A new server and a data point that prefers it are accepted together."""
