@@ -136,10 +136,9 @@ def run(args: argparse.Namespace) -> int:
     except (BadFault, BadSchedule, UnusableOption) as error:
         print(f"flip simulate: {error}", file=sys.stderr)
         return BAD_CONFIGURATION
-    status = _run_once(args, asked) if args.repeat is None else _run_often(args, asked)
     if asked.source and not args.json:
         Page().paragraph(Cell("Placement:"), f"{asked.source}.")
-    return status
+    return _run_once(args, asked) if args.repeat is None else _run_often(args, asked)
 
 
 def _run_once(args: argparse.Namespace, asked: Input) -> int:

@@ -79,8 +79,8 @@ class ApplyTests(SimulateCase):
         lines = self.lines("--apply", f"{file}@20", "--kill", "flip1@40")
         found = iter(lines)
         for words in (
-            "CHANGE apply", "go by the new file", "FAULT kill flip1", "192.168.0.2 ",
-            "not configured", "192.168.0.3 ",
+            "CHANGE apply", "go by the new file", "FAULT kill flip1", "not configured",
+            "192.168.0.3 ",
         ):  # fmt: skip
             assert_that(any(words in line for line in found), equal_to(True), words)
         self.out.truncate(0)

@@ -58,8 +58,9 @@ class ReloadTests(SynchronousTestCase):
         cluster.write()
         for id in IDS:
             cluster.nodes[id].send(signal.SIGHUP)
+        revision = version + 1  # the first revision is the file with which they have started
         cluster.wait(
-            lambda: all((cluster.status(id) or {})["config"]["version"] == version for id in IDS),
+            lambda: all(cluster.status(id)["config"]["revision"] == revision for id in IDS),
             20,
-            f"all go by version {version}",
+            f"all run revision {revision}",
         )

@@ -86,7 +86,7 @@ class FollowingTests(ClusterTestCase):
     def test_taken_back(self) -> None:
         """A change is over that takes back one which nobody had got yet."""
         files = {"new": larger(3, 4), "old": larger(3, 3)}
-        faults = ("apply new@2", "apply old@2.001")
+        faults = ("rollout new@2", "rollout old@2.001")
         played = play(Schedule(larger(3, 3), 1, 4.0, faults, files=files))
         assert_that(played.recovery < 5, str(played))
 

@@ -32,7 +32,7 @@ from flip.simulation.scaling import configured
 from flip.simulation.schedules import Schedule, play
 from flip.simulation.schedules.campaign import CHUNK, Progress, campaign, rehearse
 from flip.simulation.schedules.changing import CHANGES
-from flip.simulation.schedules.generator import CHANGING, generate
+from flip.simulation.schedules.generator import CHANGING, CONSENSUS, generate
 from flip.simulation.schedules.shrinking import broken, shrink
 from flip.simulation.world import Violation
 from tests.matchers import has_items
@@ -197,6 +197,17 @@ class ChangingTests(SynchronousTestCase):
                 configs.append(configured(schedule.files[file]))
                 assert_that([*obstacles(*configs[-2:])], empty())
 
+    def test_consensus(self):
+        """Every method and the hardest cases are drawn, and the nodes commit revisions."""
+        schedules = [generate(seed) for seed in range(CONSENSUS, CONSENSUS + 150)]
+        kinds = {fault.kind for schedule in schedules for fault in schedule.parsed}
+        wanted = {"apply", "reload", "deploy", "rotate", "confirm-down", "restart-empty"}
+        assert_that(wanted - kinds, empty())
+        pair = next(one for one in schedules if "witness" in one.config and "3-more" in one.files)
+        worlds = []
+        play(pair, worlds.append)
+        assert_that(worlds[0].base.era, equal_to(1))
+
     def test_others(self) -> None:
         """What befalls a cluster before that seed stays as it was."""
         assert_that([generate(seed).files for seed in (0, 1, CHANGING - 1)], equal_to([{}] * 3))
@@ -211,11 +222,15 @@ class ChangingTests(SynchronousTestCase):
             for count in (3, 4, 5)
         }
         schedule = replace(
-            schedule, config=files["3"], files=files, faults=("apply 4@1", "apply 5@3"), duration=6
+            schedule,
+            config=files["3"],
+            files=files,
+            faults=("rollout 4@1", "rollout 5@3"),
+            duration=6,
         )
         assert_that(broken(schedule), equal_to(None))
         short = shrink(
-            schedule, lambda tried: broken(tried) is None and "apply 5@3" in tried.faults
+            schedule, lambda tried: broken(tried) is None and "rollout 5@3" in tried.faults
         )
         assert_that(short.faults, equal_to(schedule.faults))
 
