@@ -90,7 +90,11 @@ class RouteTests(SynchronousTestCase):
         cluster.kill("flip1")
         del config["rules"]
         cluster.write()
+        cluster.nodes["flip"].send(signal.SIGHUP)
+        cluster.wait(lambda: cluster.status("flip")["config"]["revision"] == 3, 20, "committed")
         self.await_companions(1)
+        # Without its revision it starts from the file, so only its journal names the rule.
+        (cluster.root / "flip1" / "state" / "agreement.json").unlink()
         cluster.start("flip1")
         self.await_companions(0)
 
