@@ -327,7 +327,7 @@ def _servers(now: Revision, wanted: Revision) -> list[str]:
     joining = [id for id in wanted.wanted if id not in now.members]
     uninvited = [id for id in now.wanted if id not in now.members and id not in wanted.wanted]
     return [
-        *(f"servers: {id} comes in when it runs" for id in joining),
+        *(f"servers: {id} joins when it starts" for id in joining),
         *(f"servers: {id} is no longer invited" for id in uninvited),
-        *(f"servers: {id} lets go of its data, then it is left out" for id in wanted.leaving),
+        *(f"servers: {id} releases its data points, then leaves" for id in wanted.leaving),
     ]

@@ -256,20 +256,20 @@ class Reload:
         return changed
 
     def _untimely(self, after: Config) -> Iterator[Misfit]:
-        """What others still have to do first."""
+        """Yield the reasons why a local reload has to wait for other nodes."""
         parts = self._running()
         before, membership = self.loaded.config, parts.membership
         for id in before.servers.keys() - after.servers.keys():
             if membership.roster.present(id) and membership.contact.reachable.get(id):
-                message = f"{id} still runs: stop it first, so that it lets go of what it holds"
+                message = f"{id} still runs: stop it first, so that it releases its data points"
                 yield Misfit(("servers",), message)
         if not counts_otherwise(before, after):
             return
         third = [one for one in membership.roster.others if self._follows(one, after) is False]
         if third:
             message = (
-                f"{', '.join(third)} goes by yet another configuration: have all nodes take the"
-                " last change before others decide"
+                f"{', '.join(third)} runs a third configuration: finish the previous change on all"
+                " nodes before you change the servers, the quorum or the voters"
             )
             yield Misfit(("servers",), message)
         if not any(follows(id, after, membership.roster) for id in membership.roster.others):
@@ -286,9 +286,9 @@ class Reload:
         )
 
     def _follows(self, id: str, after: Config) -> bool | None:
-        """Whether a member goes by the present configuration or already the new one.
+        """Return whether a member runs the current configuration or the new one.
 
-        None: it is not there, or not known.
+        Returns None if the member is absent or has not been heard.
         """
         roster = self._running().membership.roster
         record = roster[id].record

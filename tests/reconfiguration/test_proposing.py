@@ -63,7 +63,7 @@ class RequestTests(ReconfigurationCase):
         """It is validated and warned about now, although it takes no part yet."""
         self.running(larger(3, 3, quorum=2))
         answer = self.apply(with_servers(self.file, n3=N3), dry=True)
-        assert_that(answer["changes"], equal_to(["servers: n3 comes in when it runs"]))
+        assert_that(answer["changes"], equal_to(["servers: n3 joins when it starts"]))
         assert_that(answer["doubts"], has_item(starts_with("quorum: 2 of 4 is no majority")))
         error = self.refused(self.apply, with_servers(self.file, n3=N3 | {"ip": "10.0.0.300"}))
         assert_that(error, contains_string("servers.n3.ip"))

@@ -142,7 +142,7 @@ class ReloadTests(ClusterTestCase):
         del self.description["quorum"]
         server = {"flip3": {"ip": "10.0.0.4", "port": 2200}}
         self.write(servers=self.description["servers"] | server)
-        assert_that(self.refused(), contains_string("flip goes by yet another configuration"))
+        assert_that(self.refused(), contains_string("flip runs a third configuration"))
 
     def test_revision_does_not_read_the_file(self):
         """Node-local settings change only when the node is reloaded."""

@@ -33,7 +33,7 @@ class Served(Invariant):
     The time begins anew after what nobody can help: packets are lost, or late ones still arrive
     (those of a dead holder renew its grants); a hook of the system fails or hangs, or waits for
     another try; a voter has to be silent, or cannot write, a guard stands still, or a member takes
-    all others for dead; somebody runs another configuration than the world's (R7); a
+    all others for dead; a node runs a different configuration from the world's (R7); a
     fence blocks the system.
     """
 
