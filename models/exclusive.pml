@@ -1,7 +1,7 @@
 /*
  * One data point of an exclusive system: who may hold it, and can two ever do so?
  *
- * docs/exclusive-proof.md has the protocol and its rules E1 to E10; README.md beside this
+ * docs/internals/leases.md has the protocol and its rules E1 to E10; README.md beside this
  * file says how it is run. Each rule can be left out (-D NO_E...), and then
  * the assertion in claimant() must be found broken.
  *

@@ -46,7 +46,7 @@ FENCE = re.compile(r"^```.*?^```$|^    .*?$", re.M | re.S)
 def documents() -> Iterator[Path]:
     """Every document for people."""
     yield from sorted(ROOT.glob("*.md"))
-    yield from sorted((ROOT / "docs").glob("*.md"))
+    yield from sorted((ROOT / "docs").rglob("*.md"))
 
 
 def anchors(document: Path) -> set[str]:
@@ -91,8 +91,8 @@ class LinkTests(SynchronousTestCase):
     def test_read_me_leads_everywhere(self) -> None:
         """The README links to every page of docs/."""
         links = LINK.findall((ROOT / "README.md").read_text())
-        for document in (ROOT / "docs").glob("*.md"):
-            assert_that(links, has_item(f"docs/{document.name}"))
+        for document in (ROOT / "docs").rglob("*.md"):
+            assert_that(links, has_item(document.relative_to(ROOT).as_posix()))
 
 
 class CodeTests(SynchronousTestCase):
@@ -116,7 +116,7 @@ class CodeTests(SynchronousTestCase):
 
     def test_rules(self) -> None:
         """The design names every rule and schedule that code and tests refer to."""
-        design = (ROOT / "docs" / "design.md").read_text()
+        design = (ROOT / "docs" / "internals" / "design.md").read_text()
         named = set(re.findall(r"\b[RDMSK]\d+\b", design))
         used = {
             rule
@@ -165,8 +165,8 @@ class SampleTests(SynchronousTestCase):
         assert_that(count, greater_than(8))
 
     def test_checks(self) -> None:
-        """Each way to look that README.md and docs/checks.md show in a sentence is one."""
-        page = (ROOT / "docs" / "checks.md").read_text()
+        """Each way to look that README.md and docs/guides/health-checks.md show in a sentence is one."""
+        page = (ROOT / "docs" / "guides" / "health-checks.md").read_text()
         shown = re.findall(r'`("(?:tcp|http)": "[^`.]*\.[^`]*)`', page)
         shown += re.findall(r'`"check": {(.*)}`', (ROOT / "README.md").read_text())
         assert_that(len(shown), greater_than(5))
@@ -175,10 +175,10 @@ class SampleTests(SynchronousTestCase):
 
 
 class SimulatingTests(SynchronousTestCase):
-    """docs/simulating.md."""
+    """docs/operations/simulation.md."""
 
     def setUp(self) -> None:
-        self.page = (ROOT / "docs" / "simulating.md").read_text()
+        self.page = (ROOT / "docs" / "operations" / "simulation.md").read_text()
 
     def test_faults(self) -> None:
         """It explains every kind of fault."""
@@ -201,7 +201,7 @@ class CommandTests(SynchronousTestCase):
     """What people are told to type."""
 
     def setUp(self) -> None:
-        self.page = (ROOT / "docs" / "commands.md").read_text()
+        self.page = (ROOT / "docs" / "reference" / "cli.md").read_text()
 
     def test_lines(self) -> None:
         """Every command that stands in a line of its own can be typed so."""
@@ -223,7 +223,7 @@ class CommandTests(SynchronousTestCase):
         assert_that(count, greater_than(20))
 
     def test_commands(self) -> None:
-        """docs/commands.md has every command with all of its flags."""
+        """docs/reference/cli.md has every command with all of its flags."""
         (choices,) = (
             action.choices
             for action in flip.cli.command_line()._actions
@@ -240,10 +240,10 @@ class CommandTests(SynchronousTestCase):
 
 
 class StoryTests(SynchronousTestCase):
-    """What docs/tutorial.md shows is what flip does."""
+    """What docs/start/tutorial.md shows is what flip does."""
 
     def setUp(self) -> None:
-        self.page = (ROOT / "docs" / "tutorial.md").read_text()
+        self.page = (ROOT / "docs" / "start" / "tutorial.md").read_text()
         self.folder = short_directory(self)
         for language, name in (("json", "flip.json"), ("sh", "point.sh")):
             (text,) = re.findall(rf"^```{language}\n(.*?)^```$", self.page, re.M | re.S)

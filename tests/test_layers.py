@@ -1,6 +1,6 @@
 """Imports point down the layers, and time, chance and the reactor come in from above.
 
-docs/design.md has the layers. What is read here is the source, not what a run
+docs/internals/design.md has the layers. What is read here is the source, not what a run
 happens to import, so that a late import inside a function is seen as well.
 """
 

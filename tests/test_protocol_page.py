@@ -1,4 +1,4 @@
-"""Tests for docs/protocol.md: what it shows as examples is what flip does."""
+"""Tests for docs/internals/protocol.md: what it shows as examples is what flip does."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from flip.membership import sync as frames
 from flip.wire import claims, messages, seal
 from flip.wire import seal as replay
 
-PAGE = Path(flip.__file__).parent.parent / "docs" / "protocol.md"
+PAGE = Path(flip.__file__).parent.parent / "docs" / "internals" / "protocol.md"
 
 
 class ProtocolPageTests(SynchronousTestCase):

@@ -1,4 +1,4 @@
-"""Tests for docs/troubleshooting.md: whatever flip complains of can be looked up there."""
+"""Tests for docs/operations/troubleshooting.md: whatever flip complains of can be looked up there."""
 
 from __future__ import annotations
 
@@ -46,17 +46,17 @@ class TroubleshootingTests(SynchronousTestCase):
         Missing ones: give each a row with its words, what it means and what to do; what needs
         nobody belongs into the last table.
         """
-        rows = looked_up("troubleshooting.md")
+        rows = looked_up("operations/troubleshooting.md")
         missing = [
             text
             for text, levels in told.items()
             if levels - {"info"} and not any(alike(row, text) or alike(text, row) for row in rows)
         ]
-        assert_that(missing, empty(), "docs/troubleshooting.md has no row for these")
+        assert_that(missing, empty(), "docs/operations/troubleshooting.md has no row for these")
 
     def test_alarm_codes(self) -> None:
         """It lists exactly the alarm codes of the catalog, each with its severity."""
-        page = (DOCS / "troubleshooting.md").read_text()
+        page = (DOCS / "operations/troubleshooting.md").read_text()
         listed = dict(re.findall(r"^\| `([^`]+)` \| (warning|critical) \|", page, re.M))
         assert_that(listed, equal_to({one.value: one.severity.name.lower() for one in AlarmCode}))
 
@@ -67,7 +67,7 @@ class TroubleshootingTests(SynchronousTestCase):
         """
         texts = [*told, *ERRORS]
         clear = [text for text in texts if len(re.findall(r"[\w']+", text)) > FEW]
-        for page in ("troubleshooting.md", "log.md"):
+        for page in ("operations/troubleshooting.md", "operations/monitoring.md"):
             old = [
                 row
                 for row in looked_up(page)

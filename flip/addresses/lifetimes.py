@@ -1,6 +1,6 @@
 """For how long the kernel may keep an address if nothing is heard of flip any more.
 
-docs/addresses.md has the arithmetic, docs/exclusive-proof.md the argument for exclusive systems.
+docs/guides/virtual-ips.md has the arithmetic, docs/internals/leases.md the argument for exclusive systems.
 """
 
 from __future__ import annotations

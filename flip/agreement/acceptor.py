@@ -1,6 +1,6 @@
 """The Paxos acceptor and learner: one decree per revision number.
 
-A promise and an accepted proposal are durable before they are acknowledged. `docs/agreement.md`
+A promise and an accepted proposal are durable before they are acknowledged. `docs/internals/consensus.md`
 lists the fault that each rule prevents.
 """
 

@@ -3,7 +3,7 @@
 Leases are granted per system and data point, so a renamed, moved, regrouped or re-added resource
 would get a second lease beside the old one. The revision that takes a resource out of an exclusive
 data point therefore records a fence. Until a later revision lifts it, voters grant neither the
-old data point nor any that has gained the resource. docs/exclusive-proof.md has the argument.
+old data point nor any that has gained the resource. docs/internals/leases.md has the argument.
 """
 
 from __future__ import annotations

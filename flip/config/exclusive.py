@@ -1,6 +1,6 @@
 """Exclusive systems: the defaults that depend on other settings, and the rules between them.
 
-docs/exclusive.md says what a lease is and why it must not be shorter.
+docs/guides/split-brain.md says what a lease is and why it must not be shorter.
 """
 
 from __future__ import annotations

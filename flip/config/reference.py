@@ -1,6 +1,6 @@
-"""docs/configuration.md, made from the declarations of the settings.
+"""docs/reference/configuration.md, made from the declarations of the settings.
 
-    python -m flip.config.reference > docs/configuration.md
+    python -m flip.config.reference > docs/reference/configuration.md
 
 With ``--schema`` it prints the JSON schema instead, for editors that can use one.
 """
@@ -22,7 +22,7 @@ from flip.config.witness_settings import WITNESS
 HEAD = """\
 # Configuration
 
-<!-- Made by `python -m flip.config.reference > docs/configuration.md`; do not edit. -->
+<!-- Made by `python -m flip.config.reference > docs/reference/configuration.md`; do not edit. -->
 
 One JSON file describes the whole cluster and is the same on every server, but for `id`, which
 `--id` or the variable `FLIP_ID` can say instead. `flip check -c FILE` tells everything that is

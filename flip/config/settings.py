@@ -1,6 +1,6 @@
 """Every setting, declared once: its name, default, JSON schema and explanation.
 
-The schema that a file is checked against and docs/configuration.md are both made
+The schema that a file is checked against and docs/reference/configuration.md are both made
 from these tables.
 """
 

@@ -145,7 +145,7 @@ SYSTEM = (
         milliseconds(0),
         60000,
         "How long a server that gave up stays out at least, unless `flip retry` lets it in before."
-        " Then it needs a reason: see docs/checks.md.",
+        " Then it needs a reason: see docs/guides/health-checks.md.",
     ),
     Setting(
         "check",

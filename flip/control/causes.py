@@ -21,7 +21,7 @@ VOTERS_TOLD = 4
 class Cause(NamedTuple):
     """Why data moves.
 
-    :ivar reason: a word that stays the same when texts change; docs/log.md has them all.
+    :ivar reason: a word that stays the same when texts change; docs/operations/monitoring.md has them all.
     :ivar text: the same for people.
     """
 

@@ -23,7 +23,7 @@ EVENTS = 20
 
 
 def status(node: NodeParts) -> dict[str, Any]:
-    """The whole status as JSON-able values; docs/status.md says what each is good for.
+    """The whole status as JSON-able values; docs/reference/status.md says what each is good for.
 
     Times are seconds, None for what never happened; only those of `events`, the last ones, oldest
     first, are of the wall clock. The functions below say what their parts hold.

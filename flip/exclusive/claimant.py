@@ -1,7 +1,7 @@
 """A claimant: what this node asks the voters of one system for, and what they let it do.
 
 Pure: what happened and when come in as arguments, what is to be said goes out as
-values. The rules have their names (E1 to E9) from docs/exclusive-proof.md.
+values. The rules have their names (E1 to E9) from docs/internals/leases.md.
 """
 
 from __future__ import annotations

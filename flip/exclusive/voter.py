@@ -1,7 +1,7 @@
 """A voter: to which claim it has granted each data point, and who else waits for it.
 
 Pure: what happened and when come in as arguments, answers go out as values. The
-rules have their names (E1 to E9) from docs/exclusive-proof.md.
+rules have their names (E1 to E9) from docs/internals/leases.md.
 """
 
 from __future__ import annotations

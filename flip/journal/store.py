@@ -85,7 +85,7 @@ class Event(NamedTuple):
     """Something that happened to the cluster, as this node saw it.
 
     :ivar time: seconds of the wall clock.
-    :ivar kind: a word that stays the same when texts change; docs/log.md has them all.
+    :ivar kind: a word that stays the same when texts change; docs/operations/monitoring.md has them all.
     :ivar text: a sentence for people.
     :ivar id: greater than that of every event before it, also of this node's earlier lives.
     """

@@ -1,6 +1,6 @@
 """What to do about one data point: the rules R1 to R4 and R7 as one pure function.
 
-docs/design.md gives the rules their names and says which faults made them.
+docs/internals/design.md gives the rules their names and says which faults made them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The keeper: all systems of this node, moved by what membership learns.
 
-Rules R1 to R8 of docs/design.md. Every trigger only marks what is due and asks
+Rules R1 to R8 of docs/internals/design.md. Every trigger only marks what is due and asks
 for a turn; a turn divides anew where it must, decides, publishes the claims, and
 only then starts hooks: a claim is known before its hook runs.
 """

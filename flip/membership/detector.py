@@ -343,7 +343,7 @@ class Detector:
     def _vote_early(self, suspect: str) -> None:
         """Own evidence stands against hearsay: an old datagram must not revive a dead member.
 
-        At most one such vote per member and `timeout` (rule D10 of docs/design.md).
+        At most one such vote per member and `timeout` (rule D10 of docs/internals/design.md).
         """
         now = self._clock.seconds()
         if now - self._early_votes.get(suspect, -self._timeout) < self._timeout:
@@ -356,7 +356,7 @@ class Detector:
 
 
 def rotation(config: Config) -> float:
-    """R of docs/detection.md: seconds within which a node probes every other member at least once.
+    """R of docs/internals/failure-detection.md: seconds within which a node probes every other member at least once.
 
     A member may be the first of one round and the last of the next, with
     2 (n - 1) - 1 probes from the one to the other, ping_per_interval a step.

@@ -2,7 +2,7 @@
 
 Two nodes that lose each other cannot tell a death from a cut. A witness, the gateway say,
 does not tell it either, but it tells a node whether its own network works: one that
-reaches nobody at all must take nothing. docs/two-nodes.md says what that is worth.
+reaches nobody at all must take nothing. docs/guides/two-nodes.md says what that is worth.
 """
 
 from __future__ import annotations

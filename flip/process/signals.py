@@ -1,4 +1,4 @@
-"""What each signal means to a node: docs/installing.md has the table.
+"""What each signal means to a node: docs/start/install.md has the table.
 
 Only SIGKILL, and the signals of a crash, end a node without its `down` hooks.
 """

@@ -1,4 +1,4 @@
-"""A file on its way to all machines of a world, as docs/changing.md has it done file by file."""
+"""A file on its way to all machines of a world, as docs/operations/reconfiguration.md has it done file by file."""
 
 from __future__ import annotations
 

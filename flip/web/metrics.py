@@ -1,6 +1,6 @@
 """A node in figures, for Prometheus.
 
-The names follow https://prometheus.io/docs/practices/naming/; docs/http.md has them all.
+The names follow https://prometheus.io/docs/practices/naming/; docs/reference/http-api.md has them all.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Every message is a msgpack array with a tag first. Fields are only ever added at
 the end, with a default: an older node ignores what it does not know and a newer
 one fills in what is missing, so that a rolling upgrade is no partition.
-docs/protocol.md describes them for other implementations.
+docs/internals/protocol.md describes them for other implementations.
 
 `Record` is what a member says of itself and nobody else may write. `Update` is
 what one node tells another about one member. UDP carries `Ping`, `Ack`,

@@ -1,4 +1,4 @@
-"""docs/two-nodes.md: what each kind of two-node cluster does in every fault.
+"""docs/guides/two-nodes.md: what each kind of two-node cluster does in every fault.
 
 Each cell of the page's table is a test here, and its docstring is the cell's text.
 """
@@ -15,7 +15,7 @@ from hamcrest import assert_that, equal_to, greater_than, has_length, less_than
 from flip.simulation.world import World
 from tests.cluster.case import DETECTION, ONE, SETTLING, TWO, ClusterTestCase, at_rest, holdings
 
-PAGE = Path(__file__).parent.parent.parent / "docs" / "two-nodes.md"
+PAGE = Path(__file__).parent.parent.parent / "docs" / "guides" / "two-nodes.md"
 GATEWAY = "10.0.0.254"
 A, B, ARBITER = "a", "b", "arbiter"
 HEALING = 3.0  # seconds within which one owner is left after a cut

@@ -16,14 +16,14 @@ from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import SYSTEM
 from tests.matchers import only_contains
 
-PAGE = Path(flip.__file__).parent.parent / "docs" / "configuration.md"
+PAGE = Path(flip.__file__).parent.parent / "docs" / "reference" / "configuration.md"
 
 
 class ReferenceTests(SynchronousTestCase):
-    """docs/configuration.md is made from the declarations."""
+    """docs/reference/configuration.md is made from the declarations."""
 
     def test_up_to_date(self) -> None:
-        """Cure: python -m flip.config.reference > docs/configuration.md"""
+        """Cure: python -m flip.config.reference > docs/reference/configuration.md"""
         assert_that(PAGE.read_text(), equal_to(reference()))
 
     def test_complete(self) -> None:

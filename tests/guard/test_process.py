@@ -123,7 +123,7 @@ class GuardTestCase(SynchronousTestCase):
 
 
 class HookTests(GuardTestCase):
-    """It keeps the contract of docs/hooks.md."""
+    """It keeps the contract of docs/guides/hooks.md."""
 
     def test_group(self) -> None:
         """Runs once for each member; one that fails takes the others with it."""

@@ -1,4 +1,4 @@
-"""The example hooks of etc/hooks do what docs/hooks.md says of them."""
+"""The example hooks of etc/hooks do what docs/guides/hooks.md says of them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every rule of docs/design.md that a fault made, and how to take it out of flip.
+"""Every rule of docs/internals/design.md that a fault made, and how to take it out of flip.
 
 A rule is switched off by replacing the function that implements it; nothing in
 flip knows of that. A schedule that belongs to a rule must break an invariant

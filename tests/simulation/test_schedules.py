@@ -121,12 +121,16 @@ class RegressionTests(SynchronousTestCase):
 
 
 class PageTests(SynchronousTestCase):
-    """docs/testing.md says where the schedules of the design live."""
+    """docs/internals/testing.md says where the schedules of the design live."""
 
     def test_places(self) -> None:
         """Every place is a file or a test that is there, and every rule one that can be off."""
         root = Path(__file__).parent.parent.parent
-        page = (root / "docs" / "testing.md").read_text().partition("## Where the schedules")[2]
+        page = (
+            (root / "docs" / "internals" / "testing.md")
+            .read_text()
+            .partition("## Where the schedules")[2]
+        )
         rows = re.findall(r"^\| ([EKMS]-?[a-l0-9]) \| (.*) \| (.*) \|$", page, re.MULTILINE)
         assert_that(len(rows), equal_to(12 + 9 + 8 + 3))
         for name, rules, places in rows:

@@ -141,7 +141,7 @@ class ClaimsTests(SynchronousTestCase):
         assert_that([claims_hash(b""), list_digests(b"")], equal_to([b"", frozenset()]))
 
     def test_as_written_down(self) -> None:
-        """The bytes are those of docs/protocol.md."""
+        """The bytes are those of docs/internals/protocol.md."""
         claims = {
             "ip": {"10.0.0.0": Phase.HELD, "10.0.0.9": Phase.HELD, "10.0.0.1": Phase.TAKING},
             "former": {"b": Phase.UNSURE, "a": Phase.UNSURE},

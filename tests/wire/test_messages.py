@@ -59,7 +59,7 @@ class CodecTests(SynchronousTestCase):
         assert_that(decode_sync(encode(message)), equal_to(message))
 
     def test_as_written_down(self) -> None:
-        """The arrays are those of docs/protocol.md."""
+        """The arrays are those of docs/internals/protocol.md."""
         record = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", 2, b"hash", ("ip",), 1, b"\4")
         update = Update("a", record, b"claims", 5, ("b",))
         raw_record = ["a", 5, 6, 1, 4, 3, b"config", 2, b"hash", ["ip"], 1, b"\4", 0]

@@ -1,6 +1,6 @@
 """The safety rules of flip, checked on what machines really serve, and not on what nodes say.
 
-docs/testing.md lists them with their bounds. Invariant 3, which holds only some
+docs/internals/testing.md lists them with their bounds. Invariant 3, which holds only some
 time after the last fault, is `flip.simulation.invariants.rest`.
 """
 

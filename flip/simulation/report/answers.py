@@ -1,4 +1,4 @@
-"""The answers to an operator's questions, as numbers; docs/simulating.md defines each of them."""
+"""The answers to an operator's questions, as numbers; docs/operations/simulation.md defines each of them."""
 
 from __future__ import annotations
 

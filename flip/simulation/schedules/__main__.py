@@ -1,6 +1,6 @@
 """`python -m flip.simulation.schedules`: random schedules of faults, thousands of them.
 
-The safety rules of docs/testing.md are checked after every step of each.
+The safety rules of docs/internals/testing.md are checked after every step of each.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ An owner, a rival that takes all others for dead and asks the voters without a p
 and a moment from which on the owner does not renew its lease, or its grants and
 releases are late. Around that moment voters restart, with and without their disks; clocks
 run as far apart, and `down` takes as long, as is allowed. Two owners are then a matter
-of a rule of docs/exclusive-proof.md, not of luck.
+of a rule of docs/internals/leases.md, not of luck.
 """
 
 from __future__ import annotations
