@@ -11,8 +11,8 @@ import statistics
 import sys
 import time
 
+from flip.allocation.preferences import NO_WISHES, Wishes
 from flip.allocation.topology import shard
-from flip.allocation.wishes import NO_WISHES, Wishes
 
 PROMISES = {(1_000, 10): 0.002, (100_000, 1_000): 0.5}  # (data, servers): seconds
 RUNS = 15

@@ -16,7 +16,7 @@ import sys
 import time
 
 from flip.demo.records import HookRun, overlaps
-from flip.demo.story import ALL_ACTIVE
+from flip.demo.scenario import ALL_ACTIVE
 from tests.end_to_end.processes import Cluster
 
 DATUM, LEAVING, HEIR = "192.168.0.2", "flip1", "flip"

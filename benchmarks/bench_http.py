@@ -23,7 +23,7 @@ from http.client import HTTPConnection
 from multiprocessing import Process
 
 from benchmarks.bench_idle import cpu, rss
-from flip.demo.story import ALL_ACTIVE, IDS
+from flip.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.processes import LOOPBACK, Cluster, prepare
 from tests.ports import free_ports
 

@@ -16,8 +16,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from flip import realtime
 from flip.config.realtime import USUAL
+from flip.process import realtime
 
 PERIOD = 0.05  # seconds
 RATIO = 0.5  # of the 99th percentiles: what realtime promises

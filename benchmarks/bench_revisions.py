@@ -21,9 +21,9 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from benchmarks.bench_turns import PROMISE, without_collection
-from flip.agreement.revision import Revision, shared
-from flip.agreement.successors import with_file
 from flip.allocation import plan
+from flip.consensus.revision import Revision, shared
+from flip.consensus.successors import with_file
 from flip.journal.journal import Held, Journal
 from flip.log import set_level
 from flip.simulation import daemon

@@ -19,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from itertools import chain
 
-from flip.demo.story import ALL_ACTIVE
+from flip.demo.scenario import ALL_ACTIVE
 from tests.end_to_end.processes import Cluster
 
 DATUM, KILLED, HEIR = "192.168.0.2", "flip1", "flip"

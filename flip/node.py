@@ -10,43 +10,43 @@ from typing import Any
 from twisted.application.service import MultiService
 from twisted.internet.defer import Deferred, succeed
 
-from flip.addresses.addresses import Addresses
 from flip.addresses.provider import Dispatch
-from flip.agreement.agreement import Agreement
-from flip.agreement.following import Configurable
-from flip.agreement.ledger import Ledger
+from flip.addresses.service import Addresses
 from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
 from flip.config import Config, System
-from flip.control.alarm_conditions import derived_alarms
-from flip.control.alarm_registry import AlarmRegistry
-from flip.control.chronicle import Chronicle
-from flip.control.events import EventLog
-from flip.control.local_moves import LocalMoves
-from flip.control.moves import Moves
-from flip.control.parts import NodeParts
+from flip.consensus.acceptor_store import Ledger
+from flip.consensus.applier import Configurable
+from flip.consensus.service import Agreement
 from flip.errors import CannotListen
-from flip.exclusive.asking import Asking
-from flip.exclusive.granting import Granting
-from flip.exclusive.numbers import Numbers
-from flip.exclusive.post import Post
-from flip.exclusive.silence import Silence
+from flip.exclusive.claim_numbers import Numbers
+from flip.exclusive.hold_down import Silence
+from flip.exclusive.lease_client import Asking
+from flip.exclusive.lease_server import Granting
+from flip.exclusive.transport import Post
 from flip.exclusive.voter import Voter
 from flip.guard.interface import Guard
 from flip.journal.journal import Journal
 from flip.journal.writer import RETRY
-from flip.keeper.departure import RELEASE_LIMIT, leave
-from flip.keeper.keeper import Keeper
-from flip.keeper.state_hooks import StateHooks
 from flip.kernel.interface import Kernel
 from flip.membership.repeat import repeating
 from flip.membership.service import Membership
 from flip.membership.witness import Echo
+from flip.monitoring.alarm_conditions import derived_alarms
+from flip.monitoring.alarm_registry import AlarmRegistry
+from flip.monitoring.events import EventLog
+from flip.monitoring.local_moves import LocalMoves
+from flip.monitoring.membership_log import Chronicle
+from flip.monitoring.moves import Moves
+from flip.monitoring.parts import NodeParts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
+from flip.reconciler.reconciler import Keeper
+from flip.reconciler.shutdown import RELEASE_LIMIT, leave
+from flip.reconciler.state_hooks import StateHooks
+from flip.wire.eligibility import Standing
 from flip.wire.seal import Cipher, Ciphers, Seal
-from flip.wire.standing import Standing
 
 STATE_HOOK_GRACE = 1.0  # seconds for `on_release` if the `down` hooks have used up their time
 UNGUARDED = "it has no guard"
@@ -313,7 +313,7 @@ class Node(MultiService):
         self._alarms.set(AlarmCode.GUARD_UNAVAILABLE, message)
 
     def stopService(self) -> Deferred[None]:
-        """Leave the cluster in order, then end; see `flip.keeper.departure`."""
+        """Leave the cluster in order, then end; see `flip.reconciler.shutdown`."""
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:

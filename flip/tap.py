@@ -23,17 +23,17 @@ from twisted.python import usage
 from twisted.python.failure import Failure
 
 import flip
-from flip import log, realtime
-from flip.agreement.history import REVISIONS, History
-from flip.agreement.ledger import AGREEMENT, Ledger, LedgerPage
-from flip.agreement.loaded import Loaded, start
+from flip import log
 from flip.alarms import AlarmCode
-from flip.checks.names import Names
 from flip.checks.probes import Probes
+from flip.checks.resolver import Names
 from flip.config import Config
+from flip.consensus.acceptor_store import AGREEMENT, Ledger, LedgerPage
+from flip.consensus.active_config import Loaded, start
+from flip.consensus.history import REVISIONS, History
 from flip.control.commands import commands
 from flip.control.server import ControlService
-from flip.control.whereabouts import directories
+from flip.control.socket_discovery import directories
 from flip.errors import FlipError
 from flip.escaping import escape_text
 from flip.guard.daemon import RemoteGuard, longest_hook
@@ -41,17 +41,17 @@ from flip.journal.disk import StateDirectory
 from flip.journal.journal import Journal
 from flip.kernel.interface import Kernel
 from flip.membership.witness import Echo
+from flip.monitoring.notify import Notifier
 from flip.node import Node
-from flip.notify import Notifier
-from flip.process import pidfile
-from flip.process.orphans import adopt
+from flip.process import pidfile, realtime
 from flip.process.output import Output
+from flip.process.reaper import adopt
 from flip.process.signals import Signals
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
+from flip.reconfiguration.config_commands import Proposing
 from flip.reconfiguration.file_watch import FileWatch, summary
-from flip.reconfiguration.proposing import Proposing
 from flip.reconfiguration.reload import Reload
 from flip.web.service import WebService
 from flip.wire.seal import stretch
@@ -141,7 +141,7 @@ class Daemon(MultiService):
     ) -> None:
         """
         :param output: what takes the log.
-        :param agreed: from `flip.agreement.loaded.start`; without it this node takes no part in
+        :param agreed: from `flip.consensus.active_config.start`; without it this node takes no part in
             what all agree on.
         """
         super().__init__()
@@ -321,7 +321,7 @@ def _guard(config: Config, reactor: Any, runner: HookRunner) -> RemoteGuard | No
     if longest is None:
         return None
     from flip.guard.link import ProcessLink
-    from flip.guard.turn import FileTurn
+    from flip.guard.lock import FileTurn
 
     lock = str(config.state_dir / "guard")
     words = [config.id, lock]

@@ -2,7 +2,7 @@
  * What all servers agree on: can there be two revisions with one number, and can those who
  * are left still get a change made?
  *
- * docs/internals/consensus.md has the rules, flip/agreement follows them. Each can be left out (-D NO_...),
+ * docs/internals/consensus.md has the rules, flip/consensus follows them. Each can be left out (-D NO_...),
  * and then an assertion must be found broken.
  *
  * Ballots. Whoever proposes asks each of those who decide once; the question may arrive late or

@@ -34,9 +34,9 @@ BASE = {
     "flip.version",
 }
 CLUSTER = {"flip.config", "flip.wire", "flip.allocation", "flip.membership"}
-HOST = {"flip.kernel", "flip.process", "flip.realtime", "flip.programs", "flip.journal"}
-AGREEING = {"flip.agreement"}
-KEEPING = {"flip.guard", "flip.exclusive", "flip.keeper", "flip.checks", "flip.addresses"}
+HOST = {"flip.kernel", "flip.process", "flip.process.realtime", "flip.programs", "flip.journal"}
+AGREEING = {"flip.consensus"}
+KEEPING = {"flip.guard", "flip.exclusive", "flip.reconciler", "flip.checks", "flip.addresses"}
 LAYERS: dict[str, set[str]] = {
     "flip": {"flip.moved"},
     "flip.moved": set(),
@@ -55,25 +55,25 @@ LAYERS: dict[str, set[str]] = {
     "flip.kernel": set(),
     "flip.hooks": {"flip.kernel"},
     "flip.process": set(),
-    "flip.realtime": set(),
+    "flip.process.realtime": set(),
     "flip.programs": {"flip.config"},
     "flip.journal": {"flip.wire"},
-    "flip.guard": {"flip.config", "flip.process", "flip.programs", "flip.realtime"},
+    "flip.guard": {"flip.config", "flip.process", "flip.programs", "flip.process.realtime"},
     "flip.exclusive": CLUSTER | HOST | {"flip.guard"},
-    "flip.keeper": CLUSTER | HOST | {"flip.exclusive"},
-    "flip.checks": CLUSTER | HOST | {"flip.keeper"},
-    "flip.addresses": CLUSTER | HOST | {"flip.guard", "flip.keeper"},
-    "flip.agreement": CLUSTER | HOST | {"flip.exclusive"},
+    "flip.reconciler": CLUSTER | HOST | {"flip.exclusive"},
+    "flip.checks": CLUSTER | HOST | {"flip.reconciler"},
+    "flip.addresses": CLUSTER | HOST | {"flip.guard", "flip.reconciler"},
+    "flip.consensus": CLUSTER | HOST | {"flip.exclusive"},
     "flip.control": CLUSTER | HOST | KEEPING | AGREEING,
     "flip.web": CLUSTER | HOST | KEEPING | AGREEING | {"flip.control"},
     "flip.node": CLUSTER | HOST | KEEPING | AGREEING | {"flip.control"},
-    "flip.notify": HOST | {"flip.control"},
+    "flip.monitoring.notify": HOST | {"flip.control"},
     "flip.reconfiguration": CLUSTER | HOST | KEEPING | AGREEING | {"flip.control"},
     "flip.tap": CLUSTER
     | HOST
     | KEEPING
     | AGREEING
-    | {"flip.control", "flip.node", "flip.notify", "flip.reconfiguration", "flip.web"},
+    | {"flip.control", "flip.node", "flip.monitoring.notify", "flip.reconfiguration", "flip.web"},
     "flip.simulation": CLUSTER
     | HOST
     | KEEPING
@@ -180,7 +180,9 @@ class LayerTests(SynchronousTestCase):
         known = set(LAYERS) | ABOVE_ALL
         found = {layer(name) for name, _, _ in modules()}
         assert_that(found - known, empty())
-        assert_that(found, has_items("flip.config", "flip.wire", "flip.membership", "flip.keeper"))
+        assert_that(
+            found, has_items("flip.config", "flip.wire", "flip.membership", "flip.reconciler")
+        )
 
     def test_downwards(self) -> None:
         """Nothing imports what lies above it, not even late."""

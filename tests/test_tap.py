@@ -35,7 +35,7 @@ from twisted.scripts.twistd import ServerOptions  # type: ignore[attr-defined]  
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip import log, tap
-from flip.checks.names import Names
+from flip.checks.resolver import Names
 from flip.config import load
 from flip.errors import CannotListen, StateDirectoryInUse
 from flip.journal.disk import DirectoryLock

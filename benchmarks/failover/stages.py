@@ -16,8 +16,12 @@ MOVES = 16  # of all addresses
 SIDES = ("takes", "lets go", "looks on")
 REST = "the reactor, and all else"
 STAGES = {  # the innermost function that begins with one of these says which it is
-    "claims: told and heard": ("flip.wire", "flip.membership", "flip.keeper.cluster_view:learn"),
-    "decisions": ("flip.keeper", "flip.allocation"),
+    "claims: told and heard": (
+        "flip.wire",
+        "flip.membership",
+        "flip.reconciler.cluster_view:learn",
+    ),
+    "decisions": ("flip.reconciler", "flip.allocation"),
     "journal": ("flip.journal",),
     "events and log": ("flip.control", "flip.log", "flip.process"),
     "provider": ("flip.addresses",),

@@ -16,7 +16,7 @@ from random import Random
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses.kept import Kept
+from flip.addresses.managed import Kept
 from flip.config import System
 from flip.kernel.interface import Address, Kernel, Notice
 from flip.log import Logger

@@ -14,7 +14,7 @@ from itertools import islice
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses.kept import assignment
+from flip.addresses.managed import assignment
 from flip.config import System
 from flip.errors import HookFailed
 from flip.guard.interface import Point

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 
 from flip.config import System
-from flip.config.address_words import KERNEL_DELAY, sweep
+from flip.config.address_settings import KERNEL_DELAY, sweep
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 

@@ -10,11 +10,11 @@ from twisted.internet.interfaces import IReactorTime
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
 from flip.kernel.interface import Address, Assigned, Kernel, Link
-from flip.wire.standing import Ailment
+from flip.wire.eligibility import Ailment
 
 
 class Unfit(Protocol):
-    """Of `flip.keeper.fitness.Fitness` what is needed here."""
+    """Of `flip.reconciler.eligibility.Fitness` what is needed here."""
 
     def exclude(
         self,

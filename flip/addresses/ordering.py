@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.addresses.kept import Keeping
-from flip.addresses.upkeep import Upkeep
+from flip.addresses.maintainer import Upkeep
+from flip.addresses.managed import Keeping
 from flip.kernel.interface import Kernel
 
 RECHECK = 1.0  # seconds; an address that is still being acquired cannot be renewed yet

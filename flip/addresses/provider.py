@@ -17,8 +17,8 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from flip.addresses.announcer import Announcer
-from flip.addresses.kept import Assignment, Keeping, Kept, Term, assignment
 from flip.addresses.lifetimes import Lifetimes
+from flip.addresses.managed import Assignment, Keeping, Kept, Term, assignment
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel, Put, Remove

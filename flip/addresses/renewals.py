@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection, Iterable
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
 
-from flip.addresses.kept import Keeping, Kept, Together
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.upkeep import EARLY, Upkeep
+from flip.addresses.maintainer import EARLY, Upkeep
+from flip.addresses.managed import Keeping, Kept, Together
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 from flip.membership.repeat import repeating

@@ -8,8 +8,8 @@ from functools import partial
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.addresses.kept import Keeping, Kept
-from flip.addresses.upkeep import Upkeep
+from flip.addresses.maintainer import Upkeep
+from flip.addresses.managed import Keeping, Kept
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Assigned, Kernel, Link
 from flip.log import few

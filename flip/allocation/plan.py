@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping
 from itertools import zip_longest
 from typing import NamedTuple
 
+from flip.allocation.preferences import wishes
 from flip.allocation.topology import TOPOLOGIES, Division
-from flip.allocation.wishes import wishes
 from flip.config import Config
 
 Plan = dict[str, Division]

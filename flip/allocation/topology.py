@@ -13,8 +13,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from flip.allocation.pile import walk
-from flip.allocation.wishes import NO_WISHES, Wishes, divide
+from flip.allocation.overflow import walk
+from flip.allocation.preferences import NO_WISHES, Wishes, divide
 
 Division = dict[str, list[str]]
 
@@ -128,7 +128,7 @@ def replicate(
     return {server: list(data) if server in eligible else [] for server in servers}
 
 
-# By the name that a configuration's "type" stands for (flip.config.vocabulary.TYPES).
+# By the name that a configuration's "type" stands for (flip.config.declarations.TYPES).
 TOPOLOGIES: Mapping[str, Topology] = {
     topology.name: topology
     for topology in (

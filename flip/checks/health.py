@@ -19,10 +19,10 @@ from flip.checks.prober import Prober
 from flip.config import Check, Config
 from flip.errors import CheckFailed
 from flip.journal.journal import About
-from flip.keeper.fitness import Fitness
 from flip.log import Logger
 from flip.membership.health import Pulse
-from flip.wire.standing import Ailment, Standing
+from flip.reconciler.eligibility import Fitness
+from flip.wire.eligibility import Ailment, Standing
 
 UNKNOWN = "its health check has not ended yet"
 FAILS = "its health check fails"

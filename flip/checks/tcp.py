@@ -17,7 +17,7 @@ from twisted.python.failure import Failure
 from flip.checks.deadline import within
 from flip.config import Check
 from flip.config.checks import host_and_port
-from flip.config.places import LONGEST, shown
+from flip.config.locations import LONGEST, shown
 from flip.errors import CheckFailed
 
 ATTEMPT_DELAY = 0.05  # seconds between attempts at two addresses of one name

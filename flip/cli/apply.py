@@ -182,7 +182,7 @@ def _explain(answer: dict[str, Any]) -> None:
 
 
 def show(args: argparse.Namespace) -> int:
-    from flip.config.places import printable
+    from flip.config.locations import printable
     from flip.control.client import request
 
     if args.history:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from flip import config
-from flip.cli.running import find, ids_here
+from flip.cli.local_nodes import find, ids_here
 from flip.config import Config
 from flip.config.loading import locate, read_document
 from flip.errors import ConfigError
@@ -121,7 +121,7 @@ def load_json(path: str) -> Mapping[str, Any]:
 
     :raises SystemExit: none could; the report is printed.
     """
-    from flip.agreement.revision import LARGEST
+    from flip.consensus.revision import LARGEST
 
     return or_exit(lambda: config.load_cluster(path, most=LARGEST)[1])
 

@@ -11,13 +11,12 @@ from contextlib import suppress
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
-from flip import realtime
 from flip.cli.arguments import BAD_CONFIGURATION, add_config
 from flip.cli.page import Cell, Page
 from flip.config import Config, Problem, load
-from flip.config.places import Misfit
+from flip.config.locations import Misfit
 from flip.errors import ConfigError, TlsFileInvalid, TlsFileUnreadable
-from flip.process import places
+from flip.process import preflight, realtime
 
 if TYPE_CHECKING:
     from flip.programs.hooks import Hook
@@ -140,9 +139,9 @@ def _refused(config: Config) -> list[Problem]:
 
 def _strangers(config: Config) -> list[Problem]:
     """Addresses of the data that somebody else has put on this host, where this is the node's."""
-    from flip.addresses.strangers import strangers_here
+    from flip.addresses.unmanaged import strangers_here
     from flip.errors import AddressError
-    from flip.kernel.strangers import complaint
+    from flip.kernel.unmanaged import complaint
 
     found = []
     for name in config.me.systems:
@@ -163,7 +162,7 @@ def _not_permitted(config: Config) -> list[Problem]:
     """What this user may not do here; the node's may."""
     from flip.membership import ping
 
-    unusable = places.complaints(config.state_dir, config.control)
+    unusable = preflight.complaints(config.state_dir, config.control)
     found = [Misfit((name,), f"cannot be used: {why}").problem for name, why in unusable.items()]
     provided = [name for name in config.me.systems if config.systems[name].provider is not None]
     if provided:

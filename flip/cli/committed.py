@@ -9,18 +9,18 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from flip.agreement.base import base_of
-from flip.agreement.ledger import AGREEMENT, LedgerPage
-from flip.agreement.loaded import stored
-from flip.agreement.revision import Revision, Values, decode, encode, local, shared
-from flip.agreement.successors import with_file
-from flip.cli.running import files_here
+from flip.cli.local_nodes import files_here
 from flip.config import Config
 from flip.config.build import agreed, layout
 from flip.config.canonical import equivalent
 from flip.config.document import Document
 from flip.config.loading import OWNERS_ONLY, assemble, locate, read_document
 from flip.config.merge import merge
+from flip.consensus.acceptor_store import AGREEMENT, LedgerPage
+from flip.consensus.active_config import stored
+from flip.consensus.base import base_of
+from flip.consensus.revision import Revision, Values, decode, encode, local, shared
+from flip.consensus.successors import with_file
 from flip.errors import ConfigError
 
 FILE_ALONE = "computed from the file alone"

@@ -12,9 +12,9 @@ from flip.cli.page import Cell, Page
 from flip.cli.streams import unescaped
 
 if TYPE_CHECKING:
-    from flip.demo.audience import Moment
-    from flip.demo.performance import Ending
-    from flip.demo.story import Observation, Row
+    from flip.demo.reporting import Moment
+    from flip.demo.scenario import Observation, Row
+    from flip.demo.session import Ending
 
 
 def add(subparsers: Any) -> None:
@@ -34,7 +34,7 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.demo.performance import perform
+    from flip.demo.session import perform
 
     with open(os.devnull, "w") as silence:
         screen = Screen(silence if args.json else sys.stdout or silence)
@@ -134,7 +134,7 @@ class Screen:
 
 
 def _cell(seen: Observation, id: str) -> Cell:
-    from flip.demo.story import ARBITERS
+    from flip.demo.scenario import ARBITERS
 
     held = seen.held(id)
     if held is None:

@@ -39,9 +39,9 @@ def run(args: argparse.Namespace) -> int:
 
 def _judge(args: argparse.Namespace) -> tuple[int, str, str]:
     """The exit code, why, and performance data."""
-    from flip.control.answer import read
     from flip.control.client import request
-    from flip.control.troubles import headline, severity, troubles
+    from flip.monitoring.problems import headline, severity, troubles
+    from flip.monitoring.status_types import read
 
     complaint = io.StringIO()
     try:
@@ -62,7 +62,7 @@ def _judge(args: argparse.Namespace) -> tuple[int, str, str]:
 
 
 def _figures(status: Any) -> str:
-    from flip.control.troubles import there
+    from flip.monitoring.problems import there
 
     data = status.get("data", {}).values()
     points = sum(system["points"] for system in data)

@@ -9,10 +9,10 @@ from contextlib import redirect_stdout
 from typing import Any
 
 from flip.cli import invitation
-from flip.cli.amend import add_server, with_server
 from flip.cli.apply import propose
 from flip.cli.arguments import BAD_CONFIGURATION, add_node, control_socket
-from flip.config.places import shown
+from flip.cli.edit_commands import add_server, with_server
+from flip.config.locations import shown
 
 MOST_SERVERS = 20  # whose addresses are told: a terminal takes lines of 4,095 letters
 

@@ -75,9 +75,9 @@ def run(args: argparse.Namespace) -> int:
 
 def _renew(path: Path, needed: dict[str, Any]) -> None:
     """Put aside what this server knows of the cluster, if that has a key that nobody hears."""
-    from flip.agreement.ledger import AGREEMENT, read
-    from flip.agreement.revision import decode
     from flip.config.loading import load
+    from flip.consensus.acceptor_store import AGREEMENT, read
+    from flip.consensus.revision import decode
 
     try:
         known = load(path, id=needed["id"], environ=os.environ).state_dir / AGREEMENT

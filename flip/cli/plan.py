@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from flip.cli.arguments import BAD_CONFIGURATION, add_config, add_placement, load_placed, or_exit
 from flip.cli.page import Cell, Page, Row, listing
-from flip.config.places import meant, shown
+from flip.config.locations import meant, shown
 
 if TYPE_CHECKING:
     from flip.allocation import Plan

@@ -17,7 +17,7 @@ from flip.errors import BadFault, BadSchedule, ConfigError, UnusableOption
 
 if TYPE_CHECKING:
     from flip.cli.simulation_input import Input
-    from flip.simulation.rehearsal import Rehearsal
+    from flip.simulation.playback import Rehearsal
     from flip.simulation.report.answers import Answers
 
 VIOLATED = 1

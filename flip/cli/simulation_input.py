@@ -12,13 +12,13 @@ from typing import Any
 
 from flip.cli.arguments import load_placed
 from flip.config import Config, load_cluster
-from flip.config.places import meant, shown
+from flip.config.locations import meant, shown
 from flip.errors import BadFault, UnusableOption
 from flip.simulation.distributions import Distribution, Uniform
 from flip.simulation.faults import Fault, check, notation, parse
 from flip.simulation.faults.changes import Apply
 from flip.simulation.placement import interfaces, uplink
-from flip.simulation.rehearsal import Play, rehearse, replay
+from flip.simulation.playback import Play, rehearse, replay
 from flip.simulation.rollout import follow
 from flip.simulation.scaling import configured, scaled, simulated
 from flip.simulation.schedules import Schedule

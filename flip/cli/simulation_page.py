@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from flip.cli.page import Cell, Page, Row
-from flip.simulation.rehearsal import Rehearsal
+from flip.simulation.playback import Rehearsal
 from flip.simulation.repetition import Spread, Spreads
 from flip.simulation.report.answers import Answers, Ownership, Traffic
 from flip.simulation.report.series import Interval, total

@@ -68,7 +68,7 @@ def _ask(path: Path, what: str | None) -> Any:
 
 
 def _tell(answer: Any, args: argparse.Namespace, page: Page) -> int:
-    from flip.control.answer import read
+    from flip.monitoring.status_types import read
 
     if args.json:
         print(json.dumps(answer, indent=None if args.watch else 2))  # watched: an answer a line
@@ -81,7 +81,7 @@ def _tell(answer: Any, args: argparse.Namespace, page: Page) -> int:
 
 def show(status: Status, page: Page) -> None:
     """Print a status for people: what is wrong first, then members, systems and events."""
-    from flip.control.troubles import unreached
+    from flip.monitoring.problems import unreached
 
     _show_verdict(status, page)
     _show_node(status, page)
@@ -97,7 +97,7 @@ def show(status: Status, page: Page) -> None:
 def _show_verdict(status: Status, page: Page) -> None:
     """One line that all is well; or one for each trouble, the worst first, with its cure."""
     from flip.alarms import Severity
-    from flip.control.troubles import headline, troubles
+    from flip.monitoring.problems import headline, troubles
 
     found = troubles(status)
     if not found:

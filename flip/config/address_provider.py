@@ -11,7 +11,7 @@ from itertools import accumulate
 from typing import Any
 
 from flip.config import routes
-from flip.config.address_words import (
+from flip.config.address_settings import (
     ANNOUNCE,
     CONFIG,
     INTERFACE,
@@ -22,13 +22,13 @@ from flip.config.address_words import (
     SHARED,
     WHOLE_SECOND,
 )
+from flip.config.declarations import HOOK, Setting, value_of
 from flip.config.hosts import host, never_of_one
-from flip.config.parts import Parts, Section
-from flip.config.places import JsonPath, Misfit, meant, place, shown
+from flip.config.locations import JsonPath, Misfit, meant, place, shown
+from flip.config.partial import Parts, Section
 from flip.config.points import members_at, written_points
-from flip.config.shape import fits
+from flip.config.schema import fits
 from flip.config.values import Addressing
-from flip.config.vocabulary import HOOK, Setting, value_of
 
 ZONE = 'names an interface: leave out "%" and what follows, and set config.interface'
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
-from flip.config.parts import Parts
-from flip.config.places import Misfit, place, shown
+from flip.config.locations import Misfit, place, shown
+from flip.config.partial import Parts
 
 Address = IPv4Address | IPv6Address
 

@@ -22,12 +22,12 @@ from flip.config import (
     witness,
 )
 from flip.config.addresses import normal
-from flip.config.parts import Parts, Section, listed
+from flip.config.declarations import TYPES, value_of
+from flip.config.partial import Parts, Section, listed
 from flip.config.paths import Paths
 from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import SYSTEM
 from flip.config.values import Config, Server, System
-from flip.config.vocabulary import TYPES, value_of
 
 ABOVE_FILES = 1 << 40  # a `config_version` that no file has
 

@@ -8,10 +8,10 @@ from typing import Any
 import msgspec
 
 from flip.config.addresses import normal
-from flip.config.parts import Parts, Section, listed
-from flip.config.places import JsonPath
+from flip.config.declarations import TYPES
+from flip.config.locations import JsonPath
+from flip.config.partial import Parts, Section, listed
 from flip.config.points import Written, id_of
-from flip.config.vocabulary import TYPES
 
 Values = Mapping[str, Any]  # the JSON value of a configuration file
 

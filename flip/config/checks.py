@@ -8,10 +8,10 @@ from contextlib import suppress
 from functools import partial
 from urllib.parse import quote, urlsplit
 
-from flip.config.parts import Parts, Section
-from flip.config.places import Misfit, shown
+from flip.config.declarations import HOOK, Setting, milliseconds, value_of, whole
+from flip.config.locations import Misfit, shown
+from flip.config.partial import Parts, Section
 from flip.config.values import Check
-from flip.config.vocabulary import HOOK, Setting, milliseconds, value_of, whole
 
 # Where to look, of which a check has one.
 KINDS = ("run", "tcp", "http")

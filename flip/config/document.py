@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, NoReturn
 
 from flip.config.encoding import NoText, decode, plain
-from flip.config.places import JsonPath, Misfit, is_text, place
+from flip.config.locations import JsonPath, Misfit, is_text, place
 from flip.config.values import Problem
 
 MAX_SIZE = 64 * 1024 * 1024  # bytes

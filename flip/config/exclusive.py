@@ -7,12 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from flip.config.address_words import KERNEL_DELAY, SHORTEST_EXCLUSIVE_LEASE, WHOLE_SECOND
-from flip.config.parts import Parts, Section
-from flip.config.places import Misfit, meant, shown
+from flip.config.address_settings import KERNEL_DELAY, SHORTEST_EXCLUSIVE_LEASE, WHOLE_SECOND
+from flip.config.declarations import (
+    EXCLUSIVE_HOOK_TIMEOUT,
+    GUARD_DELAY,
+    MAX_VOTERS,
+    ONE_OWNER,
+    TYPES,
+)
+from flip.config.locations import Misfit, meant, shown
+from flip.config.partial import Parts, Section
 from flip.config.points import ids
 from flip.config.settings import ping_timeout
-from flip.config.vocabulary import EXCLUSIVE_HOOK_TIMEOUT, GUARD_DELAY, MAX_VOTERS, ONE_OWNER, TYPES
 
 MAX_DATUM = 256  # bytes; a question about one data point has to fit the smallest `max_packet`
 OWN = ("lease", "voters")  # the settings that no other system has

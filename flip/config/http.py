@@ -10,10 +10,10 @@ from pathlib import Path
 
 from flip.config.addresses import normal
 from flip.config.checks import PORTS, host_and_port
-from flip.config.parts import Parts, Section
-from flip.config.places import Misfit, shown
+from flip.config.declarations import PATH, Setting, value_of
+from flip.config.locations import Misfit, shown
+from flip.config.partial import Parts, Section
 from flip.config.values import Http, Tls
-from flip.config.vocabulary import PATH, Setting, value_of
 
 HTTP = (
     Setting(

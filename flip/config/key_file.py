@@ -8,7 +8,7 @@ from pathlib import Path
 
 from flip.config.document import Document
 from flip.config.encoding import NoText, decode
-from flip.config.places import Misfit, is_text
+from flip.config.locations import Misfit, is_text
 
 SETTING = "key_file"
 MAX_SIZE = 64 * 1024  # bytes

@@ -22,15 +22,15 @@ from flip.config import (
     key_file,
     points,
     rules,
-    shape,
+    schema,
     witness,
 )
 from flip.config.document import Document, Unreadable, read
-from flip.config.doubts import Host, warnings
-from flip.config.parts import Parts, usable
+from flip.config.locations import JsonPath, Misfit, is_text, meant, shown
+from flip.config.partial import Parts, usable
 from flip.config.paths import Paths
-from flip.config.places import JsonPath, Misfit, is_text, meant, shown
 from flip.config.values import Config, Problem
+from flip.config.warnings import Host, warnings
 from flip.errors import ConfigError
 
 INTERFACES = "/proc/sys/net/ipv4/conf"
@@ -158,7 +158,7 @@ def from_document(
     :raises ConfigError: as with `load`.
     """
     value = document.value
-    faults = [*document.faults, *shape.faults(value)]
+    faults = [*document.faults, *schema.faults(value)]
     parts = usable(value, faults)
     me = _own_id(parts, id, environ, faults)
     for module in (rules, points, exclusive, checks, address_provider, witness, http):

@@ -7,7 +7,7 @@ from itertools import chain
 from typing import Any, NamedTuple
 
 from flip.config.canonical import Values, by_name, canonical, identical, is_name_list
-from flip.config.places import JsonPath, place, printable
+from flip.config.locations import JsonPath, place, printable
 from flip.config.redaction import redact_urls
 
 ABSENT: Any = object()  # the value of a setting that is not there

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from flip.config.places import Misfit, shown
+from flip.config.locations import Misfit, shown
 
 LONGEST_SOCKET = 100  # bytes; Linux takes 107, macOS and the BSDs 103
 

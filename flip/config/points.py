@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from flip.config.parts import Parts, Section, listed
-from flip.config.places import Guesses, JsonPath, Misfit, place, shown
+from flip.config.declarations import TYPES
+from flip.config.locations import Guesses, JsonPath, Misfit, place, shown
+from flip.config.partial import Parts, Section, listed
 from flip.config.values import Point
-from flip.config.vocabulary import TYPES
 
 Written = str | list[str] | Section
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from flip.config.parts import Section
+from flip.config.partial import Section
 
 USUAL = 10  # above everything ordinary, below what a kernel's own threads have
 REALTIME: dict[str, Any] = {

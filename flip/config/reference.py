@@ -11,12 +11,12 @@ import json
 import sys
 from collections.abc import Iterable, Sequence
 
-from flip.config.address_words import CONFIG
+from flip.config.address_settings import CONFIG
 from flip.config.checks import CHECK
+from flip.config.declarations import REQUIRED, Setting
 from flip.config.http import HTTP
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
-from flip.config.vocabulary import REQUIRED, Setting
 from flip.config.witness_settings import WITNESS
 
 HEAD = """\

@@ -12,9 +12,9 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from itertools import chain
 from typing import Any
 
-from flip.config.address_words import LONGEST_LABEL, PRIORITY
-from flip.config.parts import Section
-from flip.config.places import JsonPath, Misfit, meant, place, shown
+from flip.config.address_settings import LONGEST_LABEL, PRIORITY
+from flip.config.locations import JsonPath, Misfit, meant, place, shown
+from flip.config.partial import Section
 from flip.config.points import members_at, written_points
 from flip.config.values import Companion
 

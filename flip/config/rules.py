@@ -6,9 +6,9 @@ import json
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from flip.config.parts import Parts, listed
-from flip.config.places import Guesses, JsonPath, Misfit, shown
-from flip.config.vocabulary import KEYS
+from flip.config.declarations import KEYS
+from flip.config.locations import Guesses, JsonPath, Misfit, shown
+from flip.config.partial import Parts, listed
 
 MAX_NAME = 64  # bytes; a packet of 512 bytes has to hold several
 MAX_ARGUMENT = 100_000  # bytes; Linux gives 131,072 to one argument of a program

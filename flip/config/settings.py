@@ -9,10 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from flip.config.http import HTTP
-from flip.config.realtime import REALTIME
-from flip.config.system_settings import SYSTEM
-from flip.config.vocabulary import (
+from flip.config.declarations import (
     ADDRESS,
     HOOK,
     ID,
@@ -31,6 +28,9 @@ from flip.config.vocabulary import (
     value_of,
     whole,
 )
+from flip.config.http import HTTP
+from flip.config.realtime import REALTIME
+from flip.config.system_settings import SYSTEM
 from flip.config.witness_settings import WITNESS
 
 TOP = (

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from flip.config.address_words import PROVIDERS
+from flip.config.address_settings import PROVIDERS
 from flip.config.checks import CHECK, FAILBACK
-from flip.config.vocabulary import (
+from flip.config.declarations import (
     DATUM,
     EXCLUSIVE_HOOK_TIMEOUT,
     FLAG,

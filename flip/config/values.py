@@ -199,7 +199,7 @@ class System:
         `down` are blank then.
     :ivar addressing: of the provider "address".
     :ivar homes: by data point, its server, where the cluster keeps a map of them.
-    :ivar fenced: the data points that voters must not grant yet; see `flip.agreement.fences`.
+    :ivar fenced: the data points that voters must not grant yet; see `flip.consensus.fences`.
     """
 
     name: str

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from ipaddress import IPv6Address, ip_address
 
 from flip.config.addresses import normal
-from flip.config.parts import Parts, Section
-from flip.config.places import JsonPath, Misfit, place, shown
+from flip.config.locations import JsonPath, Misfit, place, shown
+from flip.config.partial import Parts, Section
 from flip.config.settings import ping_timeout
 from flip.config.values import Witness
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flip.config.vocabulary import ADDRESS, REQUIRED, Setting, milliseconds
+from flip.config.declarations import ADDRESS, REQUIRED, Setting, milliseconds
 
 MOST_WITNESSES = 8  # each is pinged all the time
 

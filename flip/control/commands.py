@@ -9,10 +9,10 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from flip.control.events_page import read_events
-from flip.control.ownership import where
-from flip.control.parts import NodeParts
-from flip.control.status import status
 from flip.errors import BadRequest, CannotConfirm, CannotRelease
+from flip.monitoring.ownership import where
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.status import status
 
 Command = Callable[[Mapping[str, Any]], Any]
 

@@ -12,9 +12,9 @@ from typing import Any
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.control.events import LARGEST, EventLog, plain
 from flip.errors import BadRequest
 from flip.journal.journal import Event
+from flip.monitoring.events import LARGEST, EventLog, plain
 
 LONGEST_WAIT = 60.0  # seconds
 MOST_DATA = 5000  # data points that one answer names, unless a single event has more

@@ -25,10 +25,10 @@ from twisted.protocols.basic import LineOnlyReceiver
 from twisted.protocols.policies import TimeoutMixin
 from twisted.python.failure import Failure
 
-from flip.control.whereabouts import leave_link, remove_link
+from flip.control.socket_discovery import leave_link, remove_link
 from flip.errors import BadRequest, CannotListen, FlipError
 from flip.log import Logger
-from flip.process.places import answers
+from flip.process.preflight import answers
 
 Command = Callable[[Mapping[str, Any]], Any]
 

@@ -22,10 +22,10 @@ from twisted.python.failure import Failure
 
 import flip
 from flip.control.client import request
-from flip.control.whereabouts import VARIABLE
+from flip.control.socket_discovery import VARIABLE
 from flip.demo.relay import HOST, Relay
-from flip.demo.story import IDS, Observation
-from flip.demo.workplace import Workplace
+from flip.demo.scenario import IDS, Observation
+from flip.demo.workspace import Workplace
 from flip.errors import CannotListen, ControlUnavailable, DemoFailed
 
 START_LIMIT = 60.0  # seconds from the start of a process to its first answer, on a busy machine
@@ -196,7 +196,7 @@ class Cluster:
         node = NodeProcess()
         directory = self.workplace.root / id
         # -P: what lies in the user's working directory must not be imported.
-        arguments = ["-P", "-m", "flip.demo.leash"]
+        arguments = ["-P", "-m", "flip.demo.supervised"]
         arguments += ["-n", "--pidfile=", f"--rundir={directory}"]
         arguments += ["flip", "-c", str(directory / "flip.json"), "--id", id]
         log = os.open(self.workplace.log(id), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)

@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from itertools import chain, islice
 from typing import NamedTuple
 
+from flip.exclusive.claim_numbers import Numbers
 from flip.exclusive.lease import NOTICE, Terms
-from flip.exclusive.lots import NEVER, Claims, Lot, Lots
-from flip.exclusive.numbers import Numbers
+from flip.exclusive.renewal_batches import NEVER, Claims, Lot, Lots
 from flip.wire.messages import ClaimNumber, Numbered
 
 FEWEST_TRIES = 6  # questions to a silent voter within `patience`

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import msgspec
 
 from flip.config import System
-from flip.config.address_words import KERNEL_DELAY
+from flip.config.address_settings import KERNEL_DELAY
 from flip.guard.interface import RESOLUTION
 from flip.wire.messages import ClaimNumber, Datum
 

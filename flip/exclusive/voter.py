@@ -12,7 +12,7 @@ from typing import NamedTuple, Protocol
 
 from flip.config import Config
 from flip.exclusive.lease import Point, Terms, claims_hash, kept, voters_hash
-from flip.journal.register import Grant
+from flip.journal.grant_store import Grant
 from flip.wire.messages import ClaimNumber, GrantRenewal, GrantRequest, Numbered
 
 

@@ -31,8 +31,8 @@ def main() -> None:
     niceness = os.getpriority(os.PRIO_PROCESS, 0)
     _be_preferred()  # first of all: on a busy host the imports take seconds without it
     sys.path.insert(0, ROOT)  # without site, flip is where this file is
-    from flip import realtime
     from flip.guard.loop import Loop
+    from flip.process import realtime
     from flip.programs.protection import expose
 
     node, lock, *priority = sys.argv[1:]

@@ -11,12 +11,12 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import Config
 from flip.errors import HookFailed
+from flip.guard.fallback import StandIn
+from flip.guard.handle import GuardLink, Shift
 from flip.guard.interface import PATIENCE, Condition, Deadline, LetGo, Point, Stage
 from flip.guard.messages import Begin, Ended, GuardPong, Kill, Note, Report, Run, Said, Started
 from flip.guard.running import PASSED
-from flip.guard.shift import GuardLink, Shift
-from flip.guard.standin import StandIn
-from flip.guard.watch import Turn
+from flip.guard.takeover import Turn
 from flip.log import Logger
 from flip.programs.call import HookCall, HookResult
 from flip.programs.runner import Runner

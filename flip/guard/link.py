@@ -17,8 +17,8 @@ from twisted.internet.protocol import Factory, connectionDone
 from twisted.protocols.basic import LineOnlyReceiver
 from twisted.python.failure import Failure
 
-from flip import realtime
 from flip.guard.messages import Order, Report, decode_report, encode
+from flip.process import realtime
 from flip.programs.child import above_standard_streams, spawn
 from flip.programs.escalation import kill_group
 
@@ -27,7 +27,7 @@ LIMIT = 1.0  # seconds to send the last orders to a guard that does not read the
 
 
 class ProcessLink(LineOnlyReceiver):
-    """A guard's process and the connection to it; see `flip.guard.shift.GuardLink`.
+    """A guard's process and the connection to it; see `flip.guard.handle.GuardLink`.
 
     :param reactor: for IReactorSocket and IReactorTime.
     :param words: what the guard is told: the node's id, the path of its lock, maybe a priority.

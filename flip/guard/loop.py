@@ -9,12 +9,12 @@ import socket
 from collections.abc import Callable, Mapping
 
 from flip.guard.channel import Channel
+from flip.guard.core import Sentry
 from flip.guard.forked import ForkedHooks
 from flip.guard.interface import LetGo, Stage
+from flip.guard.lock import FileTurn
 from flip.guard.messages import Ended, GuardPong, Note, Report, Said, Started, decode_order
-from flip.guard.sentry import Sentry
-from flip.guard.turn import FileTurn
-from flip.guard.watch import PlaceInLine
+from flip.guard.takeover import PlaceInLine
 
 # Timers of the kernel stand still while the host is suspended, deadlines do not.
 LONGEST_SLEEP = 0.25  # seconds

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 
 from flip.errors import AddressError
 from flip.hooks import request
-from flip.hooks.again import announce_again
 from flip.hooks.failure import FAILED, REFUSED, HookError
+from flip.hooks.reannounce import announce_again
 from flip.kernel.announcement import Gateways, announcement
 from flip.kernel.blocking import BlockingRequests, table_of
 from flip.kernel.capabilities import CAPABILITIES, refusal

@@ -9,7 +9,7 @@ from functools import partial
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.journal.disk import Disk
-from flip.journal.register import Elsewhere, Grant, Point, Register
+from flip.journal.grant_store import Elsewhere, Grant, Point, Register
 from flip.journal.store import (
     DOWNS_KEPT,
     NOTHING,

@@ -98,7 +98,7 @@ class Event(NamedTuple):
 
 
 class Trust(NamedTuple):
-    """How far a node is trusted to hold what a system gives it; see `flip.keeper.quarantine`.
+    """How far a node is trusted to hold what a system gives it; see `flip.reconciler.quarantine`.
 
     :ivar level: less after each failure.
     :ivar version: of the hooks and their configuration that failed.

@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import TypeVar
 
 from flip.errors import AddressError, MalformedMessage
-from flip.kernel.questions import Batch, Listing, Question
+from flip.kernel.queries import Batch, Listing, Question
 from flip.kernel.rtnetlink import (
     AddressNews,
     LinkNews,

@@ -14,8 +14,8 @@ from twisted.internet.defer import Deferred
 from flip.errors import AddressError
 from flip.kernel.bulk import FEWEST, Bulk, alike, bulk
 from flip.kernel.capabilities import refusal, too_late
+from flip.kernel.connection_reset import Farewell
 from flip.kernel.exchange import KernelRequests
-from flip.kernel.farewell import Farewell
 from flip.kernel.interface import Address, Assigned, Put, Remove, Renewal
 from flip.kernel.plans import Plan, planner
 from flip.kernel.readers import Turns

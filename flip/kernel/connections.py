@@ -13,7 +13,7 @@ from contextlib import closing
 from typing import NamedTuple
 
 from flip.errors import MalformedMessage
-from flip.kernel.questions import Listing
+from flip.kernel.queries import Listing
 from flip.kernel.rtnetlink import (
     DUMP,
     ERROR,

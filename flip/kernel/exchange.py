@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.task import deferLater
 
 from flip.errors import AddressError, MalformedMessage
-from flip.kernel.questions import Batch, Listing, Question, Repetition
+from flip.kernel.queries import Batch, Listing, Question, Repetition
 from flip.kernel.readers import SLICE, NetlinkReader, Turns
 from flip.kernel.rtnetlink import REPEATED, Message, Request, RequestResult, frame, split
 from flip.kernel.sockets import Sock

@@ -12,9 +12,9 @@ from flip.errors import AddressError
 from flip.kernel import capabilities
 from flip.kernel.announcement import Gateways, announcement
 from flip.kernel.changes import Changes
+from flip.kernel.connection_reset import Farewell
 from flip.kernel.connections import TcpConnections
 from flip.kernel.exchange import KernelRequests
-from flip.kernel.farewell import Farewell
 from flip.kernel.interface import (
     Address,
     AddressObserver,

@@ -15,8 +15,8 @@ from typing import Any, TypeVar
 from twisted.internet.defer import Deferred
 
 from flip.errors import AddressError
+from flip.kernel.connection_reset import ANY_SCOPE, DESTINATION, ROUTE_HEADER
 from flip.kernel.exchange import KernelRequests
-from flip.kernel.farewell import ANY_SCOPE, DESTINATION, ROUTE_HEADER
 from flip.kernel.interface import PROTOCOL, Link
 from flip.kernel.readers import NetlinkReader, Turns
 from flip.kernel.routing import ANYWHERE, Reroute, Route, RoutingState, Rule

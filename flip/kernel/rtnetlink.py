@@ -74,7 +74,7 @@ class AddressNews(NamedTuple):
     :ivar valid: for how many seconds more it is there; None: for ever.
     :ivar label: the whole label, interface included; empty for IPv6.
     :ivar scope: `UNIVERSE`, `HOST` or what is between them.
-    :ivar anchor: see `flip.kernel.ties`.
+    :ivar anchor: see `flip.kernel.anchors`.
     """
 
     number: int

@@ -143,10 +143,10 @@ class FrameSockets:
         :raises OSError: the interface is gone or down, or the queue is full.
         """
         if isinstance(frame, frames.Headless):
-            from flip.kernel import headless  # few hosts need it, and it is slow to import
+            from flip.kernel import cooked_socket
 
             self._headless = self._headless or self._opened()
-            headless.send(self._headless.fileno(), interface, *frame.parts)
+            cooked_socket.send(self._headless.fileno(), interface, *frame.parts)
         else:
             self._sock.sendto(frame, (interface, 0))
 

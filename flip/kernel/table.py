@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import MappingProxyType
 
+from flip.kernel.anchors import UNTIED, Anchors, Ties
 from flip.kernel.frames import BROADCAST, SIZES
 from flip.kernel.interface import Address, Assigned, Link
 from flip.kernel.order import AddressOrder
@@ -20,7 +21,6 @@ from flip.kernel.rtnetlink import (
     AddressNews,
     LinkNews,
 )
-from flip.kernel.ties import UNTIED, Anchors, Ties
 
 Content = dict[tuple[str, int], Assigned]  # of an interface: (ip, prefix): how
 

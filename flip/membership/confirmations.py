@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 from flip.errors import CannotConfirm
 from flip.log import Logger
-from flip.membership.contact import Contact
 from flip.membership.member import OPERATOR, State
+from flip.membership.quorum import Contact
 from flip.membership.roster import Change, Roster
 
 REPEATS = 3  # times that the word stands against what others still tell of a dead member

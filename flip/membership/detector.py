@@ -16,13 +16,13 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import Config
 from flip.log import Logger
-from flip.membership.contact import Contact
 from flip.membership.health import Health
 from flip.membership.member import WITNESS
 from flip.membership.probe import TRIES, Probe, Verdict
+from flip.membership.quorum import Contact
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change, Roster, State
-from flip.membership.unplanned import Pace, Sweep
+from flip.membership.triggered_probes import Pace, Sweep
 
 HELPERS = 3  # members asked to ping a suspect with every retry
 OTHERS = 3  # members, at most, that a voter must hear to trust its own network

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.membership.contact import Contact
 from flip.membership.datagram import GossipProtocol
 from flip.membership.probe import TRIES, Probe
+from flip.membership.quorum import Contact
 from flip.membership.roster import Roster
 from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq
 

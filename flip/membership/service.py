@@ -16,8 +16,8 @@ from twisted.internet.defer import Deferred, maybeDeferred, succeed
 
 from flip.config import Config
 from flip.log import Logger
+from flip.membership.anti_entropy import Reconciliation
 from flip.membership.confirmations import Confirmations
-from flip.membership.contact import Contact
 from flip.membership.datagram import GossipProtocol, news_room
 from flip.membership.detector import Detector
 from flip.membership.dissemination import Dissemination, Push
@@ -25,12 +25,12 @@ from flip.membership.exchange import Exchange
 from flip.membership.health import Health, Pulse
 from flip.membership.listening import Listening
 from flip.membership.member import OPERATOR, spoken
-from flip.membership.own import OwnRecord
+from flip.membership.own_record import OwnRecord
 from flip.membership.probe import Probe
-from flip.membership.reconciliation import Reconciliation
+from flip.membership.quorum import Contact
 from flip.membership.roster import Change, Claims, Roster
 from flip.membership.sync import Sync
-from flip.membership.unplanned import Search
+from flip.membership.triggered_probes import Search
 from flip.membership.witness import Echo, Witnesses
 from flip.wire.claims import data_digest
 from flip.wire.messages import INCARNATIONS, Record, Status

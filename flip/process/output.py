@@ -30,7 +30,7 @@ from twisted.python import logfile
 from zope.interface import implementer
 
 from flip.escaping import escape_text
-from flip.process.lines import as_object, escaped, is_journal, with_severity
+from flip.process.log_format import as_object, escaped, is_journal, with_severity
 from flip.process.sinks import LogFile, SharedStream
 from flip.process.spool import Spool
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from flip.config import Config, System
-from flip.config.places import JsonPath, Misfit
+from flip.config.locations import JsonPath, Misfit
 from flip.errors import ConfigError, HookNotFound
 from flip.programs.call import Hook
 

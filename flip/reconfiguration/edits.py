@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from flip.agreement.agreement import Agreement
-from flip.agreement.base import base_of
-from flip.agreement.host import HostAccess
-from flip.agreement.ledger import LedgerPage
-from flip.agreement.loaded import configure
-from flip.agreement.proposer import Ruling
-from flip.agreement.revision import Values, decode, file_digest, shared
 from flip.config.canonical import equivalent
+from flip.config.change_rules import differences, own_obstacles
+from flip.config.locations import place
 from flip.config.merge import merge
-from flip.config.places import place
-from flip.config.succession import differences, own_obstacles
+from flip.consensus.acceptor_store import LedgerPage
+from flip.consensus.active_config import configure
+from flip.consensus.base import base_of
+from flip.consensus.host import HostAccess
+from flip.consensus.proposer import Ruling
+from flip.consensus.revision import Values, decode, file_digest, shared
+from flip.consensus.service import Agreement
 from flip.errors import (
     CannotAgree,
     ConfigError,
@@ -26,7 +26,7 @@ from flip.errors import (
     PartlyReloaded,
 )
 from flip.log import Logger, few
-from flip.reconfiguration.proposing import IN_FORCE, OVERTAKEN, Answer, Proposing, refusal
+from flip.reconfiguration.config_commands import IN_FORCE, OVERTAKEN, Answer, Proposing, refusal
 from flip.reconfiguration.reload import Reload
 
 LISTED = 10  # differences or conflicts in one message

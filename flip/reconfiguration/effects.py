@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from flip.agreement.revision import Revision
 from flip.config import Config, System
 from flip.config.resources import slots
+from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
 from flip.log import few
 from flip.reconfiguration.inspection import interface_of, sets_addresses

@@ -7,16 +7,16 @@ from collections.abc import Callable
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IDelayedCall
 
-from flip.agreement.agreement import Agreement
-from flip.agreement.base import legacy_base
-from flip.agreement.revision import Values, fingerprint, local, shared
 from flip.alarms import AlarmCode
-from flip.control.parts import NodeParts
+from flip.consensus.base import legacy_base
+from flip.consensus.revision import Values, fingerprint, local, shared
+from flip.consensus.service import Agreement
 from flip.errors import ConfigError, EditConflict, FlipError, NoFirstRevision
 from flip.exclusive.lease import majority
 from flip.log import Logger, few
+from flip.monitoring.parts import NodeParts
+from flip.reconfiguration.config_commands import Proposing
 from flip.reconfiguration.edits import Comparison, FileEdits, compare
-from flip.reconfiguration.proposing import Proposing
 from flip.reconfiguration.reload import Reload
 
 PAUSE = 1.0  # seconds between two looks while something is outstanding

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping
 from ipaddress import ip_address
 from typing import Any
 
-from flip.agreement.host import HostAccess
 from flip.config import Config, System
-from flip.config.places import Misfit, shown
+from flip.config.locations import Misfit, shown
+from flip.consensus.host import HostAccess
 from flip.wire.messages import Unservable
 
 ADDRESS_HOOK = "ip_up"

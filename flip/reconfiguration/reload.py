@@ -9,26 +9,26 @@ from typing import Any
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred, DeferredLock
 
-from flip.agreement.host import HostAccess, LocalHost
-from flip.agreement.loaded import Loaded, build, committed, configure, resolve
-from flip.agreement.revision import Revision, Values, fingerprint, local
-from flip.agreement.voters import follows, untimely
 from flip.checks.prober import Prober
 from flip.config import Config
 from flip.config.canonical import equivalent
-from flip.config.document import Document
-from flip.config.places import Misfit
-from flip.config.succession import (
+from flip.config.change_rules import (
     changes,
     counts_otherwise,
     moved_exclusive,
     obstacles,
     own_obstacles,
 )
-from flip.control.parts import NodeParts
+from flip.config.document import Document
+from flip.config.locations import Misfit
+from flip.consensus.active_config import Loaded, build, committed, configure, resolve
+from flip.consensus.host import HostAccess, LocalHost
+from flip.consensus.revision import Revision, Values, fingerprint, local
+from flip.consensus.voters import follows, untimely
 from flip.errors import CheckFailed, ConfigError
 from flip.exclusive.lease import kept
 from flip.log import Logger
+from flip.monitoring.parts import NodeParts
 from flip.reconfiguration.inspection import connectivity, decisive_checks, unusable_interfaces
 from flip.wire.messages import CouncilAnswer, Unservable
 
@@ -36,7 +36,7 @@ _log = Logger()
 
 
 class Reload:
-    """Owns the active configuration. Implements `flip.agreement.following.Configurable`.
+    """Owns the active configuration. Implements `flip.consensus.applier.Configurable`.
 
     Only `read` looks at the file, so a revision never activates node-local settings on its own.
 

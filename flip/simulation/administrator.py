@@ -11,17 +11,17 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from flip.agreement.proposer import Ruling
-from flip.agreement.revision import fingerprint, shared
 from flip.alarms import AlarmCode
 from flip.config.values import ERA
+from flip.consensus.proposer import Ruling
+from flip.consensus.revision import fingerprint, shared
 from flip.errors import EditConflict, FlipError
+from flip.reconfiguration.config_commands import IN_FORCE
 from flip.reconfiguration.file_watch import summary
-from flip.reconfiguration.proposing import IN_FORCE
 from flip.simulation.daemon import SimulatedNode
+from flip.simulation.environment import Surroundings
 from flip.simulation.machine import Machine
 from flip.simulation.method import Method
-from flip.simulation.surroundings import Surroundings
 
 PACE = 0.25  # seconds between two actions
 

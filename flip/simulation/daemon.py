@@ -11,15 +11,15 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from flip.addresses.provider import AddressProvider, Results
-from flip.agreement.loaded import Loaded, starting
-from flip.agreement.revision import Revision
 from flip.config import Config
+from flip.consensus.active_config import Loaded, starting
+from flip.consensus.revision import Revision
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.journal.journal import Journal
 from flip.node import Node
 from flip.programs.call import HookCall, HookResult
+from flip.reconfiguration.config_commands import Proposing
 from flip.reconfiguration.file_watch import FileWatch
-from flip.reconfiguration.proposing import Proposing
 from flip.reconfiguration.reload import Reload
 from flip.simulation.checks import SimulatedProber
 from flip.simulation.echo import SimulatedEcho
@@ -140,7 +140,7 @@ class SimulatedNode(Node):
 
 
 def _loaded(config: Config) -> Loaded:
-    """Return what `flip.agreement.loaded.read` would make of a file."""
+    """Return what `flip.consensus.active_config.read` would make of a file."""
     return Loaded(config, found_hooks(config), _keys(config), {}, {})
 
 

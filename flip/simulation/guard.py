@@ -9,12 +9,12 @@ from collections.abc import Callable, Mapping
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall
 
+from flip.guard.core import Sentry
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.guard.interface import Point
 from flip.guard.messages import Order, Report
 from flip.guard.running import SLACK, grace
-from flip.guard.sentry import Sentry
-from flip.guard.watch import Left, PlaceInLine
+from flip.guard.takeover import Left, PlaceInLine
 from flip.programs.call import HookCall
 from flip.simulation.hooks import NARROWLY, SimulatedHooks, afflicted, begin, finish
 from flip.simulation.machine import DAEMON, Machine
@@ -42,7 +42,7 @@ def guard_of(
 
 
 class GuardProcess:
-    """One life of a guard, and the daemon's connection to it (`flip.guard.shift.GuardLink`).
+    """One life of a guard, and the daemon's connection to it (`flip.guard.handle.GuardLink`).
 
     Orders and reports are delivered in order, each to the other's reactor, so that a
     frozen process finds them when it thaws, and a dead one never.

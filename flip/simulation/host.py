@@ -9,14 +9,14 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any
 
-from flip.agreement.host import Programs
-from flip.agreement.ledger import AGREEMENT, Ledger, read
 from flip.config import Config, Problem, System
 from flip.config.document import Document
 from flip.config.loading import OWNERS_ONLY, assemble
+from flip.consensus.acceptor_store import AGREEMENT, Ledger, read
+from flip.consensus.host import Programs
 from flip.errors import ConfigError
 from flip.journal.disk import Disk
-from flip.journal.register import Elsewhere
+from flip.journal.grant_store import Elsewhere
 from flip.programs.call import Hook
 from flip.reconfiguration.inspection import interfaces_of
 from flip.simulation.machine import Machine
@@ -26,7 +26,7 @@ STATE = Path("/var/lib/flip")
 
 
 class SimulatedHost:
-    """Implements `flip.agreement.host.HostAccess` for a machine.
+    """Implements `flip.consensus.host.HostAccess` for a machine.
 
     Every program and interface that a configuration names exists, unless a fault says otherwise.
     """

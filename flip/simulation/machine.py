@@ -12,7 +12,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from flip.config import Config
-from flip.guard.watch import Left
+from flip.guard.takeover import Left
 from flip.kernel.interface import Address, Assigned, Link, Put, Remove
 from flip.membership.roster import Change, State
 from flip.node import Node
@@ -20,11 +20,11 @@ from flip.programs.call import HookCall
 from flip.simulation.clock import Clock
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.distributions import Distribution, Uniform
+from flip.simulation.environment import Surroundings
 from flip.simulation.placement import Placement, Point, interfaces
 from flip.simulation.reactor import WORK, VirtualReactor
 from flip.simulation.stack import Stack
-from flip.simulation.surroundings import Surroundings
-from flip.wire.standing import Standing, standing
+from flip.wire.eligibility import Standing, standing
 
 START = 1_700_000_000.0  # the wall clock when the virtual clock shows 0
 DAEMON = "flip"  # the process that runs the node

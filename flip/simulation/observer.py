@@ -6,7 +6,7 @@ from flip.membership.roster import State
 from flip.programs.runner import HookCall
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
-from flip.wire.standing import Standing
+from flip.wire.eligibility import Standing
 
 
 class WorldObserver:

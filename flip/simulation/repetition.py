@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from flip.simulation.rehearsal import Play
+from flip.simulation.playback import Play
 from flip.simulation.report.answers import Answers, Casualty, Ownership
 from flip.simulation.report.series import total
 from flip.simulation.schedules import Schedule

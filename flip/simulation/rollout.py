@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from flip.config import Config
-from flip.config.succession import counts_otherwise, obstacles
+from flip.config.change_rules import counts_otherwise, obstacles
 from flip.errors import ConfigError
+from flip.simulation.environment import Surroundings
 from flip.simulation.machine import Machine
-from flip.simulation.surroundings import Surroundings
 
 SPREAD = 1.0  # seconds from the first node that is asked to the last
 PATIENCE = 0.5  # seconds until somebody is asked again

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from flip.config import Config, load
-from flip.config.vocabulary import MAX_VOTERS
+from flip.config.declarations import MAX_VOTERS
 
 FIRST_ADDRESS = int(IPv4Address("10.0.0.1"))
 OF_THE_HOST = ("bind", "state_dir", "control", "hook_dir", "key_file")  # nothing here is the host's

@@ -14,21 +14,21 @@ from typing import Any
 from msgspec import structs
 from twisted.internet.defer import Deferred
 
-from flip.agreement.ledger import AGREEMENT, LedgerPage, serialized
-from flip.agreement.revision import encode, first, shared
 from flip.config import Config
 from flip.config.build import agreed
+from flip.consensus.acceptor_store import AGREEMENT, LedgerPage, serialized
+from flip.consensus.revision import encode, first, shared
 from flip.errors import ConfigError
-from flip.simulation.acquaintance import acquaint
 from flip.simulation.administrator import Administrator
 from flip.simulation.daemon import SimulatedNode
 from flip.simulation.disk import MemoryDisk
+from flip.simulation.environment import Observers, Surroundings
 from flip.simulation.host import validated
 from flip.simulation.machine import Machine
 from flip.simulation.method import Method
 from flip.simulation.observer import WorldObserver
 from flip.simulation.rollout import Rollout, follow
-from flip.simulation.surroundings import Observers, Surroundings
+from flip.simulation.warm_start import acquaint
 
 DESCRIBED = 10  # machines in a report
 NO_FILES: Mapping[str, Mapping[str, Any]] = {}

@@ -15,11 +15,11 @@ from twisted.internet.interfaces import IDelayedCall, IPushProducer, IReactorTim
 from twisted.web.http import Request
 from zope.interface import implementer
 
-from flip.control.events import LARGEST, PAGE, EventLog, plain
 from flip.control.events_page import read_events
-from flip.control.parts import NodeParts
 from flip.errors import BadRequest
 from flip.journal.journal import Event
+from flip.monitoring.events import LARGEST, PAGE, EventLog, plain
+from flip.monitoring.parts import NodeParts
 from flip.web.connection import PATIENCE, Connection
 from flip.web.response import Response, in_json
 

@@ -19,13 +19,13 @@ from prometheus_client.core import (
 )
 
 from flip.alarms import Severity
-from flip.control.events import Follower
-from flip.control.move_messages import is_takeover
-from flip.control.parts import NodeParts
 from flip.durations import BOUNDS, Durations
 from flip.errors import WireError
 from flip.journal.journal import Event
 from flip.membership.roster import State
+from flip.monitoring.events import Follower
+from flip.monitoring.move_messages import is_takeover
+from flip.monitoring.parts import NodeParts
 from flip.web.response import Response
 
 Status = Mapping[str, Any]

@@ -10,8 +10,8 @@ from typing import Any, Literal, NotRequired, TypedDict
 import msgspec
 
 import flip
-from flip.control.answer import NodeStatus
-from flip.control.events import LARGEST
+from flip.monitoring.events import LARGEST
+from flip.monitoring.status_types import NodeStatus
 
 
 class TroubleFields(TypedDict):

@@ -20,9 +20,9 @@ from twisted.internet.tcp import Port
 
 from flip.alarms import AlarmCode
 from flip.config.values import Http
-from flip.control.parts import NodeParts
 from flip.errors import CannotListen, TlsFileUnusable
 from flip.log import Logger
+from flip.monitoring.parts import NodeParts
 
 RETRY = 10.0  # seconds between attempts to listen, and between checks of the TLS files
 

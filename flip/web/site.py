@@ -13,10 +13,10 @@ from twisted.internet.interfaces import IAddress, IReactorTime
 from twisted.web.http import Request
 
 from flip.config.values import Http
-from flip.control.ownership import where
-from flip.control.parts import NodeParts
-from flip.control.status import status
 from flip.errors import BadRequest
+from flip.monitoring.ownership import where
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.status import status
 from flip.web.connection import (
     MOST_CONNECTIONS,
     MOST_STREAMS,

@@ -48,7 +48,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     identity; the life with the greater (birth, boot) is the younger one.
     `claims_hash` names the claims that belong to this record; the claims travel
     beside it when they fit. `ineligible` lists systems that must not be given
-    to this member, and `standings` why: a byte for each (`flip.wire.standing`).
+    to this member, and `standings` why: a byte for each (`flip.wire.eligibility`).
     `protocol` is the newest version that the member speaks. `revision` is one
     more than the number of what it goes by of what all have agreed on; 1: nothing yet, 0: it knows
     of no such thing. (An older node passes a record on without the last fields: their defaults must
@@ -304,7 +304,7 @@ class Matter(enum.IntEnum):
 
 
 class CouncilQuestion(msgspec.Struct, array_like=True, tag=12, gc=False):
-    """One step towards the revision `number`; see `flip.agreement.council`.
+    """One step towards the revision `number`; see `flip.consensus.paxos`.
 
     `disk` is that of the sender.
     """

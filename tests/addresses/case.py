@@ -13,12 +13,12 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.announcer import Announcer
-from flip.addresses.kept import Keeping, Kept
 from flip.addresses.lifetimes import Lifetimes
+from flip.addresses.maintainer import Upkeep
+from flip.addresses.managed import Keeping, Kept
 from flip.addresses.provider import AddressProvider
 from flip.addresses.renewals import Renewals
 from flip.addresses.repair import Repair
-from flip.addresses.upkeep import Upkeep
 from flip.config import System
 from flip.config.values import Addressing
 from flip.errors import HookFailed

@@ -13,22 +13,22 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.announcer import Announcer
 from flip.addresses.conflicts import TOGETHER, Conflicts
-from flip.addresses.kept import Assignment, Kept, assignment
+from flip.addresses.lease_wait import Orphans
 from flip.addresses.links import Links, interfaces
-from flip.addresses.orphans import Orphans
+from flip.addresses.managed import Assignment, Kept, assignment
 from flip.config import System
 from flip.config.values import Point
 from flip.errors import HookFailed
-from flip.keeper.fitness import Fitness
-from flip.keeper.hook_queue import NextTurn
 from flip.kernel.interface import Address, Notice
 from flip.membership.roster import State
+from flip.reconciler.eligibility import Fitness
+from flip.reconciler.hook_queue import NextTurn
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.addresses.case import addresses
 from tests.configuration import config
-from tests.keeper.bed import Others, StandIn, roster_of
 from tests.kernel.fake import ETH0, FakeKernel, on
+from tests.reconciler.bed import Others, StandIn, roster_of
 
 LATENESS = 1.1
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.allocation.topology import TOPOLOGIES, Division, failover, replicate, shard
-from flip.config.vocabulary import ONE_OWNER, TYPES
+from flip.config.declarations import ONE_OWNER, TYPES
 
 laws = settings(deadline=None, derandomize=True, max_examples=200)
 

@@ -13,12 +13,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.checks.health import FAILS, PATIENCE, UNKNOWN, HealthChecks
 from flip.config import Check
 from flip.errors import CheckFailed
-from flip.keeper.fitness import Fitness
-from flip.keeper.hook_queue import NextTurn
 from flip.membership.roster import Change
-from flip.wire.standing import Standing, standing
+from flip.reconciler.eligibility import Fitness
+from flip.reconciler.hook_queue import NextTurn
+from flip.wire.eligibility import Standing, standing
 from tests.configuration import config, system
-from tests.keeper.bed import StandIn
+from tests.reconciler.bed import StandIn
 
 INTERVAL, TIMEOUT, RISE, FALL = 1.0, 0.5, 2, 3
 

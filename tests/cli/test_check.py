@@ -10,8 +10,8 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, equal_to, starts_with
 
-from flip import realtime
 from flip.membership import ping as ping_socket
+from flip.process import realtime
 from tests.cli.case import CommandCase
 from tests.matchers import contains_exactly, has_entries, has_items, is_not
 

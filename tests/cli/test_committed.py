@@ -5,9 +5,9 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, equal_to, not_
 
-from flip.agreement.ledger import AGREEMENT, LedgerPage, serialized
-from flip.agreement.revision import encode, first, shared
-from flip.agreement.successors import with_file
+from flip.consensus.acceptor_store import AGREEMENT, LedgerPage, serialized
+from flip.consensus.revision import encode, first, shared
+from flip.consensus.successors import with_file
 from tests.cli.case import CommandCase
 from tests.cluster.case import larger
 from tests.reconfiguration.case import data_of, with_data

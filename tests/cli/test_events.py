@@ -11,12 +11,12 @@ from hamcrest import assert_that, contains_string, equal_to
 from twisted.internet.task import Clock
 
 from flip.control import client
-from flip.control.events import PAGE, EventLog
 from flip.control.events_page import read_events
 from flip.errors import ControlUnavailable
 from flip.journal.journal import About
+from flip.monitoring.events import PAGE, EventLog
 from tests.cli.case import CommandCase
-from tests.keeper.bed import NOON, open_journal
+from tests.reconciler.bed import NOON, open_journal
 
 MOVED = About("ip", ("10.0.0.1", "10.0.0.2"), source="web1", target="web2")
 

@@ -27,9 +27,9 @@ from hamcrest import (
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip.control.client
-from flip.agreement.ledger import LedgerPage
-from flip.agreement.revision import encode, first
 from flip.cli import invitation
+from flip.consensus.acceptor_store import LedgerPage
+from flip.consensus.revision import encode, first
 from tests.cli.case import CommandCase
 from tests.config.case import GOOD
 

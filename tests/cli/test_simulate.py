@@ -21,7 +21,7 @@ from hamcrest import (
 
 from flip.cli import simulate, simulation_input
 from flip.simulation.faults import KINDS
-from flip.simulation.rehearsal import Rehearsal, rehearse
+from flip.simulation.playback import Rehearsal, rehearse
 from flip.simulation.schedules import Schedule
 from tests.cli.case import CommandCase
 from tests.cluster.case import STORY

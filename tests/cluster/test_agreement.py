@@ -18,13 +18,13 @@ from hamcrest import (
 )
 from twisted.internet.defer import Deferred, maybeDeferred
 
-from flip.agreement import homes, successors
-from flip.agreement.agreement import Agreement
-from flip.agreement.council import Decision, Ruling
-from flip.agreement.ledger import AGREEMENT, read
-from flip.agreement.revision import Revision, first, shared
-from flip.agreement.successors import with_file, with_new_seal, without_old_key
 from flip.config.values import ERA
+from flip.consensus import default_owners, successors
+from flip.consensus.acceptor_store import AGREEMENT, read
+from flip.consensus.paxos import Decision, Ruling
+from flip.consensus.revision import Revision, first, shared
+from flip.consensus.service import Agreement
+from flip.consensus.successors import with_file, with_new_seal, without_old_key
 from flip.errors import CannotAgree
 from flip.simulation import daemon
 from flip.simulation.world import World
@@ -214,7 +214,7 @@ class LoopTests(AgreementCase):
 
         def at_home(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
             found.add((bool(away), len(now.members)))
-            return homes.at_home(before, now)
+            return default_owners.at_home(before, now)
 
         self.patch(daemon, "maybeDeferred", elsewhere)
         self.patch(successors, "at_home", at_home)

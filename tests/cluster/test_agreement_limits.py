@@ -7,8 +7,8 @@ import copy
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.internet.defer import Deferred
 
-from flip.agreement.council import Ruling
-from flip.agreement.revision import Revision
+from flip.consensus.paxos import Ruling
+from flip.consensus.revision import Revision
 from flip.errors import CannotAgree
 from flip.reconfiguration.reload import Reload
 from tests.cluster.case import larger

@@ -7,8 +7,8 @@ import copy
 from hamcrest import assert_that, equal_to
 from twisted.internet.defer import Deferred
 
-from flip.agreement.revision import shared
-from flip.agreement.successors import with_file
+from flip.consensus.revision import shared
+from flip.consensus.successors import with_file
 from flip.simulation.world import World
 from tests.cluster.case import ONE, TWO, ClusterTestCase, system
 from tests.cluster.test_checks import CHECK

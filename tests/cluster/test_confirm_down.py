@@ -6,10 +6,10 @@ from hamcrest import assert_that, calling, contains_string, equal_to, has_length
 from twisted.internet.defer import Deferred
 
 from flip.control.commands import commands
-from flip.control.status import status
 from flip.errors import BadRequest, CannotConfirm
 from flip.membership.member import OPERATOR, OUTSIDERS
 from flip.membership.roster import State
+from flip.monitoring.status import status
 from flip.simulation.world import World
 from tests.cluster.case import (
     ALL_ACTIVE,

@@ -21,7 +21,7 @@ from hamcrest import (
 from msgspec import structs
 
 from flip.exclusive.lease import DRIFT
-from flip.simulation.faults.beliefs import Mistrust
+from flip.simulation.faults.detector import Mistrust
 from flip.simulation.world import World
 from flip.wire.claims import claims_hash
 from flip.wire.messages import Update

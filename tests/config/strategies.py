@@ -8,9 +8,9 @@ from typing import Any
 
 from hypothesis import strategies as st
 
+from flip.config.declarations import TYPES
 from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import POINT, SYSTEM
-from flip.config.vocabulary import TYPES
 from tests.config.case import GOOD
 
 NAMES = sorted(

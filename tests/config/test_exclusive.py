@@ -6,8 +6,8 @@ from hamcrest import assert_that, close_to, contains_inanyorder, empty, equal_to
 from hypothesis import given
 from hypothesis import strategies as st
 
+from flip.config.declarations import MAX_VOTERS
 from flip.config.exclusive import MAX_DATUM, hook_timeout, lease, shortest_lease
-from flip.config.vocabulary import MAX_VOTERS
 from tests.config.case import ConfigurationCase
 from tests.matchers import has_item, is_not
 

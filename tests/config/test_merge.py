@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.canonical import equivalent
+from flip.config.change_rules import differences
 from flip.config.merge import merge
-from flip.config.succession import differences
 
 
 def file(data="ab", servers="xy", config=None, **top):

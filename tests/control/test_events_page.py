@@ -9,11 +9,11 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.control.events import EventLog
 from flip.control.events_page import LONGEST_WAIT, MOST_DATA, read_events
 from flip.errors import BadRequest
 from flip.journal.journal import About
-from tests.keeper.bed import NOON, open_journal
+from flip.monitoring.events import EventLog
+from tests.reconciler.bed import NOON, open_journal
 
 
 class PageTests(SynchronousTestCase):

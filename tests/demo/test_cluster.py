@@ -21,13 +21,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip
 from flip.config import load
-from flip.control.whereabouts import VARIABLE
+from flip.control.socket_discovery import VARIABLE
 from flip.demo import cluster as module
-from flip.demo import workplace
+from flip.demo import workspace
 from flip.demo.cluster import PORT_TRIES, START_LIMIT, STOP_LIMIT, Cluster, environment
 from flip.demo.relay import HOST
-from flip.demo.story import IDS
-from flip.demo.workplace import Workplace
+from flip.demo.scenario import IDS
+from flip.demo.workspace import Workplace
 from flip.errors import CannotListen, DemoFailed
 
 
@@ -87,7 +87,7 @@ class ClusterTests(SynchronousTestCase):
     def setUp(self) -> None:
         base = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, base)
-        self.patch(workplace, "_places", lambda: iter((str(base),)))
+        self.patch(workspace, "_places", lambda: iter((str(base),)))
         self.place = Workplace.make()
         self.answering: set[str] = set(IDS)
         self.patch(module, "_status", self.status)
@@ -124,7 +124,7 @@ class ClusterTests(SynchronousTestCase):
         self.started("flip1")
         arguments, options = self.reactor.spawned[0]
         directory = self.place.root / "flip1"
-        expected = ["-P", "-m", "flip.demo.leash", "-n", "--pidfile=", f"--rundir={directory}"]
+        expected = ["-P", "-m", "flip.demo.supervised", "-n", "--pidfile=", f"--rundir={directory}"]
         expected += ["flip", "-c", str(directory / "flip.json"), "--id", "flip1"]
         assert_that(arguments[1:], equal_to(expected))
         assert_that(options["childFDs"][0], equal_to("w"))

@@ -14,10 +14,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import demo
 from flip.cli.demo import Screen
-from flip.demo import performance, story
-from flip.demo.audience import Moment
-from flip.demo.performance import Ending
-from tests.demo.test_story import perfect
+from flip.demo import scenario, session
+from flip.demo.reporting import Moment
+from flip.demo.session import Ending
+from tests.demo.test_scenario import perfect
 from tests.matchers import is_not
 
 
@@ -43,7 +43,7 @@ class ScreenTests(SynchronousTestCase):
         screen.moments(
             [Moment(1.5, "flip", "flip1 is down"), Moment(2.25, "flip", "alive a: done")]
         )
-        screen.row(story.FLIP1_KILLED, perfect(story.FLIP1_KILLED))
+        screen.row(scenario.FLIP1_KILLED, perfect(scenario.FLIP1_KILLED))
         screen.remark("Took 2 s.")
         screen.end(Ending(seconds=20.4))
         return file.getvalue()
@@ -93,7 +93,7 @@ class RunTests(SynchronousTestCase):
             self.kept.append(keep)
             return outcome
 
-        self.patch(performance, "perform", perform)
+        self.patch(session, "perform", perform)
         parser = argparse.ArgumentParser()
         demo.add(parser.add_subparsers())
         args = parser.parse_args(["demo", *options])

@@ -11,7 +11,7 @@ from typing import Any
 
 from flip.control.client import request
 from flip.demo.cluster import environment
-from flip.demo.workplace import Workplace
+from flip.demo.workspace import Workplace
 from flip.errors import ControlUnavailable
 from tests.end_to_end.processes import BIN, LOOPBACK, POLL, NotInTime, prepare, tail
 from tests.ports import free_ports

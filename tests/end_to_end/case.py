@@ -8,8 +8,8 @@ from hamcrest import assert_that, empty
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.records import overlaps
-from flip.demo.story import ALL_ACTIVE, IDS
-from flip.demo.workplace import TRACEBACK
+from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.processes import FAST, LOOPBACK, Cluster
 
 UNNOTICED = 60_000  # milliseconds of `ping_timeout`: nobody is down because the machine is busy

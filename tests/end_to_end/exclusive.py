@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from flip.demo.story import IDS, SYSTEM
+from flip.demo.scenario import IDS, SYSTEM
 from tests.end_to_end.processes import FAST, LOOPBACK, Cluster, NotInTime
 
 # Milliseconds. So long before its lease ends a node that hears nobody lets go; a busy machine

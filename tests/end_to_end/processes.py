@@ -22,8 +22,8 @@ from typing import Any
 from flip.control.client import request
 from flip.demo.cluster import environment
 from flip.demo.records import HookRun
-from flip.demo.story import CONFIGURATION, IDS, SYSTEM, Observation, Row
-from flip.demo.workplace import Workplace
+from flip.demo.scenario import CONFIGURATION, IDS, SYSTEM, Observation, Row
+from flip.demo.workspace import Workplace
 from flip.errors import ControlUnavailable
 from tests.ports import free_ports
 

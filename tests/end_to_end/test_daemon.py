@@ -23,7 +23,7 @@ from hamcrest import (
 )
 
 from flip.demo.cluster import environment
-from flip.demo.story import ALL_ACTIVE, FLIP1_BACK, FLIP1_KILLED, IDS
+from flip.demo.scenario import ALL_ACTIVE, FLIP1_BACK, FLIP1_KILLED, IDS
 from tests.end_to_end.case import UNNOTICED, DaemonTestCase
 from tests.end_to_end.processes import Cluster, prepare
 from tests.matchers import all_of, has_entries, not_

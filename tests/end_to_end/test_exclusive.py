@@ -22,8 +22,8 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.story import IDS
-from flip.demo.workplace import TRACEBACK
+from flip.demo.scenario import IDS
+from flip.demo.workspace import TRACEBACK
 from flip.guard.interface import RESOLUTION
 from tests.end_to_end.exclusive import (
     DATA,

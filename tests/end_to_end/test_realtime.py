@@ -10,8 +10,8 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip import realtime
-from flip.demo.story import ALL_ACTIVE, IDS
+from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.process import realtime
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.exclusive import ExclusiveCluster
 from tests.end_to_end.processes import Cluster

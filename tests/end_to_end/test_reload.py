@@ -7,7 +7,7 @@ import time
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
-from flip.demo.story import ALL_ACTIVE, IDS
+from flip.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.case import UNNOTICED, DaemonTestCase
 from tests.end_to_end.exclusive import CLOCK, ExclusiveCluster, overlaps
 from tests.end_to_end.processes import Cluster

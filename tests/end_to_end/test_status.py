@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from hamcrest import assert_that, contains_string, equal_to, starts_with
 
-from flip.control.troubles import Severity, severity, troubles
-from flip.control.whereabouts import VARIABLE
-from flip.demo.story import ALL_ACTIVE, IDS
+from flip.control.socket_discovery import VARIABLE
+from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.monitoring.problems import Severity, severity, troubles
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.processes import Cluster
 

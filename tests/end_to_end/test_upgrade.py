@@ -8,7 +8,7 @@ from signal import SIGTERM
 from hamcrest import assert_that, contains_string, equal_to, not_
 from twisted.trial.unittest import SkipTest
 
-from flip.demo.story import ALL_ACTIVE, IDS
+from flip.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.processes import BIN
 from tests.required import require

@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.exclusive.claim_numbers import Numbers
 from flip.exclusive.claimant import FEWEST_TRIES, Claimant
 from flip.exclusive.lease import NOTICE, RENEWALS, Terms
-from flip.exclusive.numbers import Numbers
 from flip.wire.messages import ClaimNumber
 
 VOTERS = ("v1", "v2", "v3")

@@ -1,11 +1,11 @@
-"""Tests for `flip.exclusive.silence`."""
+"""Tests for `flip.exclusive.hold_down`."""
 
 from __future__ import annotations
 
 from hamcrest import assert_that, close_to, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.silence import Steps
+from flip.exclusive.hold_down import Steps
 
 
 class StepsTests(SynchronousTestCase):

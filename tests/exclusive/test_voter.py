@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.exclusive.lease import Point, kept, voters_hash
 from flip.exclusive.voter import Award, Reply, Voter
-from flip.journal.register import Grant
+from flip.journal.grant_store import Grant
 from flip.wire.messages import ClaimNumber, GrantRequest
 from tests.configuration import config, system
 

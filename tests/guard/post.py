@@ -7,10 +7,10 @@ from collections.abc import Mapping
 
 from twisted.internet.task import Clock
 
+from flip.guard.core import Sentry
 from flip.guard.interface import LetGo, Point, Stage
 from flip.guard.messages import Arm, Begin, Ended, Note, Report, Run
-from flip.guard.sentry import Sentry
-from flip.guard.watch import Left, PlaceInLine
+from flip.guard.takeover import Left, PlaceInLine
 from flip.programs.call import Hook, HookCall
 
 TIMEOUT = 1.0  # seconds of every hook; TERM comes after three quarters of it

@@ -31,7 +31,7 @@ from flip.guard.messages import (
     Run,
     Started,
 )
-from flip.guard.watch import Left
+from flip.guard.takeover import Left
 from flip.programs.call import HookCall, HookResult
 from tests.configuration import config, system
 from tests.guard.post import A, B, GivenTurn, call

@@ -14,7 +14,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel import announcement, frames, headless, probe
+from flip.kernel import announcement, cooked_socket, frames, probe
 from flip.kernel.interface import Address, Notice
 from flip.kernel.linux import PROBE_LIMIT
 from flip.kernel.sockets import ICMPV6_FILTER, SO_ATTACH_FILTER
@@ -121,7 +121,7 @@ class AnnounceTests(NeighboursTestCase):
         def send(sock: int, name: str, to: bytes, ethertype: int, payload: bytes) -> None:
             sent.append((name, to, ethertype))
 
-        self.patch(headless, "send", send)
+        self.patch(cooked_socket, "send", send)
         mac, everybody = (
             bytes(range(20)),
             bytes.fromhex("00ffffffff12401bffff" + "00" * 6) + b"\xff" * 4,

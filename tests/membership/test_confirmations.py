@@ -8,8 +8,8 @@ from hamcrest import assert_that, calling, equal_to, raises
 
 from flip.errors import CannotConfirm
 from flip.membership.confirmations import REPEATS, Confirmations
-from flip.membership.contact import Contact
 from flip.membership.member import OPERATOR
+from flip.membership.quorum import Contact
 from flip.membership.roster import State
 from flip.wire.messages import Status, Update
 from tests.membership.samples import ClockTestCase, record, roster, votes

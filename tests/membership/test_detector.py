@@ -18,11 +18,11 @@ from hamcrest import (
     less_than_or_equal_to,
 )
 
-from flip.membership.contact import Contact
 from flip.membership.detector import Detector
 from flip.membership.health import WORST, Health
 from flip.membership.member import WITNESS
 from flip.membership.probe import Probe
+from flip.membership.quorum import Contact
 from flip.membership.roster import State
 from flip.wire.messages import Status, Update
 from tests.matchers import is_not

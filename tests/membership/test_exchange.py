@@ -7,10 +7,10 @@ from typing import Any, cast
 
 from hamcrest import assert_that, contains_inanyorder, empty, equal_to, has_length, is_
 
-from flip.membership.contact import Contact
 from flip.membership.datagram import GossipProtocol
 from flip.membership.exchange import ERRANDS, Exchange
 from flip.membership.probe import TRIES, Probe
+from flip.membership.quorum import Contact
 from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq, Update
 from tests.membership.samples import ClockTestCase, record, roster
 

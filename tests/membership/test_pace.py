@@ -1,4 +1,4 @@
-"""`flip.membership.unplanned`: probes out of turn, no faster than a network bears."""
+"""`flip.membership.triggered_probes`: probes out of turn, no faster than a network bears."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from hamcrest import (
     less_than,
 )
 
-from flip.membership.unplanned import BURST, RATE, RISE, Pace
+from flip.membership.triggered_probes import BURST, RATE, RISE, Pace
 from tests.membership.samples import ClockTestCase
 
 

@@ -6,7 +6,7 @@ from hamcrest import assert_that, equal_to, has_length, less_than
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.membership.unplanned import PERIOD, Search
+from flip.membership.triggered_probes import PERIOD, Search
 from tests.cluster.case import ClusterTestCase
 
 

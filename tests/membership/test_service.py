@@ -25,7 +25,7 @@ from flip.config import Config
 from flip.errors import CannotListen
 from flip.membership import dissemination as push
 from flip.membership.dissemination import SMALL
-from flip.membership.own import LEAP
+from flip.membership.own_record import LEAP
 from flip.membership.roster import State
 from flip.membership.service import Membership
 from flip.simulation.network import Address, Network

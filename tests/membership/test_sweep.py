@@ -1,4 +1,4 @@
-"""`flip.membership.unplanned`: a doubt is settled with few probes, and never for ever (S1)."""
+"""`flip.membership.triggered_probes`: a doubt is settled with few probes, and never for ever (S1)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.membership.unplanned import FIRST, Sweep
+from flip.membership.triggered_probes import FIRST, Sweep
 from tests.matchers import is_not
 
 

@@ -10,7 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from flip.demo.story import IDS
+from flip.demo.scenario import IDS
 from tests.end_to_end.processes import Cluster
 from tests.network.namespaces import Host, Lan
 

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from flip.demo.story import IDS
+from flip.demo.scenario import IDS
 from tests.end_to_end.processes import Cluster
 from tests.network import echo
 from tests.network.namespaces import Host, Lan

@@ -8,7 +8,7 @@ import time
 from hamcrest import assert_that, equal_to, not_none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.workplace import TRACEBACK
+from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.processes import FAST
 from tests.network.lan import HOME, LanCluster
 from tests.network.namespaces import unavailable

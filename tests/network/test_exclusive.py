@@ -10,8 +10,8 @@ from typing import Any
 from hamcrest import assert_that, empty, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.story import IDS
-from flip.demo.workplace import TRACEBACK
+from flip.demo.scenario import IDS
+from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.exclusive import ExclusiveCluster, now, numbers, overlaps
 from tests.network.namespaces import Host, Lan, unavailable
 

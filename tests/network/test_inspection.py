@@ -1,4 +1,4 @@
-"""What `flip.agreement.host.LocalHost` finds out from a real kernel."""
+"""What `flip.consensus.host.LocalHost` finds out from a real kernel."""
 
 import json
 import os
@@ -26,7 +26,7 @@ class InspectionTests(SynchronousTestCase):
         if os.geteuid():
             raise SkipTest("network namespaces need root")
         code = (
-            "import json; from flip.agreement.host import LocalHost; host = LocalHost('');"
+            "import json; from flip.consensus.host import LocalHost; host = LocalHost('');"
             f" print(json.dumps({expression}))"
         )
         words = ["unshare", "--net", "sh", "-ec", f'{SETUP} "$0" -c "$1"', sys.executable, code]

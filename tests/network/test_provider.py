@@ -12,8 +12,8 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.story import IDS
-from flip.demo.workplace import TRACEBACK
+from flip.demo.scenario import IDS
+from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.exclusive import numbers
 from tests.network import idle
 from tests.network.addresses import DATA, FOUR, STEADY, AddressLan

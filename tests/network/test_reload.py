@@ -7,8 +7,8 @@ import signal
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.story import IDS
-from flip.demo.workplace import TRACEBACK
+from flip.demo.scenario import IDS
+from flip.demo.workspace import TRACEBACK
 from tests.network.addresses import DATA, STEADY, AddressLan
 from tests.network.namespaces import unavailable
 

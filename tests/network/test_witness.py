@@ -12,7 +12,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip
-from flip.demo.workplace import TRACEBACK
+from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.processes import FAST
 from tests.network.lan import HOME, LanCluster
 from tests.network.namespaces import Host, Lan, unavailable

@@ -12,9 +12,9 @@ from hamcrest import (
     not_,
 )
 
-from flip.agreement.ledger import AGREEMENT, read
-from flip.agreement.revision import file_digest
-from flip.control.status import status
+from flip.consensus.acceptor_store import AGREEMENT, read
+from flip.consensus.revision import file_digest
+from flip.monitoring.status import status
 from tests.cluster.case import holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase, data_of, with_data
 

@@ -17,8 +17,8 @@ from hamcrest import (
 )
 from twisted.internet.defer import Deferred, maybeDeferred
 
-from flip.agreement.loaded import Loaded, read
-from flip.agreement.revision import first, shared
+from flip.consensus.active_config import Loaded, read
+from flip.consensus.revision import first, shared
 from flip.errors import CannotListen, ConfigError
 from flip.reconfiguration.reload import Reload
 from flip.simulation.world import World

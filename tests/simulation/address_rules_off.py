@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from flip.addresses.announcer import Announcer
+from flip.addresses.lease_wait import Orphans
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.links import Links
-from flip.addresses.orphans import Orphans
+from flip.addresses.maintainer import Upkeep
 from flip.addresses.repair import Repair
-from flip.addresses.upkeep import Upkeep
 from flip.checks.health import HealthCheck
 from flip.exclusive import lease
 from flip.guard.interface import Point
-from flip.keeper import cluster_view as cluster_view
-from flip.keeper.cluster_view import Candidates, candidates
-from flip.keeper.failback import Failback
 from flip.programs.groups import GroupCall
-from flip.wire.standing import Standing
+from flip.reconciler import cluster_view as cluster_view
+from flip.reconciler.cluster_view import Candidates, candidates
+from flip.reconciler.failback import Failback
+from flip.wire.eligibility import Standing
 from tests.simulation.rule import Rule, Settings, false, nothing
 
 LONGER = 3  # seconds

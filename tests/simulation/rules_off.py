@@ -14,46 +14,46 @@ from dataclasses import replace
 from typing import Any
 from unittest.mock import patch
 
-import flip.keeper.fitness
 import flip.membership.probe
 import flip.membership.roster
 import flip.node
+import flip.reconciler.eligibility
 from flip.config import Config
-from flip.exclusive import lease, silence, voter
+from flip.exclusive import hold_down, lease, voter
 from flip.exclusive.claimant import Claimant
-from flip.exclusive.granting import Granting
+from flip.exclusive.hold_down import Silence
 from flip.exclusive.lease import Terms
-from flip.exclusive.post import Post
-from flip.exclusive.silence import Silence
+from flip.exclusive.lease_server import Granting
+from flip.exclusive.transport import Post
 from flip.exclusive.voter import Award, Voter
-from flip.guard.sentry import Sentry
-from flip.guard.shift import Shift
-from flip.guard.standin import StandIn
-from flip.guard.watch import PlaceInLine
+from flip.guard.core import Sentry
+from flip.guard.fallback import StandIn
+from flip.guard.handle import Shift
+from flip.guard.takeover import PlaceInLine
 from flip.journal.journal import Journal
 from flip.journal.store import Held
-from flip.keeper import departure
-from flip.keeper.attempts import Attempts, End
-from flip.keeper.cluster_view import NO_RIVALS, ClusterView
-from flip.keeper.division import Division
-from flip.keeper.hearing import Hearing
-from flip.keeper.holdings import Book, Holding
-from flip.keeper.keeper import Keeper
-from flip.keeper.last_word import LastWord
-from flip.keeper.leftovers import Leftovers
-from flip.keeper.quarantine import Quarantine
-from flip.keeper.readiness import Readiness
-from flip.keeper.situations import Situations
-from flip.membership.contact import Contact
+from flip.membership.anti_entropy import Reconciliation
 from flip.membership.datagram import GossipProtocol
 from flip.membership.detector import Detector
 from flip.membership.dissemination import Dissemination
 from flip.membership.member import Member
-from flip.membership.own import OwnRecord
-from flip.membership.reconciliation import Reconciliation
+from flip.membership.own_record import OwnRecord
+from flip.membership.quorum import Contact
 from flip.membership.roster import Change, Roster
 from flip.membership.service import Membership
-from flip.membership.unplanned import Sweep
+from flip.membership.triggered_probes import Sweep
+from flip.reconciler import shutdown
+from flip.reconciler.attempts import Attempts, End
+from flip.reconciler.claim_conflicts import Hearing
+from flip.reconciler.cluster_view import NO_RIVALS, ClusterView
+from flip.reconciler.orphaned import Leftovers
+from flip.reconciler.placement import Division
+from flip.reconciler.quarantine import Quarantine
+from flip.reconciler.readiness import Readiness
+from flip.reconciler.reannouncer import LastWord
+from flip.reconciler.reconciler import Keeper
+from flip.reconciler.resource_table import Book, Holding
+from flip.reconciler.situations import Situations
 from flip.wire.claims import Phase
 from flip.wire.messages import ClaimNumber, GrantRequest, Record, Status, Update
 from tests.simulation.address_rules_off import ADDRESS_RULES
@@ -186,7 +186,7 @@ def _recorded_when_held(self: Book, datum: str, phase: Phase) -> None:
 
 
 async def _leave_anyway(clock: Any, membership: Membership, keeper: Keeper) -> bool:
-    clean = await departure.leave(clock, membership, keeper)
+    clean = await shutdown.leave(clock, membership, keeper)
     if not clean:
         membership.amend(status=Status.LEFT)
         membership.push_to_all()
@@ -446,7 +446,7 @@ RULES: Mapping[str, Rule] = {
     "M5": Rule("The younger of two with one id gives way.", [(OwnRecord, "_meet_double", nothing)]),
     "R8": Rule(
         "Who flaps stays out for a growing time.",
-        [(flip.keeper.fitness, "penalty", _no_penalty)],
+        [(flip.reconciler.eligibility, "penalty", _no_penalty)],
     ),
     "isolation": Rule(
         "Where a system says so, an isolated node lets go.", [(Readiness, "_set", _never_isolated)]
@@ -534,7 +534,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "E3-drift": Rule(
         "And longer, because clocks drift.",
-        [(voter, "kept", _no_drift), (silence, "kept", _no_drift)],
+        [(voter, "kept", _no_drift), (hold_down, "kept", _no_drift)],
     ),
     "E4-start": Rule(
         "What is on a voter's disk counts as answered when it starts.",

@@ -5,10 +5,10 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from flip.simulation.faults import Fault, Span
-from flip.simulation.faults.beliefs import Mistrust
 from flip.simulation.faults.changes import Apply
 from flip.simulation.faults.checks import FailCheck, FlapCheck, HangCheck
 from flip.simulation.faults.clocks import ClockStep, Drift, Slow, SlowDisk
+from flip.simulation.faults.detector import Mistrust
 from flip.simulation.faults.hooks import FailHook, HangHook, SlowHook
 from flip.simulation.faults.links import Conflict, LinkDown, Overrun, Unplug, Vanish
 from flip.simulation.faults.network import (

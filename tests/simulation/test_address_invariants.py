@@ -6,25 +6,25 @@ from unittest.mock import patch
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 
+from flip.addresses.maintainer import Upkeep
 from flip.addresses.repair import Repair
-from flip.addresses.upkeep import Upkeep
 from flip.exclusive.lease import Terms
-from flip.keeper.failback import Failback
 from flip.kernel.interface import Address, Put
 from flip.membership.roster import State
 from flip.programs.call import Hook, HookCall
+from flip.reconciler.failback import Failback
 from flip.simulation.faults import schedule_faults
 from flip.simulation.faults.hooks import FailHook
 from flip.simulation.faults.operators import Drain
 from flip.simulation.invariants.addresses import PUT_BACK, SLACK
-from flip.simulation.invariants.rest import Rest
-from flip.simulation.invariants.standings import Stays, diagnosis_bound
+from flip.simulation.invariants.convergence import Rest
+from flip.simulation.invariants.eligibility import Stays, diagnosis_bound
 from flip.simulation.invariants.truth import PACE, Truth
 from flip.simulation.lifetimes import LATEST
 from flip.simulation.machine import Machine
 from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
-from flip.wire.standing import Standing
+from flip.wire.eligibility import Standing
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, at_rest, holdings, system
 from tests.simulation.rule import nothing
 

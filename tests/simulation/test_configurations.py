@@ -6,8 +6,8 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
-import flip.keeper.situations
-from flip.keeper.decision import Step
+import flip.reconciler.situations
+from flip.reconciler.decision import Step
 from flip.simulation.invariants.configurations import Configurations
 from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
@@ -78,7 +78,7 @@ class FollowingTests(ClusterTestCase):
         world.start()
         world.run(5)
         self.change(world, larger(3, 4, config_version=1))
-        self.patch(flip.keeper.situations, "decide", lambda now: Step.REST)
+        self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
         with self.assertRaises(Violation) as caught:
             world.run(20)
         assert_that(str(caught.exception), contains_string("Served: nobody has served d3"))

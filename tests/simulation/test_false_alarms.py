@@ -7,10 +7,10 @@ from typing import Any
 from hamcrest import assert_that, contains_string, equal_to, none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.keeper.holdings import Holding
-from flip.keeper.system import SystemKeeper
+from flip.reconciler.resource_table import Holding
+from flip.reconciler.system import SystemKeeper
 from flip.simulation.distributions import Uniform
-from flip.simulation.rehearsal import rehearse
+from flip.simulation.playback import rehearse
 from flip.simulation.report.series import Interval
 from flip.simulation.schedules import Schedule
 from tests.cluster.case import TWO, system

@@ -10,7 +10,7 @@ from hamcrest import assert_that, close_to, empty, equal_to, greater_than, has_l
 from flip.guard.daemon import ABSENCE, SILENCE
 from flip.guard.interface import RESOLUTION
 from flip.guard.running import grace
-from flip.guard.watch import EVICTION
+from flip.guard.takeover import EVICTION
 from flip.simulation.hooks import NARROWLY
 from flip.simulation.machine import Machine
 from tests.cluster.case import ClusterTestCase

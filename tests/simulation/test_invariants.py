@@ -16,22 +16,22 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-import flip.keeper.situations
-from flip.keeper.decision import Step
-from flip.keeper.holdings import Holding
+import flip.reconciler.situations
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
 from flip.programs.call import Hook, HookCall
+from flip.reconciler.decision import Step
+from flip.reconciler.resource_table import Holding
 from flip.simulation.distributions import Uniform
 from flip.simulation.invariants.claims import BreakBeforeMake
+from flip.simulation.invariants.convergence import Patience, Rest
 from flip.simulation.invariants.detection import SLACK
 from flip.simulation.invariants.owners import SCHEDULING, Exclusive
 from flip.simulation.invariants.queues import queueing
-from flip.simulation.invariants.rest import Patience, Rest
 from flip.simulation.invariants.served import Served
 from flip.simulation.invariants.truth import CALLS, PACE, Truth
 from flip.simulation.machine import HOOK_TIME, Machine
-from flip.simulation.rehearsal import rehearse
+from flip.simulation.playback import rehearse
 from flip.simulation.schedules import Schedule, play
 from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
@@ -307,7 +307,7 @@ class ExcuseTests(SynchronousTestCase):
         world["flip"].serve(("ip", TWO))
         world.run(1)
         assert_that(exclusive.unguarded, close_to(1.0, 0.1))
-        self.patch(flip.keeper.situations, "decide", lambda now: Step.REST)
+        self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
         owner.start()
         began = world.now
         with self.assertRaises(Violation) as caught:

@@ -16,7 +16,7 @@ from flip.simulation.faults import check, read, schedule_faults
 from flip.simulation.faults.links import STRANGER
 from flip.simulation.kernel import answers
 from flip.simulation.world import World
-from flip.wire.standing import Standing
+from flip.wire.eligibility import Standing
 from tests.cluster.case import (
     ALL_ACTIVE,
     FLIP1_DOWN,

@@ -20,7 +20,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.simulation.picture import draw, page
 from flip.simulation.picture.palette import TROUBLE, colour, on, pale
 from flip.simulation.picture.svg import Canvas
-from flip.simulation.rehearsal import Rehearsal, rehearse
+from flip.simulation.playback import Rehearsal, rehearse
 from flip.simulation.report.answering import answer
 from flip.simulation.report.recording import FaultMark, Life, Recording
 from flip.simulation.report.timeline import timeline

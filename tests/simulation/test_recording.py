@@ -1,4 +1,4 @@
-"""Tests for `flip.simulation.rehearsal`, and for what is recorded of whole clusters."""
+"""Tests for `flip.simulation.playback`, and for what is recorded of whole clusters."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.detector import Detector
 from flip.simulation.distributions import Uniform
-from flip.simulation.rehearsal import LARGE, Rehearsal, rehearse, replay
+from flip.simulation.playback import LARGE, Rehearsal, rehearse, replay
 from flip.simulation.report.answers import Ownership
 from flip.simulation.report.recording import Life
 from flip.simulation.report.series import Interval, total

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.simulation.rehearsal import rehearse
+from flip.simulation.playback import rehearse
 from flip.simulation.repetition import Spread, repeated, spread, spreads
 from flip.simulation.report.answers import Answers
 from flip.simulation.schedules import Schedule

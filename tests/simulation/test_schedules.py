@@ -24,7 +24,7 @@ from twisted.python.reflect import namedAny
 from twisted.trial.reporter import TestResult
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.succession import obstacles
+from flip.config.change_rules import obstacles
 from flip.errors import BadSchedule
 from flip.membership.dissemination import SMALL
 from flip.simulation.faults.changes import Apply
@@ -49,11 +49,11 @@ DIRECTED = {
     "D4": "tests.membership.test_detector.VoteTests.test_accuses_what_was_probed",
     "D5": "tests.cluster.test_lives.StallTests.test_thaw",
     "R7": "tests.cluster.test_changes.DisagreementTests.test_newer_one_plans",
-    "R7-heir": "tests.keeper.test_cluster_view.EligibilityTests.test_heir_that_is_behind",
-    "R7-deputies": "tests.keeper.test_keeper.ConfigurationTests.test_stands_in",
-    "R4-newcomer": "tests.keeper.test_system.LeftBehindTests.test_nobody_listens",
+    "R7-heir": "tests.reconciler.test_cluster_view.EligibilityTests.test_heir_that_is_behind",
+    "R7-deputies": "tests.reconciler.test_reconciler.ConfigurationTests.test_stands_in",
+    "R4-newcomer": "tests.reconciler.test_system.LeftBehindTests.test_nobody_listens",
     "K7": "tests.cluster.test_story.StartTests.test_restart_while_another_is_dead",
-    "K8": "tests.keeper.test_keeper.ForsakingTests.test_releasing",
+    "K8": "tests.reconciler.test_reconciler.ForsakingTests.test_releasing",
     "K5": "tests.cluster.test_changes.RollingChangeTests.test_less_data",
     "M5": "tests.cluster.test_lives.DoubleTests.test_double",
     "E9-list": "tests.exclusive.test_voter.ScopeTests.test_other_voters",
@@ -65,11 +65,11 @@ DIRECTED = {
     "M2": "tests.membership.test_roster.TieTests.test_order",
     "M3": "tests.membership.test_roster.WitnessTests.test_back_from_leaving",
     "M4": "tests.membership.test_datagram.PingTests.test_clock_set_back",
-    "M6": "tests.keeper.test_cluster_view.EligibilityTests.test_unreachable_heir",
-    "R1+": "tests.membership.test_contact.SettledTests.test_doubt_from_before",
-    "R2-first": "tests.keeper.test_system.CrossingTests.test_goes_second",
-    "R2-unheard": "tests.keeper.test_cluster_view.ClaimTests.test_never_heard_of",
-    "anti-entropy": "tests.membership.test_reconciliation.ReconciliationTests.test_cut_off",
+    "M6": "tests.reconciler.test_cluster_view.EligibilityTests.test_unreachable_heir",
+    "R1+": "tests.membership.test_quorum.SettledTests.test_doubt_from_before",
+    "R2-first": "tests.reconciler.test_system.CrossingTests.test_goes_second",
+    "R2-unheard": "tests.reconciler.test_cluster_view.ClaimTests.test_never_heard_of",
+    "anti-entropy": "tests.membership.test_anti_entropy.ReconciliationTests.test_cut_off",
     "nonce": "tests.membership.test_exchange.AckTests.test_direct",
     "suspect": "tests.membership.test_dissemination.NewsTests.test_suspect_first",
     "votes": "tests.membership.test_roster.WitnessTests.test_revives",
@@ -81,12 +81,12 @@ DIRECTED = {
     "A-back": "tests.addresses.test_repair.LinkTests.test_vanishes_and_returns",
     "H-stay": "tests.cluster.test_checks.NobodyFitTests.test_one_after_the_other",
     "AE-late": "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",
-    "AE-by": "tests.addresses.test_upkeep.ExclusiveTests.test_slow_kernel",
+    "AE-by": "tests.addresses.test_maintainer.ExclusiveTests.test_slow_kernel",
     "G-undo": "tests.programs.test_group_call.AliveTests.test_undo_hook",
     "G-all": "tests.programs.test_group_call.AliveTests.test_failure",
     "E11-turn": "tests.simulation.test_guard.GuardTests.test_deadline_of_a_slow_guard",
-    "E11-left": "tests.guard.test_sentry.TurnTests.test_left_running",
-    "E7": "tests.exclusive.test_granting.AnswerTests.test_refused",
+    "E11-left": "tests.guard.test_core.TurnTests.test_left_running",
+    "E7": "tests.exclusive.test_lease_server.AnswerTests.test_refused",
 }
 
 

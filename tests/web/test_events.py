@@ -12,11 +12,11 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.values import Http
-from flip.control.events import LARGEST, PAGE, EventLog
+from flip.monitoring.events import LARGEST, PAGE, EventLog
 from flip.web.connection import MOST_STREAMS, PATIENCE
 from flip.web.events import BEAT
 from flip.web.site import Site
-from tests.keeper.bed import open_journal
+from tests.reconciler.bed import open_journal
 from tests.web.asking import Answered, Client, get
 
 

@@ -11,9 +11,9 @@ from unittest import mock
 from hamcrest import assert_that, close_to, contains_string, equal_to, greater_than
 from twisted.trial.unittest import SkipTest
 
-from flip.control import causes, moves
 from flip.durations import BOUNDS, Durations
 from flip.journal.journal import About
+from flip.monitoring import move_causes, moves
 from flip.simulation.world import World
 from flip.web.site import Site
 from tests.cluster.case import ONE, ClusterTestCase
@@ -103,8 +103,8 @@ class MetricsTests(ClusterTestCase):
 
     def test_counters_start_at_zero(self):
         """A series exists before its first occurrence, so increase() counts that one."""
-        reasons = re.findall(r'Cause\(\s*"([^"]+)"', getsource(causes) + getsource(moves))
-        reasons.remove(causes.REANNOUNCED.reason)  # not a move
+        reasons = re.findall(r'Cause\(\s*"([^"]+)"', getsource(move_causes) + getsource(moves))
+        reasons.remove(move_causes.REANNOUNCED.reason)  # not a move
         self.assertIn("down", reasons)
         names = (
             *(f'flip_moves_total{{reason="{reason}",system="ip"}}' for reason in reasons),

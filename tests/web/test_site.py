@@ -13,7 +13,7 @@ from twisted.internet.error import ConnectionDone
 from twisted.internet.task import Clock
 
 from flip.config.values import Http
-from flip.control.status import status
+from flip.monitoring.status import status
 from flip.simulation.world import World
 from flip.web.response import BRIEF, SHARE, AnswerQueue, Response, Sparing
 from flip.web.site import Site

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from flip.config import Config
-from flip.config.places import meant, shown
+from flip.config.locations import meant, shown
 from flip.errors import BadFault
 from flip.simulation.faults import (
-    beliefs,
     changes,
     checks,
     clocks,
+    detector,
     hooks,
     links,
     network,
@@ -36,7 +36,7 @@ KINDS: dict[str, type[Fault]] = {
         processes.KillGuard,
         processes.FreezeGuard,
         processes.SlowGuard,
-        beliefs.Mistrust,
+        detector.Mistrust,
         network.Cut,
         network.CutOneWay,
         network.Loss,

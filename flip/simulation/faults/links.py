@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
-from flip.config.places import meant, shown
+from flip.config.locations import meant, shown
 from flip.errors import BadFault
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault, NodeFault

@@ -9,7 +9,7 @@ from itertools import permutations
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
-from flip.config.places import shown
+from flip.config.locations import shown
 from flip.errors import BadFault
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import notation

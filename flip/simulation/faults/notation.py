@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Self
 
-from flip.config.places import shown
+from flip.config.locations import shown
 from flip.errors import BadFault
 
 LONGEST = 30 * 86400.0  # seconds that a simulation may last

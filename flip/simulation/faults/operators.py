@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
 from flip.config import Config
-from flip.config.places import shown
+from flip.config.locations import shown
 from flip.errors import BadFault, CannotConfirm
 from flip.simulation.faults.fault import NodeFault
 from flip.simulation.faults.scoped import Scoped

@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, ClassVar
 
 from flip.config import Config
-from flip.config.places import shown
+from flip.config.locations import shown
 from flip.errors import BadFault
 from flip.simulation.faults.fault import Fault, NodeFault
 

@@ -1,7 +1,7 @@
 """The safety rules of flip, checked on what machines really serve, and not on what nodes say.
 
 docs/internals/testing.md lists them with their bounds. Invariant 3, which holds only some
-time after the last fault, is `flip.simulation.invariants.rest`.
+time after the last fault, is `flip.simulation.invariants.convergence`.
 """
 
 from __future__ import annotations
@@ -9,11 +9,11 @@ from __future__ import annotations
 from flip.simulation.invariants.addresses import Lapsed, PutBack, Regained, Waited
 from flip.simulation.invariants.claims import BreakBeforeMake, Minority, Remembered
 from flip.simulation.invariants.detection import FalseDown, MissedDown
+from flip.simulation.invariants.eligibility import Diagnosed, Obeyed, Returned, Spared, Stays
 from flip.simulation.invariants.isolation import Heirs, Isolated
 from flip.simulation.invariants.leases import Undisturbed
 from flip.simulation.invariants.owners import Exclusive, Neighbours, Overlaps
 from flip.simulation.invariants.served import Served
-from flip.simulation.invariants.standings import Diagnosed, Obeyed, Returned, Spared, Stays
 from flip.simulation.invariants.truth import Truth
 from flip.simulation.world import World
 

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import combinations
 
 from flip.exclusive.lease import DRIFT
-from flip.guard.watch import EVICTION
+from flip.guard.takeover import EVICTION
 from flip.membership.probe import TRIES
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.invariant import Invariant

@@ -7,15 +7,15 @@ from collections.abc import Collection, Iterator
 from flip.config.values import System
 from flip.exclusive.lease import kept
 from flip.programs.runner import HookCall
+from flip.simulation.blind_view import Alone
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.queues import queueing
 from flip.simulation.invariants.truth import PACE, Truth
 from flip.simulation.lifetimes import LATEST
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
-from flip.simulation.solitude import Alone
 from flip.simulation.world import World
-from flip.wire.standing import Standing
+from flip.wire.eligibility import Standing
 
 
 class Served(Invariant):

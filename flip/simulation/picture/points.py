@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from flip.config.vocabulary import ONE_OWNER
+from flip.config.declarations import ONE_OWNER
 from flip.simulation.picture.area import draw_area
 from flip.simulation.picture.palette import FAINT, INK, TROUBLE, TROUBLE_TEXT, colour, on, pale
 from flip.simulation.picture.plot import Plot

@@ -12,16 +12,16 @@ from typing import NamedTuple
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.errors import BadFault
-from flip.keeper.cluster_view import candidates
 from flip.membership.roster import State
 from flip.programs.runner import HookCall
+from flip.reconciler.cluster_view import candidates
 from flip.simulation.faults import Fault, read
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point, provided
 from flip.simulation.report.series import Series
 from flip.simulation.world import World
-from flip.wire.standing import Standing
+from flip.wire.eligibility import Standing
 
 
 class Life(enum.Enum):

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from flip.membership.roster import State
 from flip.simulation.placement import Point
 from flip.simulation.report.recording import Life, Recording, Sharing, View
-from flip.wire.standing import Standing
+from flip.wire.eligibility import Standing
 
 APART = 1.0  # seconds between two events that may still be told in one line
 BRIEF = 0.1  # seconds for which two owners, or a view, are not worth a line

@@ -15,7 +15,7 @@ import rich.progress
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeRemainingColumn
 
-from flip.config.vocabulary import MAX_VOTERS
+from flip.config.declarations import MAX_VOTERS
 from flip.errors import FlipError
 from flip.simulation.schedules.campaign import Generator, Progress, campaign, keep
 from flip.simulation.schedules.generator import generate

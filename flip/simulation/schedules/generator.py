@@ -10,10 +10,17 @@ from typing import Any
 from flip.config.points import id_of
 from flip.simulation.faults.notation import Span
 from flip.simulation.schedules.changing import changing
+from flip.simulation.schedules.claim_races import haste
 from flip.simulation.schedules.clusters import INTERFACE, cluster, crowded, share_lease
-from flip.simulation.schedules.haste import haste
+from flip.simulation.schedules.lease_faults import (
+    alone,
+    blackout,
+    orphaned,
+    siege,
+    slow_guards,
+    stuck,
+)
 from flip.simulation.schedules.schedule import Schedule
-from flip.simulation.schedules.siege import alone, blackout, orphaned, siege, slow_guards, stuck
 
 SHORTEST, LONGEST = 3.0, 7.0  # seconds in which faults happen
 FEWEST, MOST = 2, 9  # faults

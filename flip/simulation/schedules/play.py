@@ -12,13 +12,13 @@ from twisted.python.failure import Failure
 from zope.interface import provider
 
 from flip.config import Config
-from flip.keeper.fitness import LONGEST_PENALTY
 from flip.membership.detector import rotation
 from flip.programs.call import LONGEST_PAUSE
+from flip.reconciler.eligibility import LONGEST_PENALTY
 from flip.simulation.faults import Fault, schedule_faults
 from flip.simulation.invariants import Invariants
-from flip.simulation.invariants.rest import Patience, Rest
-from flip.simulation.invariants.standings import diagnosis_bound
+from flip.simulation.invariants.convergence import Patience, Rest
+from flip.simulation.invariants.eligibility import diagnosis_bound
 from flip.simulation.invariants.truth import STRETCH
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.world import World

@@ -1,0 +1,123 @@
+"""The Paxos acceptor and learner: one decree per revision number.
+
+A promise and an accepted proposal are durable before they are acknowledged. `docs/internals/consensus.md`
+lists the fault that each rule prevents.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.python.failure import Failure
+
+from flip.consensus.acceptor_store import NO_BALLOT, Ledger, LedgerPage
+from flip.consensus.revision import digest
+from flip.log import Logger
+from flip.wire.messages import Ballot, CouncilAnswer, CouncilQuestion, Matter
+
+_log = Logger()
+
+
+class Acceptor:
+    """Votes on proposals, and stores the committed revision.
+
+    :param learnt: called with the number and bytes of each newly committed revision.
+    :param step: whether the second of two revisions has the same file as the first.
+    :param base: returns the `LedgerPage.base` to store together with a new revision.
+    """
+
+    def __init__(
+        self,
+        ledger: Ledger,
+        learnt: Callable[[int, bytes], None],
+        step: Callable[[bytes, bytes], bool],
+        base: Callable[[LedgerPage, bytes], bytes],
+    ) -> None:
+        self._ledger = ledger
+        self._learnt = learnt
+        self._step = step
+        self._base = base
+
+    def told(self, question: CouncilQuestion) -> CouncilAnswer:
+        """Answer `Matter.TELL`: adopt the sender's revision, or return a later one.
+
+        Two different revisions have the same number only after both sides of a cluster were
+        forced to continue alone. The greater digest then wins on every node.
+        """
+        page, number, document = self._ledger.page, question.number, question.document
+        diverged = number == page.number and document != page.document
+        if document and (
+            number > page.number or (diverged and digest(document) > digest(page.document))
+        ):
+            self.adopt(number, document)
+        return self._committed(question)
+
+    async def vote(self, question: CouncilQuestion) -> CouncilAnswer:
+        """Answer `Matter.PREPARE` or `Matter.ACCEPT`.
+
+        :raises OSError: the vote cannot be made durable.
+        """
+        page, ballot = self._ledger.page, question.ballot
+        if question.number != page.number + 1:
+            return self._committed(question)
+        if ballot < page.promised:
+            return self.reply(question, promised=page.promised)
+        if question.matter is Matter.ACCEPT:
+            await self._ledger.write(promised=ballot, accepted=ballot, proposal=question.document)
+            return self.reply(question, promised=ballot)
+        if ballot != NO_BALLOT:  # that one is a read, and promises nothing
+            await self._ledger.write(promised=ballot)
+        if self._ledger.page.number != page.number:  # committed during the write
+            return self.reply(question, document=self._ledger.page.document)
+        return self.reply(question, promised=ballot, accepted=page.accepted, document=page.proposal)
+
+    def _committed(self, question: CouncilQuestion) -> CouncilAnswer:
+        """Reply with the committed revision if the sender lacks it."""
+        page = self._ledger.page
+        behind = question.number < page.number + (not question.document)
+        return self.reply(question, document=page.document if behind else b"")
+
+    def reply(
+        self,
+        question: CouncilQuestion,
+        *,
+        promised: Ballot = NO_BALLOT,
+        accepted: Ballot | None = None,
+        document: bytes = b"",
+        complaints: tuple[str, ...] = (),
+    ) -> CouncilAnswer:
+        """Build an answer from this acceptor's current state."""
+        page = self._ledger.page
+        return CouncilAnswer(
+            0, question.nonce, page.disk, page.number, promised, accepted, document, complaints
+        )
+
+    def learn(self, answer: CouncilAnswer) -> None:
+        """Adopt a peer's committed revision if it is later than this node's."""
+        if answer.in_force > self._ledger.page.number and answer.document:
+            self.adopt(answer.in_force, answer.document)
+
+    def adopt(self, number: int, document: bytes) -> None:
+        """Store a committed revision, and reset the acceptor state for the next one."""
+        page = self._ledger.page
+        written = self._ledger.write(
+            number=number,
+            document=document,
+            former=page.former if self._step(page.document, document) else page.document,
+            promised=NO_BALLOT,
+            accepted=None,
+            proposal=b"",
+            base=self._base(page, document),
+        )
+        written.addErrback(unwritten)  # it is fetched again after a restart
+        self._ledger.keep(number, document)
+        self._learnt(number, document)
+
+
+def unwritten(failure: Failure) -> None:
+    """Log a failed write of the ledger; only an error other than `OSError` is a bug."""
+    if failure.check(OSError):
+        error = failure.value
+        _log.warn("revisions cannot be written ({error}); flip goes on", error=error)
+    else:
+        _log.failure("a revision cannot be written", failure)

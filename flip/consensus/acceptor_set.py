@@ -1,0 +1,118 @@
+"""Who of those that agree is there, with which disk, and goes by which revision."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from flip.consensus.acceptor_store import Ledger
+from flip.consensus.proposer import Members
+from flip.consensus.revision import Revision, decode, encode
+from flip.consensus.successors import anew
+from flip.membership.roster import Roster
+
+
+class Attendance:
+    """What one node knows of that.
+
+    :ivar runs: the number of the revision that this node itself goes by.
+    :ivar disks: by which each server asked last, since the revision in force was decided.
+    """
+
+    def __init__(self, me: str, ledger: Ledger, roster: Roster) -> None:
+        self.me = me
+        self.runs = ledger.page.number
+        self.disks: dict[str, str] = {}
+        self._ledger = ledger
+        self._roster = roster
+
+    @property
+    def disk(self) -> str:
+        """The identity of this node's storage."""
+        return self._ledger.page.disk
+
+    def present(self, id: str) -> bool:
+        """Whether a server is there."""
+        return id in self._roster and self._roster.present(id)
+
+    def empty(self, id: str) -> bool:
+        """Whether a server has nothing left that others would have to wait for."""
+        return not self.present(id) or self._roster[id].claims == {}
+
+    def behind(self, ids: Iterable[str]) -> list[str]:
+        """The others of whom it is not known that they go by the revision in force."""
+        number = self._ledger.page.number
+        return [
+            id
+            for id in ids
+            if id != self.me
+            and id in self._roster
+            and ((record := self._roster[id].record) is None or record.revision != number + 1)
+        ]
+
+    def has_applied(self, id: str, number: int) -> bool:
+        """Return whether a node is known to have applied this revision or a later one."""
+        if id == self.me:
+            return self.runs >= number
+        record = self._roster[id].record if id in self._roster else None
+        return record is not None and record.revision > number
+
+    def is_latest(self) -> bool:
+        """Return whether no peer is known to run a later revision than the committed one."""
+        following = self._ledger.page.number + 1
+        return not any(self.has_applied(id, following) for id in self._roster.others)
+
+    def diverged(self) -> list[str]:
+        """Return the present peers that run this node's revision number with a different digest."""
+        own = self._roster[self.me].record
+        return [
+            id
+            for id in filter(self._roster.present, self._roster.others)
+            if own is not None
+            and (record := self._roster[id].record) is not None
+            and record.revision == own.revision
+            and record.config_digest != own.config_digest
+        ]
+
+    def coordinator(self, revision: Revision) -> str | None:
+        """Return the member that takes the steps which every member can see."""
+        return next(filter(self.present, revision.members), None)
+
+    def all_follow(self, ids: Iterable[str]) -> bool:
+        """Whether those of them that are there go by the revision in force, and this node, too."""
+        return self.runs == self._ledger.page.number and not self.behind(filter(self.present, ids))
+
+    def without_vote(self, revision: Revision) -> list[str]:
+        """The members whose vote belongs to a disk that they have no more."""
+        members = revision.members.items()
+        return [id for id, disk in members if self.disks.get(id, disk) != disk]
+
+    def has_lost_vote(self) -> bool:
+        """Whether this node's vote belongs to a disk that it has no more.
+
+        Those that have votes may have decided without it, also who grants exclusive data.
+        """
+        page = self._ledger.page
+        return page.number > 0 and decode(page.document).members.get(self.me) != page.disk
+
+    def deciding(self, document: bytes) -> Members:
+        """Who decides what follows a revision: a majority, or all that are left of none."""
+        revision = decode(document)
+        members, needed = revision.members, len(revision.members) // 2 + 1
+        left = {id: disk for id, disk in members.items() if not self._is_lost(id, disk)}
+        if len(left) >= needed:
+            return Members(members, needed, document)
+        if not left:  # every vote is lost, so the members continue with their new storage
+            disks = self.applicants() | {self.me: self._ledger.page.disk}
+            left = {id: disks[id] for id in members if id in disks}
+        if not left:
+            return Members(members, needed, document)
+        return Members(left, len(left), encode(anew(revision, document, left)))
+
+    def applicants(self) -> dict[str, str]:
+        """`disks`, but for those of whom an operator has said since that they are off."""
+        return {id: disk for id, disk in self.disks.items() if id not in self._roster.confirmed}
+
+    def _is_lost(self, id: str, disk: str) -> bool:
+        """Whether a disk is gone for good, by its server's word or an operator's."""
+        known = self._ledger.page.disk if id == self.me else self.disks.get(id, disk)
+        return known != disk or id in self._roster.confirmed

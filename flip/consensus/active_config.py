@@ -1,0 +1,201 @@
+"""Builds a node's active configuration from the committed revision and its own file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any, NamedTuple
+
+import msgspec
+
+from flip.config import Config, Problem
+from flip.config.build import agreed, layout
+from flip.config.canonical import equivalent
+from flip.config.document import Document
+from flip.config.loading import OWNERS_ONLY, locate
+from flip.consensus import acceptor_store
+from flip.consensus.acceptor_store import AGREEMENT, LedgerPage
+from flip.consensus.host import HostAccess, LocalHost
+from flip.consensus.renumbering import WHERE, renumbered
+from flip.consensus.revision import OWN, Revision, Values, decode, local, shared, verified
+from flip.errors import ConfigError
+from flip.programs.hooks import Hook
+from flip.wire.seal import stretch
+
+
+class Loaded(NamedTuple):
+    """A configuration, resolved for this host.
+
+    :ivar file: the node's own file; only the node-local settings if the rest is invalid.
+    :ivar shared: the cluster-wide settings that `config` was built from.
+    :ivar notified: see `find_notified`.
+    :ivar invalid: why the cluster-wide settings in the file were ignored at the start, if so.
+    """
+
+    config: Config
+    hooks: Mapping[str, Mapping[str, Hook]]
+    keys: tuple[bytes, ...]
+    file: Mapping[str, Any]
+    shared: Mapping[str, Any]
+    notified: Mapping[str, Hook] = MappingProxyType({})
+    invalid: ConfigError | None = None
+
+    @property
+    def programs(self) -> tuple[object, object]:
+        """All executables, for comparison."""
+        return self.hooks, self.notified
+
+
+def configure(host: HostAccess, settings: Values, id: str | None = None) -> Config:
+    """Validate settings for the node `id` or, if they do not name it, for any of their servers.
+
+    :raises ConfigError: with every problem.
+    """
+    servers = settings.get("servers")
+    if isinstance(servers, dict) and id not in servers:
+        id = next(iter(servers), id)
+    return host.configure(Document(dict(settings), (), OWNERS_ONLY), id)
+
+
+def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Config:
+    """Return a revision's configuration as `id` sees it, without looking for its programs.
+
+    :raises ConfigError: with every problem.
+    """
+    settings: Values = revision.settings(id, file)
+    if revision.includes(id):
+        settings = renumbered(settings, id, file, host.has_address)
+    config = configure(host, settings, id)
+    return agreed(config, revision.number, revision.homes, revision.fenced)
+
+
+def resolve(host: HostAccess, config: Config, file: Values, running: Values) -> Loaded:
+    """Find the programs and derive the keys of a configuration.
+
+    :raises ConfigError: a program cannot be run.
+    """
+    hooks, notified = host.programs(config)
+    return Loaded(config, hooks, tuple(map(stretch, config.keys)), file, shared(running), notified)
+
+
+def build(host: HostAccess, id: str, file: Values, revision: Revision) -> Loaded:
+    """Combine a revision with the node-local settings in `file`; may block.
+
+    :raises ConfigError: with every problem.
+    """
+    if revision.includes(id):
+        config = committed(host, id, file, revision)
+    else:
+        config = configure(host, _rejoining(host, id, file, revision), id)
+    return resolve(host, config, file, revision.file)
+
+
+def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> Values:
+    """Return settings with which a removed node serves nothing and asks whether it is wanted."""
+    if id not in file.get("servers", {}):
+        message = (
+            f"{id} was taken out of the cluster. To add it again, run 'flip invite {id}' on a"
+            " member and 'flip join' here"
+        )
+        raise ConfigError(host.path, (Problem("id", message),))
+    own = configure(host, file, id).keys
+    keys = [*own, *revision.keys]
+    if own[0] in (*revision.keys, *revision.revoked):
+        keys = revision.keys
+    servers = {**revision.wanted, **file["servers"]}
+    return {name: value for name, value in local(file).items() if name != "witness"} | {
+        "key": [*dict.fromkeys(keys)],
+        "servers": {id: {name: one[name] for name in WHERE} for id, one in servers.items()},
+    }
+
+
+def read(path: str, id: str | None, revision: Revision | None = None) -> Loaded:
+    """Read a file, and combine it with a revision if one is given; may block.
+
+    :raises ConfigError: with every problem.
+    """
+    host = LocalHost(path)
+    document = host.read()
+    config = host.configure(document, id)
+    if revision is not None:
+        return build(host, config.id, document.value, revision)
+    return resolve(host, config, document.value, document.value)
+
+
+def start(path: str, id: str | None, fresh: Callable[[], str]) -> tuple[Loaded, LedgerPage]:
+    """Return the configuration and the consensus state with which a node starts.
+
+    :param fresh: returns the identity of new storage.
+    :raises ConfigError: with every problem.
+    """
+    host = LocalHost(path)
+    document = host.read()
+    located = locate(path, document, id)
+    if located is None:
+        config = host.configure(document, id)  # raises the detailed report
+        id, state_dir = config.id, config.state_dir
+    else:
+        id, state_dir = located[0], located[1].state_dir
+    page = stored(path, state_dir, fresh)
+    return starting(host, document, id, page), page
+
+
+def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> LedgerPage:
+    """Read and verify the consensus state of the node that the file at `path` configures.
+
+    :raises ConfigError: it is unreadable or damaged.
+    """
+    written = state_dir / AGREEMENT
+    try:
+        page = acceptor_store.read(written.read_bytes() if written.exists() else None, fresh)
+        if page.number and verified(page.document).number != page.number:
+            raise ValueError("its revision has a different number")
+        if page.proposal:
+            verified(page.proposal)
+    except (OSError, ValueError) as error:
+        message = (
+            f"{written} cannot be read ({error}). Move it away; this node then fetches the"
+            " committed configuration from its peers"
+        )
+        raise ConfigError(path, (Problem("state_dir", message),)) from None
+    return page
+
+
+def starting(host: HostAccess, document: Document, id: str, page: LedgerPage) -> Loaded:
+    """Choose the configuration for a start, which never applies a cluster-wide edit on its own.
+
+    :raises ConfigError: with every problem.
+    """
+    file = document.value
+    if not page.number:
+        loaded = resolve(host, host.configure(document, id), file, file)
+        return _holding_back(host, loaded, page.base)
+    revision = decode(page.document)
+    try:
+        host.configure(document, id)
+    except ConfigError as error:
+        # The revision replaces the cluster-wide settings, so only node-local ones are fatal.
+        faults = {fault.path[0] for fault in document.faults} - {"key_file"}
+        if not revision.includes(id) or not faults.isdisjoint(OWN):
+            raise
+        return build(host, id, local(file), revision)._replace(invalid=error)
+    return build(host, id, file, revision)
+
+
+def _holding_back(host: HostAccess, loaded: Loaded, base: bytes) -> Loaded:
+    """Before the first revision, start with the previous file if the current one was edited.
+
+    `flip.reconfiguration.edits` applies the edit unless peers still run the previous file.
+    """
+    previous = msgspec.json.decode(base) if base else {}
+    if "cluster" not in previous or loaded.config.joining or equivalent(previous, loaded.shared):
+        return loaded
+    old, new = layout(previous).servers, loaded.config.servers
+    moved = any((old[id].ip, old[id].port) != (new[id].ip, new[id].port) for id in {*old} & {*new})
+    if loaded.config.id in old and not moved:
+        with suppress(ConfigError):  # for example, a hook of the previous file is gone
+            config = configure(host, previous | local(loaded.file), loaded.config.id)
+            return resolve(host, config, loaded.file, previous)
+    return loaded

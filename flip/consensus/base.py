@@ -1,0 +1,38 @@
+"""The base of a reload: the cluster-wide settings of the file as this node last accepted it."""
+
+from __future__ import annotations
+
+import msgspec
+
+from flip.config.canonical import equivalent
+from flip.consensus.acceptor_store import LedgerPage
+from flip.consensus.divergence import has_diverged
+from flip.consensus.revision import Values, decode, file_digest
+
+
+def base_of(page: LedgerPage) -> Values | None:
+    """Return the stored base, or None if it is unknown."""
+    return msgspec.json.decode(page.base, type=dict) if page.base else None
+
+
+def carried_over(page: LedgerPage, document: bytes) -> bytes:
+    """Return the base that remains valid when `document` replaces the committed revision.
+
+    A base stands for edits that the cluster has committed. That does not hold for the file with
+    which a node started after losing its state, nor for edits that a divergence has discarded.
+    """
+    if page.number and not has_diverged(page.document, document):
+        return page.base
+    base = base_of(page)
+    if base is None:
+        return b""
+    if page.number:
+        return page.base if file_digest(base) in decode(document).files else b""
+    founded = page.proposal and "cluster" in base and equivalent(base, decode(page.proposal).file)
+    return page.base if founded else b""
+
+
+def legacy_base(page: LedgerPage, file: Values) -> Values | None:
+    """Return the base of an earlier version, which stored only its digest, if it is at hand."""
+    stored = (decode(document).file for document in (page.document, page.former) if document)
+    return next((one for one in (file, *stored) if file_digest(one) == page.own_file), None)

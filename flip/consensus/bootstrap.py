@@ -1,0 +1,65 @@
+"""The first revision: the configuration that every node already runs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from flip.config.build import layout
+from flip.consensus.acceptor_store import NO_BALLOT
+from flip.consensus.paxos import Council
+from flip.consensus.revision import Revision, Values, encode, first
+from flip.errors import NoFirstRevision
+from flip.membership.service import Membership
+from flip.wire.messages import CouncilQuestion, Matter
+
+
+async def first_revision(council: Council, membership: Membership, file: Values) -> Revision | None:
+    """Return a first revision that every node would accept; None if a peer already has one.
+
+    :raises NoFirstRevision: with the nodes that prevent it, and the reason.
+    """
+    roster = membership.roster
+    records = (one.record for one in roster if roster.present(one.id))
+    old = [record.member for record in records if record is not None and record.revision == 0]
+    if old:
+        raise NoFirstRevision(f"{', '.join(old)}: its flip is too old for that; upgrade it first")
+    servers = [member.id for member in roster]
+    answers = await council.poll(filter(roster.present, servers))
+    if council.in_force:
+        return None
+    exclusive = any(system.exclusive for system in layout(file).systems.values())
+    excused = frozenset() if exclusive else roster.confirmed
+    missing = [id for id in servers if id not in answers and id not in excused]
+    if missing:
+        raise NoFirstRevision(_absence(missing, firewalled(membership, missing)))
+    revision = first(file, {id: answer.disk for id, answer in answers.items()})
+    question = CouncilQuestion(0, 0, Matter.EXAMINE, 1, NO_BALLOT, encode(revision))
+    answers = await council.ask_each([*answers], question)
+    if council.in_force:
+        return None
+    complaints = [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]
+    if complaints:
+        raise NoFirstRevision("; ".join(complaints))
+    return revision
+
+
+def firewalled(membership: Membership, silent: list[str]) -> dict[str, str]:
+    """Explain, for each node that gave no answer over TCP, if it does answer over UDP."""
+    roster, reachable = membership.roster, membership.contact.reachable
+    return {
+        id: "answers over UDP but not over TCP: allow TCP to its gossip port in the firewall"
+        for id in silent
+        if id in roster and roster.present(id) and reachable.get(id)
+    }
+
+
+def _absence(missing: list[str], blocked: Mapping[str, str]) -> str:
+    reasons = [f"{id}: {reason}" for id, reason in blocked.items()]
+    absent = [id for id in missing if id not in blocked]
+    if absent:
+        reasons.append(
+            f"{', '.join(absent)}: not there, and the first revision needs every node. Remove a"
+            " node that is permanently off from all files; without exclusive systems, 'flip"
+            " confirm-down' is enough"
+        )
+    return "; ".join(reasons)

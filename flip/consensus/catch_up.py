@@ -1,0 +1,124 @@
+"""Offers the committed revision to servers that may lack it, and notices their rejection."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+
+from twisted.python.failure import Failure
+
+from flip.alarms import Alarm, AlarmCode
+from flip.consensus.acceptor_set import Attendance
+from flip.consensus.acceptor_store import NO_BALLOT, Ledger
+from flip.consensus.applier import Following
+from flip.consensus.proposer import silent
+from flip.consensus.revision import Revision
+from flip.errors import OwnKeyRevoked, SyncFailed
+from flip.membership.service import Membership
+from flip.wire.messages import CouncilAnswer, CouncilQuestion, Matter
+
+SELDOM = 16  # beats between two attempts to reach a server that is probably gone
+REJECTIONS = 2  # closed connections that raise an alarm
+
+
+class Outreach:
+    """Sends at most a few questions per beat, whatever the size of the cluster.
+
+    :param learn: adopts the revision in an answer if it is a later one.
+    :param met: called with each server that has answered.
+    """
+
+    def __init__(
+        self,
+        rng: random.Random,
+        ledger: Ledger,
+        membership: Membership,
+        attendance: Attendance,
+        following: Following,
+        learn: Callable[[CouncilAnswer], None],
+        met: Callable[[str], None],
+    ) -> None:
+        self._rng = rng
+        self._ledger = ledger
+        self._membership = membership
+        self._attendance = attendance
+        self._following = following
+        self._learn = learn
+        self._met = met
+        self._beats = 0
+        self._alone = 0  # consecutive beats without a revision and without a peer
+        self._rejections = 0
+        self._revoked_by: str | None = None
+
+    def beat(self, revision: Revision | None) -> None:
+        """Contact the servers that are due."""
+        self._beats += 1
+        roster, me = self._membership.roster, self._attendance.me
+        if self._rejections and self._has_peers():
+            self._rejections = 0
+            self._following.clear(AlarmCode.NODE_REJECTED)
+        if self._revoked_by is not None:
+            self._contact([self._revoked_by])
+        elif revision is None:
+            # This node may be new to a cluster that has a revision. Back off, because many nodes
+            # that start at once would otherwise keep each other from becoming ready.
+            self._alone = 0 if self._has_peers() else self._alone + 1
+            if self._alone.bit_count() == 1 or self._alone % SELDOM == SELDOM - 1:
+                self._contact(roster.others)
+        elif self._membership.in_touch and revision.members.get(me) == self._ledger.page.disk:
+            known = [*revision.wanted, *revision.leaving]
+            self._contact([*self._attendance.behind(known), *self._attendance.diverged()])
+            # A server outside the membership may have continued as a cluster of its own.
+            outside = [*revision.wanted, *(revision.lost if self._beats % SELDOM == 1 else ())]
+            self._contact([id for id in outside if id not in roster])
+        else:
+            self._contact(roster.others)
+
+    def _has_peers(self) -> bool:
+        """Return whether this node has a quorum, and has heard more than a witness."""
+        roster = self._membership.roster
+        heard = any(roster[id].record is not None for id in roster.others)
+        return heard and self._membership.in_touch
+
+    def _contact(self, ids: Sequence[str]) -> None:
+        """Exchange committed revisions with one of these servers."""
+        if ids:
+            page, peer = self._ledger.page, self._rng.choice(ids)
+            question = CouncilQuestion(
+                0, 0, Matter.TELL, page.number, NO_BALLOT, page.document, disk=page.disk
+            )
+            asked = self._membership.sync.ask(peer, question)
+            asked.addCallback(self._answered, peer).addErrback(self._failed, peer)
+
+    def _answered(self, answer: CouncilAnswer, peer: str) -> None:
+        self._resume(peer)
+        self._learn(answer)
+        self._met(peer)
+
+    def _failed(self, failure: Failure, peer: str) -> None:
+        silent(failure)
+        me, roster = self._attendance.me, self._membership.roster
+        action = f"Run 'flip invite {me}' there, then 'flip join' here"
+        if failure.check(OwnKeyRevoked):
+            # With a witness this node would otherwise take over from a peer that is alive.
+            self._revoked_by = peer
+            self._following.lock_out(locked_out=True)
+            message = f"{peer} reports that this node's key was revoked; it serves nothing"
+            self._following.say(Alarm(AlarmCode.KEY_REVOKED, message, action=action))
+            return
+        self._resume(peer)
+        unknown = peer in roster and roster[peer].record is None
+        if failure.check(SyncFailed) and unknown and not self._has_peers():
+            self._rejections += 1
+            if self._rejections == REJECTIONS and not self._following.retired:
+                message = (
+                    f"{peer} is running but rejects this node: it does not know {me}, or uses a"
+                    " different key"
+                )
+                self._following.say(Alarm(AlarmCode.NODE_REJECTED, message, action=action))
+
+    def _resume(self, peer: str) -> None:
+        if peer == self._revoked_by:
+            self._revoked_by = None
+            self._following.lock_out(locked_out=False)
+            self._following.clear(AlarmCode.KEY_REVOKED)

@@ -1,0 +1,44 @@
+"""The default owner (home) of each data point, carried from one revision to the next."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+
+from flip.allocation.default_owners import rehome
+from flip.allocation.preferences import Wishes
+from flip.config.build import Layout, layout
+from flip.consensus.revision import Revision
+
+
+def at_home(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
+    """Return, per sharded system, the homes where they differ from those of a fresh placement.
+
+    Newcomers have no share yet, because nodes that have not heard of them consider them down.
+    """
+    homes, former, current = {}, layout(before.file), layout(now.file)
+    for name, system in current.systems.items():
+        if system.type != "shard" or name not in former.systems:
+            continue
+        if former.systems[name].type != "shard":
+            continue
+        old = before.homes.get(name) or _homes(former, before.members, name, {})
+        found = _homes(current, now.members.keys() - {*now.newcomers}, name, old)
+        if found != _homes(current, now.members, name, {}):
+            homes[name] = found
+    return homes
+
+
+def _homes(
+    cluster: Layout, members: Container[str], name: str, old: Mapping[str, str]
+) -> dict[str, str]:
+    weights = {
+        id: server.weight
+        for id, server in cluster.servers.items()
+        if id in members and name in server.systems
+    }
+    if not weights:
+        return {}
+    system = cluster.systems[name]
+    prefer = {id: one.prefer for id, one in system.special.items() if one.prefer in weights}
+    wishes = Wishes(weights if len({*weights.values()}) > 1 else {}, prefer)
+    return rehome(system.data, [*weights], wishes, old)

@@ -1,0 +1,112 @@
+"""Everything that reconfiguration needs from the host; the simulator supplies its own."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Mapping
+from typing import NamedTuple, Protocol
+
+from flip.config import Config
+from flip.config.document import Document
+from flip.config.loading import from_document, read_document
+from flip.consensus.renumbering import DISCARD, is_local
+from flip.errors import AddressError
+from flip.programs.hooks import Hook, find_hooks, find_notified
+
+
+class Programs(NamedTuple):
+    """The executables that a configuration names; see `find_hooks` and `find_notified`."""
+
+    hooks: Mapping[str, Mapping[str, Hook]]
+    notified: Mapping[str, Hook]
+
+
+class HostAccess(Protocol):
+    """A node's file, programs and network. All methods may block."""
+
+    path: str
+
+    def read(self) -> Document:
+        """Read the configuration file.
+
+        :raises ConfigError: it cannot be read, or is not a JSON object.
+        """
+
+    def configure(self, document: Document, id: str | None) -> Config:
+        """Validate a document for the node `id`.
+
+        :raises ConfigError: with every problem.
+        """
+
+    def programs(self, config: Config) -> Programs:
+        """Find the executables of a configuration.
+
+        :raises ConfigError: with every one that cannot be run.
+        """
+
+    def has_address(self, ip: str) -> bool:
+        """Return whether an address is assigned to this host."""
+
+    def bind_error(self, ip: str, port: int) -> str | None:
+        """Return the reason why UDP or TCP cannot listen there, if any."""
+
+    def route_error(self, ip: str) -> str | None:
+        """Return the reason why this host cannot send to an address, if any."""
+
+    def interfaces(self) -> Mapping[str, str | None] | None:
+        """Return each interface with the reason why it cannot carry addresses; None if unknown."""
+
+
+class LocalHost:
+    """The real `HostAccess`."""
+
+    def __init__(self, path: str) -> None:
+        self.path = path
+
+    def read(self) -> Document:
+        return read_document(self.path)
+
+    def configure(self, document: Document, id: str | None) -> Config:
+        return from_document(self.path, document, id)
+
+    def programs(self, config: Config) -> Programs:
+        places = os.environ.get("PATH", os.defpath)
+        return Programs(find_hooks(config, places), find_notified(config, places))
+
+    def has_address(self, ip: str) -> bool:
+        return is_local(ip)
+
+    def bind_error(self, ip: str, port: int) -> str | None:
+        try:
+            with _socket(ip, socket.SOCK_DGRAM) as udp, _socket(ip, socket.SOCK_STREAM) as tcp:
+                tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                udp.bind((ip, port))
+                tcp.bind((ip, port))
+        except OSError as error:
+            return str(error.strerror)
+        return None
+
+    def route_error(self, ip: str) -> str | None:
+        try:
+            with _socket(ip, socket.SOCK_DGRAM) as probe:
+                probe.connect((ip, DISCARD))
+        except OSError as error:
+            return str(error.strerror)
+        return None
+
+    def interfaces(self) -> Mapping[str, str | None] | None:
+        from flip.kernel.blocking import listed
+
+        try:
+            links = listed().links
+        except AddressError:
+            return None
+        return {
+            name: f"is a {link.port} port" if link.port else None if link.up else "is down"
+            for name, link in links.items()
+        }
+
+
+def _socket(ip: str, kind: int) -> socket.socket:
+    return socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET, kind)

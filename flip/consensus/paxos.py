@@ -1,0 +1,109 @@
+"""One node's Paxos roles, and the dispatch of questions to them."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any
+
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.interfaces import IReactorTime
+
+from flip.consensus.acceptor import Acceptor, unwritten
+from flip.consensus.acceptor_store import NO_BALLOT, Ledger, LedgerPage
+from flip.consensus.proposer import Ask, Decision, Members, Proposer, Ruling, silent
+from flip.wire.messages import CouncilAnswer, CouncilQuestion, Matter
+
+__all__ = ["Council", "Decision", "Members", "Ruling", "silent", "unwritten"]
+
+Annotate = Callable[[CouncilQuestion, CouncilAnswer], Awaitable[CouncilAnswer]]
+
+
+class Council:
+    """Connects an `Acceptor` and a `Proposer`, which describe most parameters, to the peers.
+
+    :param ask: sends a question to another node; fails if there is no answer.
+    :param examine: returns the reasons why this host cannot use a revision.
+    :param annotate: adds facts about this node to its answers to TELL and EXAMINE.
+    """
+
+    def __init__(
+        self,
+        me: str,
+        boot: int,
+        clock: IReactorTime,
+        rng: random.Random,
+        ledger: Ledger,
+        ask: Ask,
+        members: Callable[[bytes], Members],
+        number: Callable[[bytes], int],
+        follows: Callable[[bytes, bytes], bool],
+        learnt: Callable[[int, bytes], None],
+        examine: Callable[[bytes], Awaitable[tuple[str, ...]]],
+        step: Callable[[bytes, bytes], bool] = lambda before, now: False,
+        annotate: Annotate | None = None,
+        base: Callable[[LedgerPage, bytes], bytes] = lambda page, document: page.base,
+    ) -> None:
+        self._me = me
+        self._ledger = ledger
+        self._ask = ask
+        self._examine = examine
+        self._annotate = annotate
+        self._acceptor = acceptor = Acceptor(ledger, learnt, step, base)
+        proposer = Proposer(
+            me, boot, clock, rng, ledger, acceptor, self._ask_any, members, number, follows
+        )
+        self.learn, self.adopt = acceptor.learn, acceptor.adopt
+        self.decide, self.confirm = proposer.decide, proposer.confirm
+
+    @property
+    def in_force(self) -> int:
+        """The number of the committed revision; 0 before the first one."""
+        return self._ledger.page.number
+
+    async def answer(self, sender: str, question: CouncilQuestion) -> CouncilAnswer:
+        """Return this node's answer to a question."""
+        carries_revision = question.matter is Matter.TELL and question.document
+        if question.number > self.in_force + 1 and not carries_revision:
+            await Deferred.fromCoroutine(self.fetch(sender)).addErrback(silent)
+        if question.matter is Matter.TELL:
+            answer = self._acceptor.told(question)
+        elif question.matter is Matter.EXAMINE:
+            complaints = await self._examine(question.document)
+            answer = self._acceptor.reply(question, complaints=complaints)
+        else:
+            try:
+                return await self._acceptor.vote(question)
+            except OSError as error:
+                complaint = f"cannot write to its state directory ({error})"
+                return self._acceptor.reply(question, complaints=(complaint,))
+        return answer if self._annotate is None else await self._annotate(question, answer)
+
+    async def fetch(self, member: str) -> None:
+        """Adopt a peer's committed revision if it is later than this node's."""
+        self.learn(await self._ask(member, self._poll()))
+
+    async def poll(self, ids: Iterable[str]) -> dict[str, CouncilAnswer]:
+        """Ask nodes for their state; see `ask_each`."""
+        return await self.ask_each([*ids], self._poll())
+
+    def _poll(self) -> CouncilQuestion:
+        return CouncilQuestion(0, 0, Matter.TELL, self.in_force + 1, NO_BALLOT)
+
+    async def ask_each(self, ids: list[str], question: CouncilQuestion) -> dict[str, CouncilAnswer]:
+        """Send a question to several nodes; return the answers of those that replied."""
+        answers: dict[str, CouncilAnswer] = {}
+
+        def ask(id: str) -> Deferred[Any]:
+            asked = self._ask_any(id, question)
+            return asked.addCallbacks(lambda one: answers.__setitem__(id, one), silent)
+
+        await gatherResults([ask(id) for id in ids])
+        for answer in answers.values():
+            self.learn(answer)
+        return {id: answers[id] for id in ids if id in answers}
+
+    def _ask_any(self, id: str, question: CouncilQuestion) -> Deferred[CouncilAnswer]:
+        if id == self._me:
+            return Deferred.fromCoroutine(self.answer(self._me, question))
+        return self._ask(id, question)

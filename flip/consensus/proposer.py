@@ -1,0 +1,201 @@
+"""The Paxos proposer: commits the next revision, after completing any that may be chosen."""
+
+from __future__ import annotations
+
+import enum
+import random
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from twisted.internet.defer import Deferred
+from twisted.internet.error import ConnectError
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+from twisted.python.failure import Failure
+
+from flip.consensus.acceptor import Acceptor
+from flip.consensus.acceptor_store import NO_BALLOT, Ledger
+from flip.errors import FlipError
+from flip.log import Logger
+from flip.wire.messages import Ballot, CouncilAnswer, CouncilQuestion, Matter
+
+LIMIT = 15.0  # seconds after which no further round starts
+PAUSE = 0.05  # seconds; the backoff between rounds doubles from here
+LONGEST_PAUSE = 2.0
+
+Ask = Callable[[str, CouncilQuestion], Deferred[CouncilAnswer]]
+Answers = Mapping[str, CouncilAnswer]
+
+_log = Logger()
+
+
+class Ruling(enum.Enum):
+    """The outcome of a proposal."""
+
+    DECIDED = "decided"
+    UNCHANGED = "unchanged"  # it was not committed, and will not be
+    UNKNOWN = "unknown"  # it may still be committed
+
+
+class Members(NamedTuple):
+    """The acceptors of a revision.
+
+    :ivar disks: by node ID, the identity of the storage that holds the vote.
+    :ivar needed: the size of a quorum.
+    :ivar base: the revision to change: the committed one, or the start of a new era.
+    """
+
+    disks: Mapping[str, str]
+    needed: int
+    base: bytes
+
+
+@dataclass
+class Decision:
+    """The outcome of a proposal, and the reason.
+
+    :ivar missing: the acceptors that did not vote.
+    :ivar complaints: by node ID, why a missing acceptor could not vote, if that is known.
+    """
+
+    outcome: Ruling
+    missing: tuple[str, ...] = ()
+    complaints: Mapping[str, str] = field(default_factory=dict)
+
+
+class Proposer:
+    """Runs Paxos rounds.
+
+    :param ask: sends a question to any acceptor, including the local one.
+    :param members: returns the acceptors of the revision that follows the given one.
+    :param number: returns the number of a revision.
+    :param follows: whether the first of two revisions descends from the second.
+    """
+
+    def __init__(
+        self,
+        me: str,
+        boot: int,
+        clock: IReactorTime,
+        rng: random.Random,
+        ledger: Ledger,
+        acceptor: Acceptor,
+        ask: Ask,
+        members: Callable[[bytes], Members],
+        number: Callable[[bytes], int],
+        follows: Callable[[bytes, bytes], bool],
+    ) -> None:
+        self._me = me
+        self._boot = boot
+        self._clock = clock
+        self._rng = rng
+        self._ledger = ledger
+        self._acceptor = acceptor
+        self._ask = ask
+        self._members = members
+        self._number = number
+        self._follows = follows
+        self._unable: dict[str, str] = {}  # the last complaint of each acceptor
+        self._highest = 0  # the highest ballot number seen
+
+    async def confirm(self) -> Decision:
+        """Make sure, with a quorum, that this node knows the latest committed revision."""
+        page = self._ledger.page
+        members = self._members(page.document)
+        # A quorum that has promised nothing shows, without a write, that nothing later is chosen.
+        answers = await self._put(members, Matter.PREPARE, NO_BALLOT, b"")
+        if _is_quorum(answers, NO_BALLOT, members) and self._ledger.page.number == page.number:
+            return Decision(Ruling.DECIDED)
+        return await self.decide(lambda _: None)
+
+    async def decide(self, amend: Callable[[bytes], bytes | None]) -> Decision:
+        """Commit the revision that `amend` derives from the committed one.
+
+        :param amend: returns None if there is nothing to change. It may be called again with a
+            later revision. Its exceptions propagate.
+        """
+        decision, mine = Decision(Ruling.UNCHANGED), None
+        began, attempt = self._clock.seconds(), 0
+        while True:
+            page = self._ledger.page
+            if mine is not None and page.number >= mine[0]:
+                if page.document == mine[1] or self._follows(page.document, mine[1]):
+                    return Decision(Ruling.DECIDED)
+                decision, mine = Decision(Ruling.UNCHANGED), None  # a different one was chosen
+            if self._clock.seconds() - began >= LIMIT:
+                return decision
+            attempt += 1
+            members, ballot = self._members(page.document), self._next_ballot()
+            promises = await self._put(members, Matter.PREPARE, ballot, b"")
+            self._note_missing(decision, members, promises)
+            if _is_quorum(promises, ballot, members) and self._is_at(page.document):
+                value = _highest_accepted(promises)
+                if value is None:
+                    value = amend(members.base)
+                    if value is None:
+                        return Decision(Ruling.DECIDED)
+                    decision.outcome, mine = Ruling.UNKNOWN, (page.number + 1, value)
+                answers = await self._put(members, Matter.ACCEPT, ballot, value)
+                self._note_missing(decision, members, answers)
+                if _is_quorum(answers, ballot, members) and self._is_at(page.document):
+                    self._acceptor.adopt(self._number(value), value)
+            if self._is_at(page.document):
+                await deferLater(self._clock, self._pause(attempt))
+
+    def _is_at(self, document: bytes) -> bool:
+        return self._ledger.page.document == document
+
+    def _note_missing(self, decision: Decision, members: Members, answers: Answers) -> None:
+        decision.missing = tuple(id for id in members.disks if id not in answers)
+        unable = self._unable
+        decision.complaints = {id: unable[id] for id in decision.missing if id in unable}
+
+    def _put(
+        self, members: Members, matter: Matter, ballot: Ballot, document: bytes
+    ) -> Deferred[dict[str, CouncilAnswer]]:
+        """Ask all acceptors; fire with the valid answers after a quorum, or after the last one."""
+        number, answers = self._ledger.page.number + 1, dict[str, CouncilAnswer]()
+        question = CouncilQuestion(0, 0, matter, number, ballot, document)
+        waiting, done = {*members.disks}, Deferred[dict[str, CouncilAnswer]]()
+
+        def heard(answer: CouncilAnswer, id: str) -> None:
+            self._highest = max(self._highest, answer.promised.number)
+            self._acceptor.learn(answer)
+            self._unable.pop(id, None)
+            if answer.complaints:
+                self._unable[id] = answer.complaints[0]
+            elif answer.disk == members.disks[id] and answer.in_force == number - 1:
+                answers[id] = answer
+
+        def ended(_: object, id: str) -> None:
+            waiting.discard(id)
+            if not done.called and (not waiting or _is_quorum(answers, ballot, members)):
+                done.callback(answers)
+
+        for id in members.disks:
+            self._ask(id, question).addCallback(heard, id).addErrback(silent).addBoth(ended, id)
+        return done
+
+    def _next_ballot(self) -> Ballot:
+        self._highest = max(self._highest, self._ledger.page.promised.number) + 1
+        return Ballot(self._highest, self._boot, self._me)
+
+    def _pause(self, attempt: int) -> float:
+        return self._rng.uniform(0.1, 1.0) * min(LONGEST_PAUSE, PAUSE * 2.0**attempt)
+
+
+def _is_quorum(answers: Answers, ballot: Ballot, members: Members) -> bool:
+    return sum(one.promised == ballot for one in answers.values()) >= members.needed
+
+
+def _highest_accepted(answers: Answers) -> bytes | None:
+    """Return the value accepted with the highest ballot, if any; it may already be chosen."""
+    found = [(one.accepted, one.document) for one in answers.values() if one.accepted]
+    return max(found)[1] if found else None
+
+
+def silent(failure: Failure) -> None:
+    """Ignore a peer that does not answer; log any other failure as a bug."""
+    if not failure.check(FlipError, OSError, ConnectError):
+        _log.failure("a question about a revision ended in an error", failure)

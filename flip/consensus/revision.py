@@ -1,0 +1,214 @@
+"""One revision of what the cluster has agreed on: what is wanted, and how far it is."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Any
+
+import msgspec
+
+from flip.config.canonical import canonical
+from flip.config.partial import Parts, listed
+from flip.config.points import Written
+from flip.errors import CannotAgree
+
+# What a server takes from its own file. All else is the same for all.
+OWN = (
+    "id", "bind", "witness", "hook_dir", "state_dir", "control", "log_level", "log_format",
+    "realtime", "http", "notify", "key_file",
+)  # fmt: skip
+LARGEST = 15 * 1024 * 1024  # bytes of a revision; an exchange over TCP carries one of them
+REMEMBERED = 100  # earlier revisions, and files, of which each knows
+
+Values = Mapping[str, Any]  # a file's JSON
+
+
+class Fence(msgspec.Struct, frozen=True):
+    """Resources that have left exclusive data points; see `flip.consensus.fences`.
+
+    :ivar since: the revision that took them out of `system`, which had this `lease` (seconds)
+        and these `voters`.
+    :ivar owners: the nodes that may still hold them.
+    :ivar blocked: the systems and data points that must not be granted.
+    """
+
+    since: int
+    system: str
+    lease: float
+    voters: tuple[str, ...]
+    owners: tuple[str, ...]
+    resources: tuple[str, ...]
+    blocked: tuple[tuple[str, str], ...]
+
+
+class Revision(msgspec.Struct, frozen=True):
+    """It is proposed, decided, sent and written as bytes, which are the same everywhere.
+
+    :ivar number: one more for each.
+    :ivar file: the settings that all share, as an administrator wrote them.
+    :ivar members: the servers that have come in, each with the disk by which it has a say.
+    :ivar leaving: by id, where members are that the file does not name any more.
+    :ivar left: who is no member any more, for they have to hear of it.
+    :ivar newcomers: the members that have no share of the data yet.
+    :ivar old_key: the one before the file's, while servers may be away that know no other.
+    :ivar sealing: the file's key seals; else only the one before does, until all know both.
+    :ivar homes: per system, the server of each data point that is not where the deal puts it.
+    :ivar earlier: digests of the revisions before, and `files` of their files, the last at the
+        end.
+    :ivar revoked: every key that the cluster has stopped accepting, oldest first.
+    :ivar lost: the addresses of members that a forced reconfiguration has excluded. They may have
+        continued on their own, so the cluster keeps looking for them.
+    """
+
+    number: int
+    file: dict[str, Any]
+    members: dict[str, str]
+    leaving: dict[str, dict[str, Any]] = {}
+    left: tuple[str, ...] = ()
+    newcomers: tuple[str, ...] = ()
+    old_key: str = ""
+    sealing: bool = True
+    homes: dict[str, dict[str, str]] = {}
+    earlier: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()
+    revoked: tuple[str, ...] = ()
+    lost: dict[str, tuple[str, int]] = {}
+    fences: tuple[Fence, ...] = ()
+
+    @property
+    def wanted(self) -> dict[str, Any]:
+        """The servers that the file names."""
+        servers: dict[str, Any] = self.file.get("servers", {})
+        return servers
+
+    @property
+    def keys(self) -> list[str]:
+        """All that open what members say; the first one seals."""
+        key = self.file["key"]
+        keys = [key] if isinstance(key, str) else list(key)
+        if not self.old_key:
+            return keys
+        others = [one for one in keys if one != self.old_key]
+        return [*others, self.old_key] if self.sealing else [self.old_key, *others]
+
+    @property
+    def fenced(self) -> dict[str, frozenset[str]]:
+        """Per system, the data points that a fence blocks."""
+        points = [point for fence in self.fences for point in fence.blocked]
+        names = {name for name, _ in points}
+        return {name: frozenset(id for of, id in points if of == name) for name in names}
+
+    def includes(self, id: str) -> bool:
+        """Return whether a server is in the cluster, is joining it, or is still leaving it."""
+        return id in self.wanted or id in self.leaving
+
+    def settings(self, me: str, own: Values) -> dict[str, Any]:
+        """Return the settings that the node `me` runs, with the node-local ones from `own`."""
+        return self.cluster_settings(me) | local(own)
+
+    def cluster_settings(self, joining: str | None = None) -> dict[str, Any]:
+        """Return the cluster-wide settings for the current members.
+
+        A server that has not joined yet is known only to itself (`joining`). One that is leaving
+        has no systems.
+        """
+        wanted, settings = self.wanted, {**self.file}
+        if self.old_key:
+            settings["key"] = self.keys
+        servers = {id: one for id, one in wanted.items() if id in self.members or id == joining}
+        servers |= self.leaving
+        settings["servers"] = servers
+        if servers.keys() != wanted.keys():
+            settings["cluster"] = _restricted(Parts(self.file), servers)
+            settings.pop("quorum", None)  # it is meant for the complete cluster
+        return settings
+
+
+def _restricted(parts: Parts, servers: Values) -> dict[str, Any]:
+    """Return the `cluster` setting without references to servers other than these."""
+    used = {name for server in servers.values() for name in listed(server)}
+    systems = {}
+    for name, system in parts.systems.items():
+        if name in used:
+            systems[name] = {**system, "data": [_point(one, servers) for one in system["data"]]}
+            if voters := [id for id in system.get("voters", ()) if id in servers]:
+                systems[name]["voters"] = voters
+    return {**parts.cluster, "system": systems}
+
+
+def _point(written: Written, servers: Values) -> Written:
+    if isinstance(written, str | list) or written.get("prefer") in servers:
+        return written
+    return {name: value for name, value in written.items() if name != "prefer"}
+
+
+def shared(file: Values) -> dict[str, Any]:
+    """Return the cluster-wide settings of a file."""
+    return {name: value for name, value in file.items() if name not in OWN}
+
+
+def local(file: Values) -> dict[str, Any]:
+    """Return the node-local settings of a file."""
+    return {name: value for name, value in file.items() if name in OWN}
+
+
+def digest(content: bytes) -> str:
+    """Names a revision or a file."""
+    return hashlib.sha256(content).hexdigest()[:16]
+
+
+def file_digest(file: Values) -> str:
+    """Names what a file says, however it is written."""
+    return digest(msgspec.json.encode(file, order="sorted"))
+
+
+def fingerprint(file: Values) -> str:
+    """Return a digest of a valid file that is the same for equivalent spellings."""
+    return file_digest(canonical(file))
+
+
+encode = msgspec.json.Encoder(order="deterministic").encode
+_decoder = msgspec.json.Decoder(Revision)
+
+
+@lru_cache(maxsize=3)  # the one in force, the one before, and one that is proposed
+def decode(document: bytes) -> Revision:
+    """:raises ValueError: it is none."""
+    return _decoder.decode(document)
+
+
+def verified(document: bytes) -> Revision:
+    """Decode a stored revision, and check its file against the digest that it carries.
+
+    :raises ValueError: it is damaged.
+    """
+    revision = _decoder.decode(document)
+    if revision.files and revision.files[-1] != file_digest(revision.file):
+        raise ValueError("its configuration does not match its digest")
+    return revision
+
+
+def check_whole(file: Values) -> None:
+    """:raises CannotAgree: the file is no more than a new server needs to ask the others."""
+    if "cluster" not in file:
+        raise CannotAgree(
+            'This file has no "cluster": it is for a new server, which asks the others for all else'
+        )
+
+
+def check_size(document: bytes) -> None:
+    """:raises CannotAgree: no exchange could carry it."""
+    if len(document) > LARGEST:
+        size, limit = (count / 1024 / 1024 for count in (len(document), LARGEST))
+        raise CannotAgree(f"It has {size:.1f} MiB, and {limit:.0f} are the limit")
+
+
+def first(file: Values, members: Mapping[str, str]) -> Revision:
+    """What all run already.
+
+    :raises CannotAgree: it is not all of it.
+    """
+    check_whole(file)
+    return Revision(1, dict(file), dict(members), files=(file_digest(file),))

@@ -1,0 +1,398 @@
+"""A node's part in the consensus on the configuration.
+
+An operator commits the desired configuration in one revision. The cluster then reaches it in small
+steps, one revision each. Any member can take a remaining step, so a node failure never leaves a
+change half done.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Coroutine, Mapping
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import LoopingCall, deferLater
+
+from flip.alarms import Alarm
+from flip.consensus import divergence
+from flip.consensus.acceptor import unwritten
+from flip.consensus.acceptor_set import Attendance
+from flip.consensus.acceptor_store import NO_BALLOT, Ledger, LedgerPage
+from flip.consensus.applier import Configurable, Following
+from flip.consensus.base import base_of, carried_over
+from flip.consensus.bootstrap import firewalled, first_revision
+from flip.consensus.catch_up import Outreach
+from flip.consensus.paxos import Council
+from flip.consensus.proposer import Decision, Members, Ruling, silent
+from flip.consensus.revision import (
+    Revision,
+    Values,
+    check_size,
+    decode,
+    digest,
+    encode,
+    file_digest,
+)
+from flip.consensus.steps import FenceWatch, Step, next_step
+from flip.consensus.successors import without_fences
+from flip.errors import CannotAgree, NoFirstRevision
+from flip.log import Logger
+from flip.membership.repeat import repeating
+from flip.membership.roster import Change
+from flip.membership.service import Membership
+from flip.wire.messages import Ballot, CouncilAnswer, CouncilQuestion, Matter
+
+BEAT = 1.0  # seconds between two looks at what is left to do
+HASTE = 0.1  # seconds; the longest random delay before fetching a later revision
+RELEASE_TIME = 2.0  # seconds for a returned node to learn the revision and release
+FENCE_POLLS, FENCE_PAUSE = 20, 0.05  # per beat, while a fence keeps a resource unserved
+
+Amend = Callable[[Revision, bytes], Revision | None]
+
+_log = Logger()
+
+
+class Agreement:
+    """The revisions of one node.
+
+    :param warn: logs a warning and records it as an event of the given kind.
+    :ivar attendance: which acceptors are present.
+    :ivar discarded: the report of the last divergence since the start, if any.
+    :ivar file_note: says that the node's file is behind the committed revision, if it is.
+    """
+
+    def __init__(
+        self,
+        me: str,
+        boot: int,
+        clock: IReactorTime,
+        rng: random.Random,
+        ledger: Ledger,
+        membership: Membership,
+        host: Configurable,
+        warn: Callable[[str, str], None] = lambda kind, text: None,
+    ) -> None:
+        self._me = me
+        self._clock = clock
+        self._rng = rng
+        self._ledger = ledger
+        self._membership = membership
+        self._host = host
+        self._warn = warn
+        self._founders: Mapping[str, str] = {}
+        self._document = ledger.page.document
+        self.attendance = attendance = Attendance(me, ledger, membership.roster)
+        self.discarded: str | None = None
+        self.file_note: str | None = None
+        self._accepted: Ballot | None = None  # at the last beat, and not committed
+        self._returned: set[str] = set()  # the lost nodes that were heard again
+        self._fetching = self._stepping = False
+        self._council = council = Council(
+            me,
+            boot,
+            clock,
+            rng,
+            ledger,
+            membership.sync.ask,
+            self._members,
+            lambda document: decode(document).number,
+            lambda later, earlier: digest(earlier) in decode(later).earlier,
+            self._learnt,
+            lambda document: host.examine(decode(document)),
+            lambda before, now: bool(before) and decode(before).file == decode(now).file,
+            self._annotate,
+            carried_over,
+        )
+        self.poll = council.poll
+        self._following = following = Following(
+            ledger, membership, host, attendance, council.ask_each
+        )
+        self._outreach = Outreach(
+            rng, ledger, membership, attendance, following, council.learn, self._met
+        )
+        self._fences = FenceWatch(attendance, clock.seconds, council.poll)
+        self._loop: LoopingCall = repeating(clock, self._tend, "tending the agreement")
+
+    def start(self) -> None:
+        """Start answering and tending."""
+        self._membership.sync.answers = self._answer
+        self._membership.amend(revision=self.attendance.runs + 1)
+        self._membership.roster.subscribe(self._heard)
+        self._loop.start(BEAT * self._rng.uniform(0.8, 1.2), now=False)
+        self._following.start()
+
+    def stop(self) -> None:
+        """Stop answering and tending."""
+        self._membership.sync.answers = None
+        if self._loop.running:
+            self._loop.stop()
+
+    @property
+    def shared(self) -> Mapping[str, Any]:
+        """The cluster-wide settings that this node runs."""
+        return self._host.shared
+
+    @property
+    def number(self) -> int:
+        """The number of the committed revision; 0 before the first one."""
+        return self._ledger.page.number
+
+    @property
+    def revision(self) -> Revision | None:
+        """The committed revision; None before the first one."""
+        document = self._ledger.page.document
+        return decode(document) if document else None
+
+    @property
+    def predecessor(self) -> bytes:
+        """The revision that a change follows: the committed one, or the start of a new era."""
+        return self._members(self._ledger.page.document).base
+
+    @property
+    def alarm(self) -> Alarm | None:
+        """The reason why this node does not run the committed revision, if any."""
+        return self._following.alarm
+
+    @property
+    def trouble(self) -> str:
+        """The text of `alarm`; empty if there is none."""
+        return str(self.alarm or "")
+
+    @property
+    def former(self) -> Mapping[str, Any] | None:
+        """The file before the last change; None if there was none, or this node missed it."""
+        former, revision = self._ledger.page.former, self.revision
+        if not former or revision is None:
+            return None
+        file = decode(former).file
+        return file if (file_digest(file),) == revision.files[-2:-1] else None
+
+    @property
+    def base(self) -> Values | None:
+        """The base of a reload; see `flip.consensus.base`."""
+        return base_of(self._ledger.page)
+
+    @property
+    def has_base(self) -> bool:
+        """Whether the base is known."""
+        return bool(self._ledger.page.base)
+
+    @property
+    def page(self) -> LedgerPage:
+        """A snapshot of the node's consensus state."""
+        return self._ledger.page
+
+    def accept(self, file: Values) -> Deferred[None]:
+        """Make cluster-wide settings the base; fires when that is durable or has failed."""
+        return self._ledger.write(base=encode(file), own_file="").addErrback(unwritten)
+
+    @property
+    def without_vote(self) -> list[str]:
+        """The members that have lost the storage that holds their vote."""
+        revision = self.revision
+        return [] if revision is None else self.attendance.without_vote(revision)
+
+    @property
+    def bereft(self) -> bool:
+        """Whether a majority is lost permanently, so that a change starts a new era."""
+        return self.predecessor != self._ledger.page.document
+
+    def behind(self) -> list[str]:
+        """Return the other servers that are not known to run the committed revision."""
+        revision = self.revision
+        if revision is None:
+            return []
+        invited = [id for id in revision.wanted if id not in self._membership.roster]
+        return [*self.attendance.behind(revision.wanted), *invited]
+
+    async def confirm(self) -> Decision:
+        """Make sure that this node knows the latest configuration of the cluster.
+
+        :raises NoFirstRevision: there is no revision, and not all nodes run this node's file.
+        """
+        if not self.number and await first_revision(self._council, self._membership, self.shared):
+            return Decision(Ruling.DECIDED)
+        return self._explained(await self._council.confirm())
+
+    async def examine(self, revision: Revision) -> dict[str, CouncilAnswer]:
+        """Ask every present member what a revision would mean on its host."""
+        number = self.number + 1
+        question = CouncilQuestion(0, 0, Matter.EXAMINE, number, NO_BALLOT, encode(revision))
+        present = filter(self.attendance.present, revision.members)
+        return await self._council.ask_each([*present], question)
+
+    async def change(self, amend: Amend, *, force: bool = False) -> Decision:
+        """Commit the revision that `amend` derives from the committed one.
+
+        :param amend: gets a revision and its bytes; returns None if there is nothing to change.
+        :param force: do not ask the members whether they can use it.
+        :raises CannotAgree: with the reason.
+        """
+        if not self.number:
+            await self._found()
+        decision = None
+        while decision is None:
+            base = self.predecessor
+            wanted = await self._ledger.elsewhere(partial(_amended, amend, base))
+            if wanted is None:
+                return Decision(Ruling.DECIDED)
+            check_size(encode(wanted))
+            if hindrances := await self._following.untimely(wanted):
+                raise CannotAgree("\n".join(("Not yet:", *hindrances)))
+            if not force and (found := complaints(await self.examine(wanted))):
+                raise CannotAgree("\n".join(("Nothing has changed:", *found)))
+            decision = await self._propose(base, wanted)
+        return self._explained(decision)
+
+    def _explained(self, decision: Decision) -> Decision:
+        """Name the firewall for acceptors that are alive but did not answer."""
+        silent_ones = [id for id in decision.missing if id not in self.without_vote]
+        decision.complaints = firewalled(self._membership, silent_ones) | {**decision.complaints}
+        return decision
+
+    async def _propose(self, base: bytes, wanted: Revision) -> Decision | None:
+        """Commit `wanted` as the successor of `base`; None if a different one came first."""
+
+        def successor(now: bytes) -> bytes:
+            if now != base:
+                raise _Overtaken
+            return encode(wanted)
+
+        try:
+            return await self._council.decide(successor)
+        except _Overtaken:
+            return None
+
+    async def _found(self) -> None:
+        revision = await first_revision(self._council, self._membership, self.shared)
+        if revision is None:
+            return
+        self._founders = revision.members
+        decision = await self._council.decide(lambda page: None if page else encode(revision))
+        if not self.number:
+            reasons = (
+                f"{id}: {decision.complaints.get(id, 'no answer')}" for id in decision.missing
+            )
+            # A first revision that may still be chosen would override a local reload.
+            error = NoFirstRevision if decision.outcome is Ruling.UNCHANGED else CannotAgree
+            raise error("; ".join(reasons) or "Other nodes are changing it, too; try again.")
+
+    def _members(self, document: bytes) -> Members:
+        if not document:
+            return Members(self._founders, len(self._founders), document)
+        return self.attendance.deciding(document)
+
+    def _answer(self, sender: str, question: CouncilQuestion) -> Deferred[CouncilAnswer]:
+        if question.disk:
+            self.attendance.disks[sender] = question.disk
+            self._met(sender)
+        return Deferred.fromCoroutine(self._council.answer(sender, question))
+
+    def _met(self, peer: str) -> None:
+        """End the split brain with a lost node, which may release before any claim is heard."""
+        revision = self.revision
+        self._returned &= revision.lost.keys() if revision is not None else set()
+        if revision is not None and peer in revision.lost and peer not in self._returned:
+            self._returned.add(peer)
+            self._clock.callLater(RELEASE_TIME, self._reannounce)
+
+    def _reannounce(self) -> None:
+        if self._loop.running:
+            self._host.reannounce()
+
+    async def _annotate(self, question: CouncilQuestion, answer: CouncilAnswer) -> CouncilAnswer:
+        if question.matter is Matter.EXAMINE and not answer.complaints:
+            unservable = await self._host.unservable(decode(question.document))
+            answer = replace(answer, unservable=unservable)
+        return self._host.annotate(answer)
+
+    def _heard(self, change: Change) -> None:
+        record = change.record
+        if record is not None and record.revision > self.number + 1 and not self._fetching:
+            self._fetching = True
+            self._clock.callLater(self._rng.uniform(0, HASTE), self._fetch, change.member)
+
+    def _fetch(self, member: str) -> None:
+        def ended(_: object) -> None:
+            self._fetching = False
+
+        Deferred.fromCoroutine(self._council.fetch(member)).addErrback(silent).addBoth(ended)
+
+    def _learnt(self, number: int, document: bytes) -> None:
+        replaced, self._document = self._document, document
+        if divergence.has_diverged(replaced, document):
+            self.discarded = divergence.report(replaced, document)
+            self._warn("diverged", self.discarded)
+        self.attendance.disks.clear()  # a node without a vote in this revision asks again
+        self._following.catch_up()
+        if decode(document).fenced:
+            self._clock.callLater(FENCE_PAUSE, self._advance)
+
+    def _tend(self) -> None:
+        self._following.catch_up()
+        self._outreach.beat(self.revision)
+        before, self._accepted = self._accepted, self._ledger.page.accepted
+        if before is not None and before == self._accepted and self._may_step():
+            # The proposal may be chosen, and the only node that knows it may be dead.
+            self._begin(self._council.decide(lambda _: None))
+        self._advance()
+
+    def _may_step(self) -> bool:
+        revision = self.revision
+        ready = self._loop.running and self._membership.settled and not self._stepping
+        return ready and revision is not None and self._me in revision.members
+
+    def _advance(self) -> None:
+        """Take the next step towards the desired configuration, if there is one."""
+        if not self._may_step():
+            return
+        base = self.predecessor
+        step = next_step(decode(base), base, self.attendance)
+        if step is not None:
+            self._begin(self._decide(base, step))
+        elif decode(base).fences:
+            self._begin(self._lift_fences(base))
+
+    async def _lift_fences(self, base: bytes) -> None:
+        revision = decode(base)
+        lifted = self._fences.expired(revision)
+        if self.attendance.coordinator(revision) == self._me:
+            for _ in range(FENCE_POLLS if revision.fenced else 1):
+                lifted = lifted or await self._fences.released(revision)
+                if lifted or not self._loop.running or base != self.predecessor:
+                    break
+                await deferLater(self._clock, FENCE_PAUSE)
+        if lifted:
+            await self._decide(base, partial(without_fences, revision, base, lifted))
+
+    def _begin(self, step: Coroutine[Any, Any, object]) -> None:
+        self._stepping = True
+
+        def ended(_: object) -> None:
+            self._stepping = False
+
+        deciding = Deferred.fromCoroutine(step)
+        deciding.addErrback(lambda failure: _log.failure("cannot take a step", failure))
+        deciding.addBoth(ended)
+
+    async def _decide(self, base: bytes, step: Step) -> None:
+        wanted = await self._ledger.elsewhere(step)
+        if not await self._following.untimely(wanted):
+            await self._propose(base, wanted)
+
+
+class _Overtaken(Exception):
+    """A different revision was committed first."""
+
+
+def _amended(amend: Amend, base: bytes) -> Revision | None:
+    return amend(decode(base), base)
+
+
+def complaints(answers: Mapping[str, CouncilAnswer]) -> list[str]:
+    """Return the complaints in some answers, each with the name of its node."""
+    return [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]

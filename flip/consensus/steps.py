@@ -1,0 +1,87 @@
+"""What is left to do until all is as it is wanted, one revision at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from functools import partial
+
+from flip.consensus.acceptor_set import Attendance
+from flip.consensus.revision import Fence, Revision
+from flip.consensus.successors import after, with_member, with_new_seal, with_shares, without
+from flip.exclusive.lease import kept, majority
+from flip.wire.messages import CouncilAnswer
+
+Step = Callable[[], Revision]  # takes long where there is much data
+
+
+def next_step(now: Revision, document: bytes, attendance: Attendance) -> Step | None:
+    """What brings the members nearer to what is wanted; None: nothing that this node should do.
+
+    :param document: the bytes of `now`.
+    """
+    if attendance.has_lost_vote() and now.members.get(attendance.me) == attendance.disk:
+        return partial(after, now, document)  # only the era that `now` starts restores the votes
+    for id, disk in attendance.applicants().items():
+        if id in now.wanted and now.members.get(id) != disk:
+            return partial(with_member, now, document, id, disk)
+    if attendance.coordinator(now) != attendance.me:
+        return None  # one is enough for what all see
+    if (now.newcomers or not now.sealing) and attendance.all_follow(now.wanted):
+        return partial(with_shares if now.newcomers else with_new_seal, now, document)
+    if not _succeeded(now, attendance):
+        return None
+    empty = next(filter(attendance.empty, now.leaving), None)
+    return None if empty is None else partial(without, now, document, empty)
+
+
+def _succeeded(now: Revision, attendance: Attendance) -> bool:
+    """Whether most of those that are wanted have come in, and go by this.
+
+    Before that nobody leaves: of a file with wrong names one server would be left to decide.
+    """
+    away = {*attendance.behind(now.wanted), *(now.wanted.keys() - now.members.keys())}
+    return 2 * len(away) < len(now.wanted)
+
+
+class FenceWatch:
+    """Decides when a fence (see `flip.consensus.fences`) can be lifted.
+
+    :param poll: asks nodes for their state.
+    """
+
+    def __init__(
+        self,
+        attendance: Attendance,
+        now: Callable[[], float],
+        poll: Callable[[Iterable[str]], Awaitable[Mapping[str, CouncilAnswer]]],
+    ) -> None:
+        self._attendance = attendance
+        self._now = now
+        self._poll = poll
+        self._unrenewable: dict[Fence, float] = {}  # since when the old leases cannot be renewed
+
+    def expired(self, revision: Revision) -> list[Fence]:
+        """Return the fences whose old leases have all run out."""
+        now = self._now()
+        self._unrenewable = {
+            fence: self._unrenewable.get(fence, now)
+            for fence in revision.fences
+            if fence in self._unrenewable or not self._renewable(fence, revision)
+        }
+        return [one for one, since in self._unrenewable.items() if now >= since + kept(one.lease)]
+
+    def _renewable(self, fence: Fence, revision: Revision) -> bool:
+        """Return whether a majority of the old voters may still run an earlier revision."""
+        voters = (id for id in fence.voters if id in revision.members)
+        behind = [id for id in voters if not self._attendance.has_applied(id, fence.since)]
+        return len(behind) >= majority(len(fence.voters))
+
+    async def released(self, revision: Revision) -> list[Fence]:
+        """Return the fences whose resources every possible owner reports as released."""
+        fences = [one for one in revision.fences if all(map(self._attendance.present, one.owners))]
+        answers = await self._poll(sorted({id for fence in fences for id in fence.owners}))
+        return [
+            fence
+            for fence in fences
+            if all(id in answers and answers[id].released >= fence.since for id in fence.owners)
+        ]

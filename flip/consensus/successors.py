@@ -1,0 +1,124 @@
+"""What may follow a revision: another file, a server more, a server less."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+import msgspec
+
+from flip.config.build import layout
+from flip.config.values import ERA
+from flip.consensus.default_owners import at_home
+from flip.consensus.fences import fences_after
+from flip.consensus.revision import (
+    REMEMBERED,
+    Fence,
+    Revision,
+    Values,
+    check_whole,
+    digest,
+    file_digest,
+)
+
+
+def after(before: Revision, document: bytes, **changes: Any) -> Revision:
+    """The next one.
+
+    :param document: the bytes of `before`.
+    """
+    earlier = (*before.earlier, digest(document))[-REMEMBERED:]
+    now = msgspec.structs.replace(before, number=before.number + 1, earlier=earlier, **changes)
+    return with_revoked(msgspec.structs.replace(now, homes=at_home(before, now)), before.keys)
+
+
+def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:
+    """Record as revoked those of the `former` keys that a revision does not accept."""
+    revoked = (*revision.revoked, *(key for key in former if key not in revision.keys))
+    return msgspec.structs.replace(revision, revoked=tuple(dict.fromkeys(revoked)))
+
+
+def anew(before: Revision, document: bytes, members: Mapping[str, str]) -> Revision:
+    """What the next one follows when only these are left of a majority: the start of an era.
+
+    Its number is greater than all that the others may reach, should they be alive after all.
+    """
+    start = (before.number // ERA + 1) * ERA - 1
+    earlier = (*before.earlier, digest(document))[-REMEMBERED:]
+    servers = {**before.wanted, **before.leaving}
+    excluded = (id for id in before.members if id not in members and id in servers)
+    lost = before.lost | {id: (servers[id]["ip"], int(servers[id]["port"])) for id in excluded}
+    return msgspec.structs.replace(
+        before, number=start, members=dict(members), earlier=earlier, lost=lost
+    )
+
+
+def with_file(before: Revision, document: bytes, file: Values) -> Revision:
+    """Another file is wanted from now on; servers come in and leave by steps of their own.
+
+    :raises CannotAgree: it is not all of it.
+    """
+    check_whole(file)
+    servers = file.get("servers", {})
+    leaving = {
+        id: {key: value for key, value in one.items() if key in ("ip", "port", "priority")}
+        for id, one in {**before.file.get("servers", {}), **before.leaving}.items()
+        if id in before.members and id not in servers
+    }
+    gone = [id for id in before.wanted if id not in servers and id not in before.members]
+    left = (*(id for id in before.left if id not in {*gone, *servers}), *gone)[-REMEMBERED:]
+    files = (*before.files, file_digest(file))[-REMEMBERED:]
+    reused = {(one.ip, one.port) for one in layout(file).servers.values()}
+    lost = {id: at for id, at in before.lost.items() if id in servers or at not in reused}
+    changes = {"file": dict(file), "leaving": leaving, "left": left, "files": files, "lost": lost}
+    now = after(before, document, **changes, **_another_key(before, file))
+    return msgspec.structs.replace(now, fences=fences_after(before, now))
+
+
+def _another_key(before: Revision, file: Values) -> dict[str, Any]:
+    """A new key first opens only, or who takes it a moment later would hear nothing meanwhile."""
+    listed = msgspec.structs.replace(before, old_key="").keys
+    wanted = msgspec.structs.replace(before, file=dict(file), old_key="").keys
+    if wanted[0] != before.keys[0]:
+        return {"old_key": before.keys[0], "sealing": False}
+    removed = before.old_key in listed and before.old_key not in wanted
+    return {} if before.sealing and not removed else {"old_key": "", "sealing": True}
+
+
+def with_new_seal(before: Revision, document: bytes) -> Revision:
+    """All that are there know the new key: it seals from now on."""
+    return after(before, document, sealing=True)
+
+
+def without_old_key(before: Revision, document: bytes) -> Revision:
+    """Revoke every key except the one that encrypts."""
+    file = before.file if len(before.keys) == 1 else before.file | {"key": before.keys[0]}
+    files = before.files if file == before.file else (*before.files, file_digest(file))
+    return after(before, document, old_key="", file=file, files=files[-REMEMBERED:])
+
+
+def without_fences(before: Revision, document: bytes, lifted: Collection[Fence]) -> Revision:
+    """Lift fences: no node holds their resources under the old leases any more."""
+    return after(before, document, fences=tuple(one for one in before.fences if one not in lifted))
+
+
+def with_member(before: Revision, document: bytes, id: str, disk: str) -> Revision:
+    """A server has come in, maybe with another disk than before."""
+    newcomers = before.newcomers if id in before.members else (*before.newcomers, id)
+    members = before.members | {id: disk}
+    lost = {other: address for other, address in before.lost.items() if other != id}
+    return after(before, document, members=members, newcomers=newcomers, lost=lost)
+
+
+def with_shares(before: Revision, document: bytes) -> Revision:
+    """All have heard of the newcomers: they get their share."""
+    return after(before, document, newcomers=())
+
+
+def without(before: Revision, document: bytes, id: str) -> Revision:
+    """A server is not wanted any more, and has nothing left."""
+    members = {one: disk for one, disk in before.members.items() if one != id}
+    leaving = {one: where for one, where in before.leaving.items() if one != id}
+    left = (*(one for one in before.left if one != id), id)[-REMEMBERED:]
+    newcomers = tuple(one for one in before.newcomers if one != id)
+    return after(before, document, members=members, leaving=leaving, left=left, newcomers=newcomers)

@@ -1,0 +1,136 @@
+"""This node as a voter: requests come in, answers and questions go out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+
+from flip.exclusive.lease import Point
+from flip.exclusive.timers import Timers
+from flip.exclusive.transport import Post
+from flip.exclusive.voter import Award, Voter
+from flip.journal.grant_store import Grant
+from flip.log import Logger
+from flip.wire.messages import (
+    AllGranted,
+    GrantAnswer,
+    GrantRelease,
+    GrantRenewal,
+    GrantRequest,
+    Numbered,
+)
+
+COMPLAINT_PAUSE = 60.0  # seconds between two log lines about one member's configuration
+
+_log = Logger()
+
+
+class Granting:
+    """Answers what claimants ask, among them this node itself.
+
+    :param keep: keeps new grants; fires with whether that is durable.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        post: Post,
+        voter: Voter,
+        keep: Callable[[Mapping[Point, Grant]], Deferred[bool]],
+    ) -> None:
+        self.voter = voter
+        self._clock = clock
+        self._post = post
+        self._keep = keep
+        self._timers = Timers(clock)
+        self._complained: dict[tuple[str, str], float] = {}
+        post.answer(GrantRequest, self._requested)
+        post.answer(GrantRenewal, self._renewed)
+        post.answer(GrantRelease, self._released)
+
+    def stop(self) -> None:
+        """Grant nothing by itself any more."""
+        self._timers.stop()
+
+    def _requested(self, sender: str, request: GrantRequest) -> None:
+        if self._refuses(sender, request):
+            return
+        reply = self.voter.request(sender, request, self._clock.seconds())
+        if reply is None:
+            return
+        self._award(reply.awards)
+        self._answer(sender, request.nonce, request.system, reply.granted, reply.refused)
+        for owner, points in reply.queries.items():
+            self._post.query(owner, request.system, points)
+        self._wait((request.system, datum) for datum, _ in request.points)
+
+    def _renewed(self, sender: str, renewal: GrantRenewal) -> None:
+        if self._refuses(sender, renewal):
+            return
+        same = self.voter.renew(sender, renewal, self._clock.seconds())
+        if same is not None:
+            self._post.send(sender, AllGranted(0, 0, renewal.nonce, renewal.system, same))
+
+    def _refuses(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
+        objection = self.voter.objection(request)
+        if objection is not None:
+            self._complain(sender, request.system, objection)
+        return objection is not None
+
+    def _released(self, sender: str, release: GrantRelease) -> None:
+        now = self._clock.seconds()
+        self._award(self.voter.release(sender, release.system, release.points, now))
+
+    def _expire(self) -> None:
+        self._award(self.voter.expire(self._clock.seconds()))
+        self._wait()
+
+    def _wait(self, points: Iterable[Point] | None = None) -> None:
+        """Somebody may wait for the grant of one of these to run out; None: of any."""
+        expiry = self.voter.next_expiry(points)
+        if expiry is not None:
+            self._timers.at("expiry", expiry, self._expire)
+
+    def _award(self, awards: Sequence[Award]) -> None:
+        if awards:
+            self._keep({award.point: award.grant for award in awards}).addCallback(
+                self._kept, awards
+            )
+
+    def _kept(self, durable: bool, awards: Sequence[Award]) -> None:
+        wanted = self.voter.settle(awards, self._clock.seconds())
+        answers: dict[tuple[str, int, str], list[Numbered]] = {}
+        for (system, datum), grant, nonce in wanted if durable else ():
+            answers.setdefault((grant.node, nonce, system), []).append((datum, grant.number))
+        for (node, nonce, system), granted in answers.items():
+            self._answer(node, nonce, system, granted)
+        self._wait(award.point for award in awards)  # others may wait for what is granted only now
+
+    def _answer(
+        self,
+        to: str,
+        nonce: int,
+        system: str,
+        granted: Sequence[Numbered],
+        refused: Sequence[Numbered] = (),
+    ) -> None:
+        bare = GrantAnswer(0, 0, nonce, system)
+        for some in self._post.split(granted, bare):
+            self._post.send(to, GrantAnswer(0, 0, nonce, system, some))
+        for some in self._post.split(refused, bare):
+            self._post.send(to, GrantAnswer(0, 0, nonce, system, (), some))
+
+    def _complain(self, sender: str, system: str, objection: str) -> None:
+        now = self._clock.seconds()
+        last = self._complained.get((sender, system))
+        if last is None or now - last >= COMPLAINT_PAUSE:
+            self._complained[sender, system] = now
+            _log.error(
+                "{system}: {sender} {objection} than this node, so it is granted nothing here"
+                " until both run the same configuration",
+                system=system,
+                sender=sender,
+                objection=objection,
+            )

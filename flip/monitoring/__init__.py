@@ -1,0 +1,1 @@
+"""Status, events, alarms and notifications of a running node."""

@@ -1,0 +1,93 @@
+"""Derives alarms from the current state of a node's components."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+
+from flip.alarms import Alarm, AlarmCode
+from flip.monitoring import lease_status
+from flip.monitoring.parts import NodeParts
+from flip.wire.claims import Phase
+
+RELEASE_FAILURES = 3  # consecutive failures of a `down` hook that raise an alarm
+
+
+def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
+    """Yield an alarm for each condition that holds now."""
+    yield from _configuration(node)
+    yield from _eligibility(node)
+    yield from _membership(node)
+    yield from _releases(node)
+    yield from lease_status.alarms(node)
+    if node.journal.error:
+        yield Alarm(AlarmCode.STATE_UNWRITABLE, f"the journal is unreliable: {node.journal.error}")
+    if node.journal.trouble:
+        yield Alarm(AlarmCode.GRANTS_UNWRITABLE, node.journal.trouble)
+
+
+def _configuration(node: NodeParts) -> Iterator[Alarm]:
+    if node.keeper.difference.alarm:
+        yield Alarm(AlarmCode.CONFIG_MISMATCH, node.keeper.difference.alarm)
+    if node.agreement is not None and node.agreement.alarm is not None:
+        yield node.agreement.alarm
+    elif node.config.joining:
+        message = "join incomplete: this node has not yet received the cluster configuration"
+        yield Alarm(AlarmCode.JOIN_INCOMPLETE, message)
+
+
+def _eligibility(node: NodeParts) -> Iterator[Alarm]:
+    for name, message in node.keeper.distress.alarms.items():
+        yield Alarm(AlarmCode.NO_HEALTHY_NODE, message, name, name)
+    for name, system in node.keeper.systems.items():
+        if system.quarantine.alarm:
+            action = f"Fix the cause, then run 'flip retry {name}'"
+            yield Alarm(AlarmCode.QUARANTINED, system.quarantine.alarm, name, name, action)
+
+
+def _membership(node: NodeParts) -> Iterator[Alarm]:
+    for id in sorted(node.membership.roster.confirmed - {node.config.id}):
+        message = f"an operator confirmed that {id} is off: it counts as down until it returns"
+        yield Alarm(AlarmCode.NODE_CONFIRMED_DOWN, message, id)
+    witness = node.membership.witness
+    if witness is not None and witness.missing:
+        why = f" ({witness.trouble})" if witness.trouble else ""
+        message = (
+            f"no witness answers{why}: if a node fails now, there may be no quorum to fail over"
+        )
+        yield Alarm(AlarmCode.WITNESS_UNREACHABLE, message)
+
+
+def _releases(node: NodeParts) -> Iterator[Alarm]:
+    for (name, datum), error in node.keeper.leftovers.errors.items():
+        yield _release_failed(name, datum, f"left from an older configuration; {error}")
+    for name, keeper in node.keeper.systems.items():
+        right = node.grants.rights.get(name)
+        threshold = RELEASE_FAILURES if right is None else 1
+        for datum, holding in keeper.holdings.items():
+            if holding.failures < threshold:
+                continue
+            if right is not None and right.lapsed(datum):
+                yield _lease_expired(name, datum, holding.error)
+            elif holding.phase is Phase.RELEASING:
+                yield _release_failed(name, datum, holding.error)
+
+
+def _release_failed(system: str, datum: str, error: str | None) -> Alarm:
+    message = f"{system}: {datum} cannot be released, so no other node can take it ({error})"
+    action = f"Fix the down hook, or stop the resource and run {_force(system, datum)}"
+    return Alarm(AlarmCode.RELEASE_FAILED, message, f"{system}/{datum}", system, action)
+
+
+def _lease_expired(system: str, datum: str, error: str | None) -> Alarm:
+    # Released clients recognize this alarm as critical by the words "may be served TWICE".
+    message = (
+        f"{system}: {datum} may be served TWICE: its lease has expired, and its down hook has not"
+        f" succeeded on this node ({error})"
+    )
+    action = f"{AlarmCode.LEASE_EXPIRED.remedy}, then run {_force(system, datum)}"
+    return Alarm(AlarmCode.LEASE_EXPIRED, message, f"{system}/{datum}", system, action)
+
+
+def _force(system: str, datum: str) -> str:
+    return f"'flip release {shlex.join((system, datum))} --force'"

@@ -1,0 +1,119 @@
+"""Adds the `taken` and `released` events about this node that cluster-wide moves do not cover.
+
+A move is reported only once the next owner is known, and not at all if the same node keeps a data
+point after a split brain. Notify programs infer local ownership from these events, so they are
+compared with what the node really holds.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from flip.journal.journal import About, Journal
+from flip.monitoring.move_messages import TAKEN, UNSERVED
+from flip.monitoring.moves import GATHER, Moves
+from flip.reconciler.local_ownership import Resource
+from flip.reconciler.reconciler import Keeper
+from flip.wire.claims import Phase
+
+DELAY = GATHER + 0.5  # seconds in which an ordinary move is reported, here and on the other node
+
+
+class LocalMoves:
+    """Makes the last event about each of this node's resources match its state."""
+
+    def __init__(
+        self, node: str, clock: IReactorTime, journal: Journal, keeper: Keeper, moves: Moves
+    ) -> None:
+        self._node = node
+        self._clock = clock
+        self._journal = journal
+        self._keeper = keeper
+        self._moves = moves
+        self._reported: dict[Resource, str] = {}  # held according to the events
+        self._unreported: dict[Resource, float] = {}  # since when the events may be out of date
+        self._timer: IDelayedCall | None = None
+        self._stopped = False
+
+    def start(self) -> None:
+        """Start from what the previous process held."""
+        for held in self._journal.held():
+            if held.phase in (Phase.HELD, Phase.RELEASING):
+                self._reported |= {(held.system, member): held.datum for member in held.members}
+                self._changed(held.system, held.members)
+        self._keeper.ownership.subscribe(self._changed)
+        self._moves.observers.append(self._moved)
+
+    def stop(self) -> None:
+        """Report what is outstanding."""
+        self._stopped = True
+        if self._timer is not None:
+            self._timer.cancel()
+        self._report(list(self._unreported))
+
+    def _changed(self, system: str, members: Sequence[str]) -> None:
+        now = self._clock.seconds()
+        for member in members:
+            self._unreported[system, member] = now
+        if self._timer is None and not self._stopped:
+            self._timer = self._clock.callLater(DELAY, self._expire)
+
+    def _moved(self, kind: str, about: About) -> None:
+        if (
+            kind == UNSERVED
+            or about.system is None
+            or self._node not in (about.source, about.target)
+        ):
+            return
+        held, gained = self._keeper.ownership.held, about.target == self._node
+        if gained and kind != TAKEN:
+            return  # the peer released it after a split brain; the re-announcement is still due
+        for member in about.members or about.data:
+            resource = about.system, member
+            if gained:
+                self._reported[resource] = held.get(resource, member)
+            else:
+                self._reported.pop(resource, None)
+            if gained == (resource in held):
+                self._unreported.pop(resource, None)
+            else:
+                self._changed(about.system, (member,))
+
+    def _expire(self) -> None:
+        limit = self._clock.seconds() - GATHER
+        self._timer = None
+        self._report([resource for resource, since in self._unreported.items() if since < limit])
+        if self._unreported and self._timer is None:
+            self._timer = self._clock.callLater(DELAY, self._expire)
+
+    def _report(self, resources: Sequence[Resource]) -> None:
+        held = self._keeper.ownership.held
+        released = defaultdict[str, dict[str, str]](dict)
+        kept = defaultdict[str, dict[str, str]](dict)
+        for resource in resources:
+            del self._unreported[resource]
+            system, member = resource
+            if resource in held:
+                kept[system][member] = held[resource]
+            elif resource in self._reported and not self._undecided(resource):
+                released[system][member] = self._reported[resource]
+        for system, members in released.items():
+            self._moves.report_released(system, members)
+            # A group that only lost a member is still held, but the event names the whole group.
+            data = set(members.values())
+            kept[system] |= {
+                member: datum
+                for (name, member), datum in held.items()
+                if name == system and datum in data
+            }
+        for system, members in kept.items():
+            if members:
+                self._moves.report_kept(system, members)
+
+    def _undecided(self, resource: Resource) -> bool:
+        """Whether the node may yet keep the resource, as after a restart."""
+        system = self._keeper.systems.get(resource[0])
+        return system is not None and system.claims().get(self._reported[resource]) is Phase.UNSURE

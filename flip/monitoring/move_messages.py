@@ -1,0 +1,49 @@
+"""The kinds of move events, and their messages."""
+
+from __future__ import annotations
+
+from flip.journal.journal import About, Event
+from flip.log import few
+from flip.monitoring.move_causes import REANNOUNCED
+
+TAKEN, RELEASED, UNSERVED = "taken", "released", "unserved"
+SHORTEST = 0.05  # seconds without an owner that a message mentions
+NAMED = 5  # data points that a message lists
+
+
+def is_takeover(event: Event) -> bool:
+    """Whether an event reports a new ownership, rather than repeating an existing one."""
+    return event.kind == TAKEN and event.about.reason != REANNOUNCED.reason
+
+
+def message(kind: str, about: About, cause: str) -> str:
+    """Describe a move event."""
+    return f"{about.system}: {_TEXTS[kind](about)}: {cause}"
+
+
+def _taken(about: About) -> str:
+    what, gap = _named(about), ""
+    if about.unserved is not None and about.unserved >= SHORTEST:
+        gap = f" after up to {about.unserved:.1f} s without an owner"
+    if about.source is None:
+        return f"{about.target} took {what}"
+    if about.source == about.target:
+        return f"{about.target} has {what} again{gap}"
+    return f"{what} moved from {about.source} to {about.target}{gap}"
+
+
+def _released(about: About) -> str:
+    rest = f", which {about.target} keeps" if about.target is not None else ""
+    return f"{about.source} let go of {_named(about)}{rest}"
+
+
+def _unserved(about: About) -> str:
+    return f"nobody has {_named(about)} for {about.unserved:.0f} s now, last {about.source}"
+
+
+def _named(about: About) -> str:
+    names = few(about.data, NAMED)
+    return names if len(about.data) <= NAMED else f"{len(about.data)} data points ({names})"
+
+
+_TEXTS = {TAKEN: _taken, RELEASED: _released, UNSERVED: _unserved}

@@ -1,0 +1,57 @@
+"""The parts of a running node that its control socket speaks about."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from twisted.internet.interfaces import IReactorTime
+
+from flip.addresses.service import Addresses
+from flip.checks.health import HealthChecks
+from flip.config import Config
+from flip.consensus.service import Agreement
+from flip.exclusive.hold_down import Silence
+from flip.exclusive.lease_client import Asking
+from flip.exclusive.lease_server import Granting
+from flip.guard.interface import Guard
+from flip.journal.journal import Journal
+from flip.membership.service import Membership
+from flip.monitoring.alarm_registry import AlarmRegistry
+from flip.monitoring.events import EventLog
+from flip.monitoring.membership_log import Chronicle
+from flip.monitoring.moves import Moves
+from flip.reconciler.reconciler import Keeper
+from flip.reconciler.state_hooks import StateHooks
+
+
+@dataclass(frozen=True)
+class NodeParts:
+    """One node.
+
+    :ivar started: when it started, on `clock`.
+    :ivar events: what happened, for all who want to hear of it.
+    :ivar moves: what notes there which data moved, and why.
+    :ivar guard: of exclusive systems, None without one.
+    :ivar addresses: what flip keeps itself, without hooks; None where there is nothing.
+    :ivar agreement: what all servers agree on; None where this node takes no part.
+    :ivar health: the health checks of this server's systems.
+    """
+
+    config: Config
+    clock: IReactorTime
+    started: float
+    journal: Journal
+    membership: Membership
+    keeper: Keeper
+    state_hooks: StateHooks
+    chronicle: Chronicle
+    alarms: AlarmRegistry
+    events: EventLog
+    moves: Moves
+    grants: Asking
+    granting: Granting
+    silence: Silence
+    guard: Guard | None
+    addresses: Addresses | None
+    health: HealthChecks
+    agreement: Agreement | None

@@ -1,0 +1,103 @@
+"""The situations of a system's data points at one moment: those that are alike get one decision."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from flip.config import System
+from flip.config.declarations import ONE_OWNER
+from flip.exclusive.permit import Permit
+from flip.reconciler.claim_conflicts import Hearing
+from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.decision import Situation, Step, decide
+from flip.reconciler.placement import Division
+from flip.reconciler.resource_table import Holding
+from flip.wire.claims import Phase
+
+
+@dataclass
+class Situations:
+    """Good for as long as nothing is heard of other members: not beyond a turn.
+
+    :param acting: whether this node may take and let go (R1).
+    :param ending: whether it lets go of everything.
+    """
+
+    system: System
+    cluster_view: ClusterView
+    division: Division
+    hearing: Hearing
+    permit: Permit
+    acting: bool
+    ending: bool
+    _steps: dict[Hashable, Step] = field(default_factory=dict)
+
+    def step(self, datum: str, holding: Holding) -> Step:
+        """What to do next about a data point."""
+        name, division = self.system.name, self.division
+        permitted, heard = self.permit.permitted(datum), self.hearing.over(name, datum)
+        if not self._uniform:
+            return decide(self._situation(datum, holding, permitted, heard))
+        likeness = (  # all that `_situation` asks about one data point
+            holding.phase,
+            holding.started,
+            holding.begun,
+            holding.recorded,
+            holding.error is None,
+            holding.outdated is None,
+            datum in division.wanted,
+            datum in division.deputed,
+            division.owners.get(datum),
+            tuple(self.cluster_view.claimants(name, datum).items()),
+            permitted,
+            heard,
+        )
+        step = self._steps.get(likeness)
+        if step is None:
+            step = self._steps[likeness] = decide(self._situation(datum, holding, permitted, heard))
+        return step
+
+    @cached_property
+    def _uniform(self) -> bool:
+        return self.cluster_view.uniform(self.system.name)
+
+    def _situation(self, datum: str, holding: Holding, permitted: bool, heard: bool) -> Situation:
+        cluster_view, division, name = self.cluster_view, self.division, self.system.name
+        single_owner = self.system.type in ONE_OWNER
+        rivals = (cluster_view.rivals if single_owner else cluster_view.hindrance)(name, datum)
+        owner = division.owners.get(datum)
+        idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
+        begins = idle and has_hearings(self.system)
+        return Situation(
+            phase=holding.phase,
+            started=holding.started,
+            begun=holding.begun,
+            failed=holding.error is not None,
+            outdated=holding.outdated is not None,
+            wanted=datum in division.wanted or (datum in division.deputed and rivals.vacant),
+            acting=self.acting or (rivals.served and self._unfounded(holding)),
+            planning=cluster_view.planning(),
+            ending=self.ending,
+            contested=rivals.contested,
+            blocked=rivals.blocked or (begins and rivals.contested),
+            served_elsewhere=rivals.served,
+            outranked=rivals.outranked or (begins and not (rivals.blocked or rivals.first)),
+            outranking=rivals.outranking,
+            heir_ready=not single_owner
+            or (owner is not None and cluster_view.ready(owner, name, datum)),
+            permitted=permitted and (heard or not begins),
+        )
+
+    def _unfounded(self, holding: Holding) -> bool:
+        """Whether nothing but the lack of a journal speaks for what this node may have.
+
+        That goes to whoever wants it, also where nobody listens to this node (R4).
+        """
+        return holding.phase in (Phase.UNSURE, Phase.RELEASING) and not holding.recorded
+
+
+def has_hearings(system: System) -> bool:
+    """Where voters decide, or everybody has everything, there is nothing to say to a claim."""
+    return system.type in ONE_OWNER and not system.exclusive

@@ -1,0 +1,333 @@
+"""Reviews a change to the cluster's configuration on all hosts, and commits it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred, succeed
+from twisted.internet.task import deferLater
+
+from flip.allocation import moves, plan
+from flip.config import Config
+from flip.config.canonical import equivalent
+from flip.config.change_rules import changes, obstacles, own_obstacles
+from flip.consensus.active_config import configure
+from flip.consensus.proposer import Decision, Ruling
+from flip.consensus.revision import (
+    OWN,
+    Revision,
+    Values,
+    check_size,
+    check_whole,
+    decode,
+    encode,
+    file_digest,
+    first,
+    shared,
+)
+from flip.consensus.service import Agreement, complaints
+from flip.consensus.successors import with_file, with_revoked, without_old_key
+from flip.errors import BadRequest, CannotAgree, ConfigError
+from flip.monitoring.parts import NodeParts
+from flip.reconfiguration import effects
+from flip.reconfiguration.reload import Reload
+
+IN_FORCE, NOT_ASKED, OVERTAKEN = "in force", "not asked", "overtaken"
+ATTEMPTS = 10  # while concurrent changes keep invalidating the review
+KEY_WAIT, KEY_POLL = 30.0, 0.1  # seconds for which `drop_key` waits for a rotation to complete
+NEW_FILE = "the new file"
+REVOKED = (
+    "The file has a revoked key, and a revoked key is never accepted again. Replace it with the"
+    " current one, which 'flip key --show' prints."
+)
+
+Answer = dict[str, Any]
+Target = Callable[[Values], Values]  # from the committed file to the desired one; may block
+
+
+class Review(NamedTuple):
+    """The result of checking a change on all hosts.
+
+    :ivar answer: the fields that `Proposing.apply` returns about it.
+    :ivar outages: those of the `refusals` that predict an outage of a served resource.
+    """
+
+    answer: Answer
+    outages: list[str]
+
+
+class Proposing:
+    """Answers `flip apply`, `flip diff`, `flip config` and `flip key --drop`.
+
+    :param running: returns the node's parts.
+    :param former_keys: returns the keys of the revisions in this node's history.
+    """
+
+    def __init__(
+        self,
+        running: Callable[[], NodeParts],
+        host: Reload,
+        former_keys: Callable[[], Deferred[list[str]]] = lambda: succeed([]),
+    ) -> None:
+        self._running = running
+        self._host = host
+        self._former_keys = former_keys
+
+    @property
+    def agreement(self) -> Agreement:
+        """The node's part in the consensus."""
+        agreement = self._running().agreement
+        if agreement is None:
+            raise CannotAgree("This node takes no part in the consensus.")
+        return agreement
+
+    def apply(self, request: Mapping[str, Any]) -> Deferred[Answer]:
+        """Make the cluster match `file` or, with `dry`, only report the effect.
+
+        With `seen`, the change is made only if that is still the committed file.
+
+        :returns: `outcome`, a `Ruling`, "in force", "not asked" or "overtaken"; `revision`; `seen`;
+            `changes`, `doubts` and `moves`; `refusals`, which need `force`; `ignored`, the
+            node-local settings that differ from this node's; `missing`, the nodes that did not
+            vote, with their `complaints`, and those `without_vote`.
+        """
+        file = request.get("file")
+        if not isinstance(file, dict):
+            raise BadRequest("file has to be an object: the configuration.")
+        dry, force = (request.get(name) is True for name in ("dry", "force"))
+        own = self._host.loaded.file
+        ignored = [
+            name
+            for name in OWN
+            if name in file and name not in ("id", "key_file") and file[name] != own.get(name)
+        ]
+        wanted = shared(file)
+        submitted = self.submit(lambda _: wanted, request.get("seen"), dry=dry, force=force)
+        return Deferred.fromCoroutine(submitted).addCallback(lambda one: one | {"ignored": ignored})
+
+    async def submit(
+        self, target: Target, seen: object = None, *, dry: bool = False, force: bool = False
+    ) -> Answer:
+        """Review and commit the file that `target` derives from the committed one; see `apply`.
+
+        :raises ConfigError: the file is invalid, or cannot follow the committed one.
+        :raises CannotAgree: it is refused.
+        """
+        agreement = self.agreement
+        for _ in range(ATTEMPTS):
+            now = self._predecessor()
+            file, unchanged = await self._host.elsewhere(self._resolve, target, now)
+            answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": now.files[-1]}
+            answer |= {"revision": agreement.number}
+            if unchanged:
+                decision = await agreement.confirm()
+                if decision.outcome is not Ruling.DECIDED:
+                    return answer | self._told(decision)
+                if self._predecessor().file == now.file:
+                    return answer | {"outcome": IN_FORCE, "revision": agreement.number}
+                continue
+            if seen not in (None, now.files[-1]):
+                break
+            answer |= (await self.review(file, now)).answer
+            if dry:
+                return answer | {"outcome": NOT_ASKED}
+            if answer["refusals"] and not force:
+                raise refusal(answer["refusals"])
+            if (committed := await self._commit(now, file)) is not None:
+                return answer | self._told(committed)
+        return {"outcome": OVERTAKEN, "changes": [], "moves": [], "revision": agreement.number}
+
+    def _predecessor(self) -> Revision:
+        """Return the revision that a change follows; before the first one, what that would be."""
+        agreement, config = self.agreement, self._running().config
+        if not agreement.number:
+            return first(agreement.shared, dict.fromkeys(config.servers, ""))
+        revision = decode(agreement.predecessor)
+        if not revision.includes(config.id):
+            raise CannotAgree("This server was taken out of the cluster: ask another one.")
+        return revision
+
+    def _resolve(self, target: Target, now: Revision) -> tuple[Values, bool]:
+        """Return the valid desired file, and whether it is the committed one."""
+        file = target(now.file)
+        if file is now.file:
+            return file, True
+        check_size(encode(file))
+        try:
+            configure(self._host.host, file)
+        except ConfigError as error:
+            raise ConfigError(NEW_FILE, error.problems) from None
+        check_whole(file)
+        return file, equivalent(file, now.file)
+
+    async def review(self, file: Values, now: Revision | None = None) -> Review:
+        """Check the effect of a valid file on this host and on every other present one.
+
+        :raises ConfigError: it cannot follow the committed configuration, even by force.
+        :raises CannotAgree: it has a revoked key.
+        """
+        agreement, parts = self.agreement, self._running()
+        now = with_revoked(now or self._predecessor(), await self._former_keys())
+        wanted = await self._host.elsewhere(with_file, now, encode(now), file)
+        if not {*wanted.keys}.isdisjoint(now.revoked):
+            raise CannotAgree(REVOKED)
+        before = parts.config
+        try:
+            after = await self._host.view(wanted)
+            final = await self._host.view(_completed(wanted))
+        except ConfigError as error:
+            raise ConfigError(NEW_FILE, error.problems) from None
+        # Nodes that are lost permanently neither vote nor grant leases any more.
+        hindering = own_obstacles if agreement.bereft else obstacles
+        if problems := tuple(one.problem for one in hindering(before, after)):
+            raise ConfigError(NEW_FILE, problems)
+        answers = await agreement.examine(wanted)
+        present = [*filter(agreement.attendance.present, wanted.members)]
+        change = effects.Proposal(before, after, final, self._held(), present, answers)
+        outages, moved = await self._host.elsewhere(_predict, change)
+        # Before the first revision, an older node objects to any file but its own.
+        heeded = [id for id, one in answers.items() if one.running or agreement.number]
+        informed = {id for id, one in answers.items() if one.in_force >= agreement.number}
+        behind = [id for id in agreement.behind() if id not in informed]
+        refusals = [
+            *complaints({id: answers[id] for id in heeded}),
+            *outages,
+            *effects.partitions(change),
+            *effects.unfenced(wanted, answers),
+            *effects.lockouts(now, wanted, behind),
+        ]
+        doubts = [str(one) for one in final.warnings if one not in before.warnings]
+        doubts += effects.degradations(change)
+        if (
+            now.sealing
+            and now.old_key
+            and wanted.old_key != now.old_key
+            and now.old_key in wanted.keys
+        ):
+            doubts.append("key: this is the previous key, so the last rotation is undone")
+        described = _settings(before, after, wanted) + _servers(now, wanted)
+        answer = {"changes": described, "doubts": doubts, "moves": moved, "refusals": refusals}
+        return Review(answer, outages)
+
+    def _held(self) -> set[tuple[str, str]]:
+        roster = self._running().membership.roster
+        claims = (member.claims or {} for member in roster if roster.present(member.id))
+        return {(name, datum) for one in claims for name, data in one.items() for datum in data}
+
+    async def _commit(self, reviewed: Revision, file: Values) -> Decision | None:
+        """Commit a file; return None if the cluster has changed since it was reviewed."""
+        former_keys, stale = await self._former_keys(), False
+
+        def amend(now: Revision, document: bytes) -> Revision | None:
+            nonlocal stale
+            stale = _essence(now) != _essence(reviewed)
+            return None if stale else with_file(with_revoked(now, former_keys), document, file)
+
+        decision = await self.agreement.change(amend, force=True)
+        return None if stale else decision
+
+    def drop_key(self, request: Mapping[str, Any]) -> Deferred[Answer]:
+        """Revoke every key but the current one, after a rotation has completed.
+
+        :returns: as `apply`; and `away`, the nodes that this may lock out.
+        :raises CannotAgree: some are away, and `force` is false.
+        """
+        # Clients of earlier versions send no `force`; they check `away` themselves.
+        dry, force = request.get("dry") is True, request.get("force") is not False
+        return Deferred.fromCoroutine(self._drop_key(dry=dry, force=force))
+
+    async def _drop_key(self, *, dry: bool, force: bool) -> Answer:
+        agreement, clock = self.agreement, self._running().clock
+        decision = await agreement.confirm()
+        if decision.outcome is not Ruling.DECIDED:
+            return self._told(decision) | {"away": []}
+        deadline = clock.seconds() + KEY_WAIT
+        while self._is_rotating() and clock.seconds() < deadline:
+            await deferLater(clock, KEY_POLL)
+        reviewed, away = self._predecessor(), agreement.behind()
+        if len(reviewed.keys) == 1:
+            return {"outcome": IN_FORCE, "revision": agreement.number, "away": []}
+        if not reviewed.sealing:
+            raise CannotAgree(f"{', '.join(away)}: the new key is not active there; see its log.")
+        if dry:
+            return {"outcome": NOT_ASKED, "revision": agreement.number, "away": away}
+        if away and not force:
+            raise refusal([*effects.lockouts(reviewed, without_old_key(reviewed, b""), away)])
+
+        def amend(now: Revision, document: bytes) -> Revision | None:
+            if now.keys == reviewed.keys[:1]:
+                return None
+            if now.keys != reviewed.keys:
+                raise CannotAgree("The key was changed again in the meantime.")
+            return without_old_key(now, document)
+
+        return self._told(await agreement.change(amend)) | {"away": away}
+
+    def _is_rotating(self) -> bool:
+        """Return whether a present node does not encrypt with the newest key yet."""
+        revision, attendance = self.agreement.revision, self.agreement.attendance
+        if revision is None or not revision.old_key:
+            return False
+        return not (revision.sealing and attendance.all_follow(revision.wanted))
+
+    def config(self, request: Mapping[str, Any]) -> Answer:
+        """Return the active cluster-wide settings and their revision.
+
+        Revision 0 means that each node runs its own file.
+        """
+        agreement, config = self.agreement, self._running().config
+        return {
+            "revision": agreement.number,
+            "file": dict(agreement.shared),
+            "seen": file_digest(agreement.shared),
+            "former": agreement.former,
+            "key_file": config.key_file and str(config.key_file),
+        }
+
+    def _told(self, decision: Decision) -> Answer:
+        return {
+            "outcome": decision.outcome.value,
+            "missing": decision.missing,
+            "complaints": decision.complaints,
+            "without_vote": self.agreement.without_vote,
+            "revision": self.agreement.number,
+        }
+
+
+def refusal(reasons: list[str]) -> CannotAgree:
+    """Return the error for a change that needs to be forced."""
+    advice = "Correct the change, or make it with --force (for a file: 'flip apply FILE --force')."
+    return CannotAgree("\n".join(("It is refused:", *(f"  {one}" for one in reasons), advice)))
+
+
+def _essence(revision: Revision) -> object:
+    """Return the parts of a revision that a review depends on."""
+    return revision.file, revision.members.keys(), {*revision.keys}
+
+
+def _predict(change: effects.Proposal) -> tuple[list[str], list[dict[str, Any]]]:
+    outages = [*effects.outages(change), *effects.double_owners(change)]
+    return outages, [move._asdict() for move in moves(plan(change.before), plan(change.after))]
+
+
+def _completed(revision: Revision) -> Revision:
+    """Return a revision as it will be once all servers have joined or left."""
+    return replace(revision, members=dict.fromkeys(revision.wanted, ""), leaving={})
+
+
+def _settings(before: Config, after: Config, wanted: Revision) -> list[str]:
+    """List the changes, except for those of leaving servers, which `_servers` describes."""
+    theirs = tuple(f"servers.{id}." for id in wanted.leaving)
+    return [change for change in changes(before, after) if not change.startswith(theirs)]
+
+
+def _servers(now: Revision, wanted: Revision) -> list[str]:
+    joining = [id for id in wanted.wanted if id not in now.members]
+    uninvited = [id for id in now.wanted if id not in now.members and id not in wanted.wanted]
+    return [
+        *(f"servers: {id} joins when it starts" for id in joining),
+        *(f"servers: {id} is no longer invited" for id in uninvited),
+        *(f"servers: {id} releases its data points, then leaves" for id in wanted.leaving),
+    ]

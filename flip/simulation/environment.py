@@ -1,0 +1,72 @@
+"""What the machines of one world have in common: time, a network, and who watches them."""
+
+from __future__ import annotations
+
+import random
+from collections import deque
+from collections.abc import Callable
+from functools import cache
+from typing import Generic, TypeVar
+
+from flip.membership.roster import State
+from flip.node import Node
+from flip.programs.call import HookCall
+from flip.simulation.clock import Agenda
+from flip.simulation.network import Network
+from flip.simulation.placement import Point
+from flip.simulation.reactor import VirtualReactor
+from flip.wire.eligibility import Standing
+from flip.wire.seal import Cipher
+
+M = TypeVar("M")  # the machines, which know their surroundings
+
+
+class Observers(Generic[M]):
+    """Per event, those that want to hear of it: see `flip.simulation.observer`."""
+
+    def __init__(self) -> None:
+        self.hook_started: list[Callable[[M, HookCall], None]] = []
+        self.hook_ended: list[Callable[[M, HookCall, bool], None]] = []
+        self.served_changed: list[Callable[[M, Point, bool], None]] = []
+        self.announced: list[Callable[[M, Point], None]] = []
+        self.lapsed: list[Callable[[M, Point], None]] = []
+        self.standing_changed: list[Callable[[M, str, Standing], None]] = []
+        self.link_changed: list[Callable[[M, str, bool], None]] = []
+        self.process_changed: list[Callable[[M], None]] = []
+        self.reconfigured: list[Callable[[M], None]] = []
+        self.refused: list[Callable[[M, str], None]] = []
+        self.fault: list[Callable[[str, bool], None]] = []
+        self.member_changed: list[Callable[[M, str, State, State], None]] = []
+        self.stepped: list[Callable[[float], None]] = []
+
+
+class Surroundings(Generic[M]):
+    """All that a machine knows of its world.
+
+    :param daemon: makes the node of one life of a machine's daemon.
+    :ivar schedule: lets something outside of the nodes happen after so many seconds.
+    :ivar strangers: by IP address, the MAC of somebody outside of the cluster who has it.
+    """
+
+    def __init__(self, seed: int, daemon: Callable[[M, VirtualReactor, int], Node]) -> None:
+        self.seed = seed
+        self.last_acquirer: dict[tuple[str, str], str] = {}  # by system and member
+        self.state_hooks_flaky_until = 0.0  # until then they are slow and fail at random
+        self.daemon = daemon
+        self.machines: dict[str, M] = {}
+        self.strangers: dict[str, str] = {}
+        self.observers: Observers[M] = Observers()
+        self.history: deque[str] = deque(maxlen=60)
+        self.agenda = Agenda()
+        self.schedule = self.agenda.after
+        self.network = Network(self.schedule, random.Random(f"{seed} network"))
+        self.ciphers = cache(Cipher)  # one per life of a node, not one per pair of nodes
+
+    @property
+    def now(self) -> float:
+        """Seconds since the world began."""
+        return self.agenda.now
+
+    def note(self, text: str) -> None:
+        """Keep what happened, for reports."""
+        self.history.append(f"{self.now:9.3f} {text}")

@@ -1,0 +1,71 @@
+"""Tests for `flip.allocation.default_owners`."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from hamcrest import assert_that, equal_to
+from hypothesis import given
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.allocation.default_owners import rehome
+from flip.allocation.preferences import Wishes, divide
+
+NAMES = [f"s{n}" for n in range(6)]
+DATA = [f"d{n}" for n in range(30)]
+
+
+def shares(homes: dict[str, str], servers: list[str]) -> list[int]:
+    found = Counter(homes.values())
+    return [found[server] for server in servers]
+
+
+class HomesTests(SynchronousTestCase):
+    """What moves when a file changes."""
+
+    def test_first(self) -> None:
+        """Without a map it is the deal."""
+        dealt = divide(DATA, NAMES, NAMES, Wishes())
+        expected = {datum: server for server, share in dealt.items() for datum in share}
+        assert_that(rehome(DATA, NAMES, Wishes(), {}), equal_to(expected))
+
+    def test_sixth_server(self) -> None:
+        """It takes its fair share, and nothing else moves."""
+        before = rehome(DATA, NAMES[:5], Wishes(), {})
+        after = rehome(DATA, NAMES, Wishes(), before)
+        moved = [datum for datum in DATA if before[datum] != after[datum]]
+        assert_that({after[datum] for datum in moved}, equal_to({"s5"}))
+        assert_that(len(moved), equal_to(5))
+
+    @given(
+        servers=st.lists(st.sampled_from(NAMES), min_size=1, unique=True),
+        others=st.lists(st.sampled_from(NAMES), min_size=1, unique=True),
+        data=st.lists(st.sampled_from(DATA), unique=True),
+        rest=st.lists(st.sampled_from(DATA), unique=True),
+        weights=st.lists(st.integers(1, 3), min_size=6, max_size=6),
+        prefer=st.dictionaries(st.sampled_from(DATA), st.sampled_from(NAMES), max_size=3),
+    )
+    def test_laws(
+        self,
+        servers: list[str],
+        others: list[str],
+        data: list[str],
+        rest: list[str],
+        weights: list[int],
+        prefer: dict[str, str],
+    ) -> None:
+        """Shares are those of the deal, wishes are kept, and no more moves than that takes."""
+        wishes = Wishes(dict(zip(NAMES, weights, strict=True)), prefer)
+        before = rehome(data, servers, wishes, {})
+        after = rehome(rest, others, wishes, before)
+        dealt = divide(rest, others, others, wishes)
+        assert_that(shares(after, others), equal_to([len(dealt[one]) for one in others]))
+        for datum, server in prefer.items():
+            if datum in after and server in others:
+                assert_that(after[datum], equal_to(server))
+        free = [one for one in rest if prefer.get(one) not in others]
+        kept = sum(before.get(datum) == after[datum] for datum in free)
+        had = Counter(before[datum] for datum in free if datum in before)
+        quota = Counter(after[datum] for datum in free)
+        assert_that(kept, equal_to(sum(min(had[one], quota[one]) for one in others)))

@@ -1,0 +1,120 @@
+"""Tests for the lookup of names, with threads that really hang."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable
+from queue import SimpleQueue
+from threading import Event
+from threading import enumerate as all_threads
+from typing import Any
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.internet.address import IPv4Address, IPv6Address
+from twisted.internet.interfaces import IAddress, IHostResolution, IResolutionReceiver
+from twisted.trial.unittest import SynchronousTestCase
+from zope.interface import implementer
+
+from flip.checks import resolver as module
+from flip.checks.resolver import Names
+
+V4 = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 0))
+V6 = (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("fe80::1", 0, 0, 2))
+
+
+@implementer(IResolutionReceiver)
+class Receiver:
+    """Who asked: what it was told."""
+
+    def __init__(self) -> None:
+        self.addresses: list[IAddress] = []
+        self.name = ""
+        self.complete = False
+
+    def resolutionBegan(self, resolution: IHostResolution) -> None:
+        self.name = resolution.name
+
+    def addressResolved(self, address: IAddress) -> None:
+        self.addresses.append(address)
+
+    def resolutionComplete(self) -> None:
+        self.complete = True
+
+
+class NamesTests(SynchronousTestCase):
+    """A resolver whose servers answer when the test says so."""
+
+    def setUp(self) -> None:
+        self.calls: SimpleQueue[tuple[Callable[..., None], Any]] = SimpleQueue()
+        self.asked: list[str] = []
+        self.answered = Event()
+        self.addCleanup(self.answered.set)
+        self.names = Names(self, self.getaddrinfo)
+
+    def callFromThread(self, call: Callable[..., None], *args: Any) -> None:
+        self.calls.put((call, args))
+
+    def getaddrinfo(self, name: str, port: int, **_: Any) -> list[Any]:
+        self.asked.append(name)
+        self.answered.wait()
+        if name != "db.example":
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return [V4, V6]
+
+    def ask(self, name: str = "db.example", **options: Any) -> Receiver:
+        receiver = Receiver()
+        self.names.resolveHostName(receiver, name, 5432, **options)
+        return receiver
+
+    def answer(self) -> None:
+        """The servers answer, and the reactor hears of it."""
+        self.answered.set()
+        call, args = self.calls.get(timeout=60)
+        call(*args)
+
+    def test_found(self) -> None:
+        """All addresses, with the port that was asked for."""
+        receiver = self.ask()
+        assert_that([receiver.name, receiver.complete], equal_to(["db.example", False]))
+        self.answer()
+        expected = [
+            IPv4Address("TCP", "192.0.2.1", 5432),
+            IPv6Address("TCP", "fe80::1", 5432, 0, 2),
+        ]
+        assert_that([receiver.addresses, receiver.complete], equal_to([expected, True]))
+
+    def test_one_family(self) -> None:
+        """Only the kinds of addresses that were asked for."""
+        receiver = self.ask(addressTypes=[IPv4Address])
+        self.answer()
+        assert_that(receiver.addresses, equal_to([IPv4Address("TCP", "192.0.2.1", 5432)]))
+
+    def test_unknown(self) -> None:
+        """A name that nobody knows has no addresses."""
+        receiver = self.ask("nobody.example")
+        self.answer()
+        assert_that([receiver.addresses, receiver.complete], equal_to([[], True]))
+
+    def test_hanging(self) -> None:
+        """Who asks again and again costs one thread, for which no process waits at its end."""
+        before = set(all_threads())
+        receivers = [self.ask() for _ in range(20)]
+        assert_that([one.daemon for one in set(all_threads()) - before], equal_to([True]))
+        self.answer()
+        assert_that([one.complete for one in receivers], equal_to(20 * [True]))
+        assert_that(self.asked, equal_to(["db.example"]))
+
+    def test_no_thread(self) -> None:
+        """Where none can be started nothing is found, and the next one may try again."""
+
+        class Thread:
+            def __init__(self, **_: Any) -> None: ...
+
+            def start(self) -> None:
+                raise RuntimeError("can't start new thread")
+
+        self.patch(module, "Thread", Thread)
+        for _ in range(2):
+            receiver = self.ask()
+            assert_that(receiver.complete, equal_to(True))
+            assert_that(receiver.addresses, empty())

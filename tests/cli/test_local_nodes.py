@@ -1,0 +1,101 @@
+"""Commands that name no node, on a host where some run."""
+
+from __future__ import annotations
+
+import os
+import socket
+from pathlib import Path
+from shutil import rmtree
+from tempfile import mkdtemp
+from typing import Any
+
+from hamcrest import assert_that, contains_string, equal_to
+
+import flip.control.client
+from flip.control.socket_discovery import VARIABLE
+from flip.errors import ControlUnavailable
+from tests.cli.case import CommandCase
+
+
+class RunningTests(CommandCase):
+    """`flip retry` asks whom it should."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.directory = Path(mkdtemp())  # short, as a socket's path must be
+        self.addCleanup(rmtree, self.directory)
+        os.environ[VARIABLE] = str(self.directory)
+        self.ids: dict[str, str] = {}
+        self.asked: list[str] = []
+        self.patch(flip.control.client, "request", self.answer)
+
+    def answer(self, path: Path, command: str, **_: Any) -> Any:
+        """What the node behind a socket says."""
+        if command != "status":
+            self.asked.append(path.name)
+            return None
+        if not self.ids[path.name]:
+            raise ControlUnavailable("No answer.")
+        return {"id": self.ids[path.name], "config": {"path": f"/etc/{path.name}.json"}}
+
+    def run_node(self, name: str, id: str) -> None:
+        """Have one listen."""
+        listening = socket.socket(socket.AF_UNIX)
+        self.addCleanup(listening.close)
+        listening.bind(str(self.directory / f"{name}.sock"))
+        listening.listen()
+        self.ids[f"{name}.sock"] = id
+
+    def test_one(self) -> None:
+        """The only one is meant."""
+        self.run_node("a", "web1")
+        assert_that(self.flip("retry"), equal_to(0))
+        assert_that(self.asked, equal_to(["a.sock"]))
+
+    def test_none(self) -> None:
+        """That there is none is said with what to do."""
+        assert_that(self.flip("retry"), equal_to(2))
+        assert_that(self.err.getvalue(), contains_string("No node runs here"))
+        assert_that(self.err.getvalue(), contains_string("-c FILE"))
+
+    def test_several(self) -> None:
+        """Of several one has to be named, as the list says."""
+        for name, id in (("a", "web1"), ("b", "web2"), ("c", "web2"), ("d", "")):
+            self.run_node(name, id)
+        assert_that(self.flip("retry"), equal_to(2))
+        said = self.err.getvalue()
+        assert_that(said, contains_string("Several nodes run here"))
+        assert_that(said, contains_string("  --id web1    (/etc/a.sock.json)"))
+        assert_that(said, contains_string(f"  --socket {self.directory}/c.sock    (/etc/c"))
+        assert_that(said, contains_string(f"  --socket {self.directory}/d.sock    (it does not"))
+        assert_that(self.flip("retry", "--id", "web1"), equal_to(0))
+        os.environ["FLIP_ID"] = "web1"
+        assert_that(self.flip("retry"), equal_to(0))
+        assert_that(self.asked, equal_to(["a.sock", "a.sock"]))
+
+    def test_another(self) -> None:
+        """Who is named and does not run here is not taken for the one that does."""
+        self.run_node("a", "web1")
+        assert_that(self.flip("retry", "--id", "web9"), equal_to(2))
+        assert_that(self.err.getvalue(), contains_string("web9 does not run here"))
+        assert_that(self.asked, equal_to([]))
+
+    def test_killed(self) -> None:
+        """The one that is meant was killed: it is asked, which tells so, and no other."""
+        self.run_node("web2", "web2")
+        with socket.socket(socket.AF_UNIX) as dead:
+            dead.bind(str(self.directory / "web1.sock"))
+        self.ids["web1.sock"] = ""
+        self.flip("retry", "--id", "web1")
+        self.flip("retry")
+        assert_that(self.asked, equal_to(["web1.sock", "web2.sock"]))
+
+    def test_file(self) -> None:
+        """With a file that does not say which server this is, the one that runs here is meant."""
+        self.description["control"] = "/nowhere/{id}"
+        del self.description["id"]
+        first, *_ = self.description["servers"]
+        self.run_node("a", first)
+        self.run_node("b", "of another cluster")
+        assert_that(self.flip("retry", "-c", self.write()), equal_to(0))
+        assert_that(self.asked, equal_to([first]))

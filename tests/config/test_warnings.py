@@ -1,0 +1,583 @@
+"""Tests for `flip.config.warnings`: what is told, and does not keep a node from starting."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+from hamcrest import (
+    assert_that,
+    contains_inanyorder,
+    contains_string,
+    empty,
+    equal_to,
+    greater_than,
+    has_length,
+    none,
+    starts_with,
+)
+from hypothesis import given
+from hypothesis import strategies as st
+
+import flip
+from flip.config import loading
+from flip.config.insecure_keys import everybody_knows
+from tests.config.case import ConfigurationCase
+from tests.matchers import is_not
+
+
+class MemoryTests(ConfigurationCase):
+    """A state directory that does not outlive a restart of the host."""
+
+    def test_memory(self) -> None:
+        """The innermost file system counts."""
+        mounts = Path(self.mktemp())
+        mounts.write_text("/dev/vda / ext4 rw 0 0\ntmpfs /run/here tmpfs rw 0 0\n")
+        self.patch(loading, "MOUNTS", str(mounts))
+        self.description["state_dir"] = "/run/here/flip"
+        (warning,) = self.warnings()
+        assert_that(warning, starts_with("state_dir: /run/here/flip is in memory"))
+        self.description["state_dir"] = "/run/hereafter"
+        assert_that(self.warnings(), empty())
+
+
+class LeaseTests(ConfigurationCase):
+    """Lifetimes that end before the kernel has renewed all of them."""
+
+    def provide(self, count: int, lease: int) -> list[str]:
+        """What is told of so many addresses with a `kernel_lease`."""
+        system = self.systems["ip"]
+        system |= {"provider": "address", "config": {"interface": "lo", "kernel_lease": lease}}
+        system["data"] = [f"10.0.{n // 256}.{n % 256}" for n in range(count)]
+        for hook in ("alive", "down"):
+            system.pop(hook, None)
+        return [one for one in self.warnings() if "renew" in one]
+
+    def test_few(self) -> None:
+        """A thousand are no matter."""
+        assert_that(self.provide(1000, 3000), empty())
+
+    def test_many(self) -> None:
+        """Of ten thousand the last ones would end again and again."""
+        (warning,) = self.provide(10_000, 3000)
+        assert_that(warning, starts_with("cluster.system.ip.config.kernel_lease: to renew 10000"))
+        assert_that(warning, contains_string("take 15000 or more"))
+        assert_that(self.provide(10_000, 15_000), empty())
+
+    def share(self, promotes: int, **settings: object) -> str:
+        """What is said of ten thousand with one lifetime."""
+        self.provide(10_000, 3000)
+        system = self.systems["ip"]
+        system.update(settings)
+        system["config"].update(shared_lease=True, kernel_lease=not settings and 3000)
+        everywhere = Path(self.mktemp(), "all")
+        everywhere.mkdir(parents=True)
+        (everywhere / "promote_secondaries").write_text(f"{promotes}\n")
+        self.patch(loading, "INTERFACES", everywhere.parent)
+        return " ".join(one for one in self.warnings() if "lease: " in one)
+
+    def test_shared(self) -> None:
+        """With one lifetime they are no matter, where this host lets them have that."""
+        assert_that(self.share(0), equal_to(""))
+        assert_that(self.share(1), contains_string("net/ipv4/conf/all/promote_secondaries=0"))
+
+    def test_removal(self) -> None:
+        """Exclusive ones have to be gone, all of them, when their grants end."""
+        assert_that(self.share(0, exclusive=True), contains_string("take 10000 or more"))
+
+
+class QuorumTests(ConfigurationCase):
+    """Quorums with which the cluster does not do what it is for."""
+
+    def test_good(self) -> None:
+        """A majority of three is what there should be."""
+        assert_that(self.warnings(), empty())
+
+    def test_two_servers(self) -> None:
+        """Two servers can never outvote one another: they need a third voice."""
+        del self.servers["flip2"]
+        expected = (
+            "quorum: 2 of 2 can never be reached when one server is down, so nothing would be taken"
+            " over: add an arbiter, a third server without systems, or a witness that both can ping"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+        self.description["witness"] = {"ping": ["10.0.0.254"]}
+        assert_that(self.warnings(), empty())
+
+    def test_witness_of_more(self) -> None:
+        """More than two do better without one: both sides of a cut could win."""
+        self.description["witness"] = {"ping": ["10.0.0.254"]}
+        expected = (
+            "witness: with it {} are enough: if the cluster is cut in two, and both sides reach it,"
+            " both take everything over (split brain); {}"
+        )
+        odd = expected.format("1 of 3", "remove it: an odd number needs none")
+        assert_that(self.warnings(), equal_to([odd]))
+        self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
+        self.description["quorum"] = 3
+        cure = "an arbiter, one more server without systems, does better"
+        assert_that(self.warnings(), equal_to([expected.format("2 of 4", cure)]))
+        self.description["quorum"] = 4
+        assert_that(self.warnings(), empty())
+
+    def test_witness_of_one(self) -> None:
+        """A server alone needs no witness."""
+        self.description |= {"servers": {"flip": self.servers["flip"]}, "quorum": 1}
+        self.description["witness"] = {"ping": ["10.0.0.254"]}
+        expected = "witness: a single server agrees with itself: it needs no witness"
+        assert_that(expected in self.warnings(), equal_to(True))
+
+    def test_all_servers(self) -> None:
+        """Nor can more, when all of them must agree."""
+        self.description["quorum"] = 3
+        expected = (
+            "quorum: 3 of 3 can never be reached when one server is down, so nothing would be taken"
+            " over: lower the quorum to 2, a majority"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+
+    def test_split_brain(self) -> None:
+        """Half of the servers are no majority."""
+        self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
+        expected = (
+            "quorum: 2 of 4 is no majority: the two halves of a partition would both take"
+            " everything over (split brain); use 3"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+        self.description["quorum"] = 1
+        assert_that(self.warnings(), equal_to([expected.replace("2 of 4", "1 of 4")]))
+        del self.description["quorum"]
+        assert_that(self.warnings(), empty())
+
+    def test_one_server(self) -> None:
+        """A server alone needs no advice about quorums."""
+        self.description["servers"] = {"flip": self.servers["flip"]}
+        self.description["quorum"] = 1
+        expected = "servers: there is one server only: when it is down, so is everything"
+        assert_that(self.warnings(), equal_to([expected]))
+
+
+class KeyTests(ConfigurationCase):
+    """Keys that others know or can find out."""
+
+    short = "a short key can be guessed: take one of 16 characters or more, best from flip keygen"
+
+    def test_short(self) -> None:
+        """A word can be guessed."""
+        self.description["key"] = "walrus"
+        assert_that(self.warnings(), equal_to([f"key: {self.short}"]))
+        self.description["key"] = "fifteen letters"
+        assert_that(self.warnings(), equal_to([f"key: {self.short}"]))
+        self.description["key"] = "sixteen letters!"
+        assert_that(self.warnings(), empty())
+
+    def test_short_one_of_several(self) -> None:
+        """Each of several keys opens packets."""
+        self.description["key"] = ["one that is long", "walrus", "another long one", "word"]
+        expected = [f"key[1]: {self.short}", f"key[3]: {self.short}"]
+        assert_that(self.warnings(), equal_to(expected))
+
+    def test_random(self) -> None:
+        """What flip keygen prints is good."""
+        self.description["key"] = base64.b64encode(bytes(range(32))).decode()
+        assert_that(self.warnings(), empty())
+
+    def test_readable(self) -> None:
+        """A key that every user can read is no secret."""
+        self.mode = 0o644
+        expected = f"key: every user of this host can read it: chmod o-r {self.path.absolute()}"
+        assert_that(self.warnings(), equal_to([expected]))
+        self.mode = 0o640
+        assert_that(self.warnings(), empty())
+
+    def test_one_warning(self) -> None:
+        """One that can be guessed is none in the first place."""
+        self.mode = 0o644
+        self.description["key"] = "walrus"
+        assert_that(self.warnings(), equal_to([f"key: {self.short}"]))
+
+    def known(self, key: str) -> str | None:
+        """Why everybody knows a key."""
+        self.description["key"] = key
+        for warning in self.warnings():
+            assert_that(warning, is_not(contains_string(key)))
+            if "everybody knows" in warning:
+                return warning.split(": ")[2].partition(";")[0]
+        return None
+
+    def test_published(self) -> None:
+        """Every key that flip's own pages and samples show."""
+        root = Path(flip.__file__).parent.parent
+        pages = [root / "README.md", *root.glob("docs/*.md"), *root.glob("etc/*.json")]
+        keys = {key for page in pages for key in re.findall(r'"key": "([^"]+)"', page.read_text())}
+        assert_that(len(keys), greater_than(3))
+        for key in keys:
+            assert_that(self.known(key), equal_to("it stands in flip's documents"), key)
+
+    def test_not_filled_in(self) -> None:
+        """What a template, a shell or a person was to replace."""
+        for key in (
+            "${FLIP_CLUSTER_KEY}",
+            "$FLIP_KEY",
+            "{{ vault_flip_key }}",
+            "<YOUR KEY HERE>",
+            "%FLIP_KEY%",
+            "XXXXXXXXXXXXXXXXXXXX",
+        ):
+            assert_that(self.known(key), is_not(none()), key)
+        for key in ("changeme", "CHANGE_ME_PLEASE", "your-secret-key-here", "Replace this key!"):
+            assert_that(self.known(key), equal_to("it says what is to stand there"), key)
+        for key in ("A" * 43 + "=", "0000000000000000"):
+            assert_that(self.known(key), equal_to("it repeats a few characters"), key)
+        for key in ("/etc/flip/cluster.key", "file:///run/secrets/flip"):
+            assert_that(self.known(key), equal_to("it is a path, and flip reads no file for it"))
+
+    @given(st.binary(min_size=32, max_size=32).filter(lambda key: len(set(key)) > 20))
+    def test_generated(self, key: bytes) -> None:
+        """Of what flip keygen prints nobody is warned."""
+        for each in (key, b"\xff" + key[1:]):  # that looks like a path
+            assert_that(everybody_knows(base64.b64encode(each).decode()), none())
+
+    def test_passphrases(self) -> None:
+        """Nor of words that say nothing about keys."""
+        for key in (
+            "change the insert of a cupboard",
+            "my cat's name is Walrus",
+            "a$b<c>d{e}f%g%h",
+        ):
+            assert_that(self.known(key), none(), key)
+
+
+class InterfaceTests(ConfigurationCase):
+    """`config.interface` of the systems that this server lists."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(socket, "if_nameindex", lambda: [(1, "lo"), (2, "eth0")])
+
+    def test_lacking(self) -> None:
+        """An interface that this host does not have, from wherever the config has it."""
+        expected = 'this host has no interface "lo0"; it has lo, eth0'
+        place = "cluster.system.ip.config.interface"
+        self.description["cluster"]["config"]["interface"] = "lo0"
+        assert_that(self.warnings(), equal_to([f"{place}: {expected}"]))
+        self.systems["ip"]["config"]["interface"] = "eth0"
+        assert_that(self.warnings(), empty())
+
+    def test_of_routes(self) -> None:
+        """So is the interface of a route, if its addresses are not on it."""
+        del self.systems["ip"]["alive"], self.systems["ip"]["down"]
+        routes = ["default", "10.0.0.0/8 dev eth1", "10.0.0.0/8 dev lo"]
+        self.systems["ip"] |= {
+            "provider": "address",
+            "config": {"interface": "eth0", "routes": routes},
+        }
+        expected = 'this host has no interface "eth1"; it has lo, eth0'
+        assert_that(self.warnings(), equal_to([f"cluster.system.ip.config.routes[1]: {expected}"]))
+
+    def test_not_ours(self) -> None:
+        """What other servers need is checked there."""
+        self.systems["ip"]["config"]["interface"] = "lo0"
+        self.description["id"] = "flip2"
+        assert_that(self.warnings(), empty())
+
+    def test_no_name(self) -> None:
+        """Other hooks may mean something else by the word."""
+        self.systems["ip"]["config"]["interface"] = {"name": "lo0"}
+        assert_that(self.warnings(), empty())
+
+
+class ReachTests(ConfigurationCase):
+    """Servers that cannot reach each other, or have nobody to take over."""
+
+    def test_loopback(self) -> None:
+        """An address of the host itself among others."""
+        self.servers["flip1"]["ip"] = self.servers["flip2"]["ip"] = "10.0.0.1"
+        expected = (
+            "servers.flip.ip: 127.0.0.1 is this host itself: servers elsewhere cannot reach it"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+
+    def test_lone_holder(self) -> None:
+        """A system on one server does not fail over, unless it is meant for every one."""
+        del self.servers["flip1"]["systems"]
+        expected = "cluster.system.ip: only flip lists it: nobody takes over when that is down"
+        assert_that(self.warnings(), equal_to([expected]))
+        self.systems["ip"]["type"] = "replicate"
+        assert_that(self.warnings(), empty())
+
+    def test_no_system(self) -> None:
+        """A cluster may hold nothing yet."""
+        self.systems.clear()
+        self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = []
+        expected = "cluster.system: there is no system: this cluster holds nothing"
+        assert_that(self.warnings(), equal_to([expected]))
+
+
+class DataTests(ConfigurationCase):
+    """Data points that are probably not meant so."""
+
+    place = "cluster.system.ip.data"
+
+    def test_blanks(self) -> None:
+        """Blanks around a text are hard to see."""
+        self.systems["ip"]["data"] = ["", " a", "b\n", "c d"]
+        doubtful = "is empty, or begins or ends with a blank"
+        expected = [
+            f"{self.place}[{at}]: {text} {doubtful}"
+            for at, text in enumerate(('""', '" a"', '"b\\n"'))
+        ]
+        assert_that(self.warnings(), equal_to(expected))
+
+    def test_own_address(self) -> None:
+        """A server that lets go of its own address is gone."""
+        self.servers["flip1"]["ip"] = "127.0.0.9"
+        self.systems["ip"]["data"] = ["127.0.0.9/8", "127.0.0.90", "::ffff:127.0.0.9"]
+        expected = (
+            f"{self.place}[0]: 127.0.0.9/8 is servers.flip1.ip too: another server that gets it no"
+            " longer reaches that one, and the cluster falls apart; take another address"
+        )
+        assert_that(self.warnings()[0], equal_to(expected))
+        assert_that(
+            self.warnings()[1], starts_with(f"{self.place}[2]: ::ffff:127.0.0.9 is servers")
+        )
+
+    def test_same_address(self) -> None:
+        """The same address twice in a system, in whatever way it is written."""
+        for first, second in (
+            ("192.0.2.10", "192.0.2.10/24"),
+            ("192.0.2.10/25", "192.0.2.10/255.255.255.0"),
+            ("2001:db8::10", "2001:DB8:0::10"),
+            ("2001:db8::c000:20a", "2001:db8::192.0.2.10"),
+            ("192.0.2.10", "::ffff:192.0.2.10"),
+        ):
+            expected = (
+                f"{self.place}[1]: {second} is the same address as {first} in {self.place}[0]: two"
+                " servers could have it; keep one"
+            )
+            self.systems["ip"]["data"] = [first, second]
+            assert_that(self.warnings(), equal_to([expected]))
+            self.systems["ip"]["data"] = [["a", first], {"id": "b", "members": [second]}]
+            assert_that(self.warnings(), equal_to([expected]))
+
+    def test_one_per_link(self) -> None:
+        """An address that is valid on one link may be on another one, too."""
+        other = {"id": "b", "members": ["fe80::1/64"], "config": {"interface": "lo"}}
+        self.systems["ip"]["data"] = ["fe80::1", other]
+        assert_that(self.warnings(), empty())
+        del other["config"]
+        assert_that(self.warnings(), has_length(1))
+
+    def test_never_meant(self) -> None:
+        """Addresses that no single host can have."""
+        self.servers["flip1"]["ip"] = self.servers["flip2"]["ip"] = "10.0.0.1"
+        for text, reason in (
+            ("192.0.2.0/24", "is a network (of 24 bits), not the address of a host in it"),
+            ("2001:db8::/64", "is a network (of 64 bits), not the address of a host in it"),
+            ("192.0.2.255/24", "is the broadcast address of its network (of 24 bits)"),
+            ("255.255.255.255", "is a broadcast address, of all hosts"),
+            ("224.0.0.18", "is a multicast address, of many hosts"),
+            ("ff02::1", "is a multicast address, of many hosts"),
+            ("0.0.0.0", "stands for every address"),
+            ("::", "stands for every address"),
+            ("127.0.0.5", "is a loopback address, which no other host reaches"),
+            ("::1", "is a loopback address, which no other host reaches"),
+            ("192.0.2.300", "looks like an address, and is none"),
+            ("192.0.2.1-192.0.2.9", "looks like an address, and is none"),
+            ("${VIP}", 'nothing has filled in "${VIP}"'),
+            ("XXX.XXX.XXX.XXX", 'nothing has filled in "XXX.XXX.XXX.XXX"'),
+        ):
+            self.systems["ip"]["data"] = [text]
+            told = [warning for warning in self.warnings() if warning.startswith(self.place)]
+            assert_that(len(told), equal_to(1), text)
+            assert_that(told[0], contains_string(reason))
+
+    def test_meant(self) -> None:
+        """Those that look like it, and are what they are."""
+        data = ["192.0.2.0", "192.0.2.4/31", "192.0.2.1/24", "2001:db8::/127", "1.2.3", "job-17"]
+        self.systems["ip"]["data"] = [*data, "größe", "C:\\{x}", "a b"]
+        assert_that(self.warnings(), empty())
+
+    def test_prefix_of_provider(self) -> None:
+        """The provider's prefix makes an address one of a network, too."""
+        self.systems["ip"] |= {"provider": "address", "data": ["192.0.2.0", "192.0.2.1"]}
+        self.systems["ip"]["config"] = {"interface": "lo", "prefix": 24}
+        del self.systems["ip"]["alive"], self.systems["ip"]["down"]
+        assert_that(self.warnings(), has_length(1))
+
+    def test_look_alike(self) -> None:
+        """Names that nobody can tell apart."""
+        composed, apart = "gr\u00f6\u00dfe", "gro\u0308\u00dfe"
+        self.systems["ip"]["data"] = [composed, apart]
+        expected = "looks the same as {}, and is another one: "
+        expected += '"gro\\u0308\\u00dfe", not "gr\\u00f6\\u00dfe"'
+        told = f"{self.place}[1]: {expected.format(self.place + '[0]')}"
+        assert_that(self.warnings(), equal_to([told]))
+        self.systems["ip"]["data"] = []
+        for name in (composed, apart):
+            self.systems[name] = self.systems["ip"]
+            self.servers["flip"]["systems"].append(name)
+            self.servers["flip1"]["systems"].append(name)
+        assert_that(self.warnings(), has_length(1))
+
+    def test_asked(self) -> None:
+        """A check, or a witness, that asks whoever has a data point."""
+        self.systems["ip"]["data"] = ["192.0.2.10/24", "192.0.2.11"]
+        self.systems["ip"]["check"] = {"http": "http://192.0.2.10:80/"}
+        self.description["witness"] = {"ping": ["192.0.2.11"]}
+        self.description["quorum"] = 3
+        expected = [
+            "cluster.system.ip.check.http: 192.0.2.10 is in the data of ip: whoever has it answers,"
+            " not this server; check an address that it always has",
+            "witness.ping: 192.0.2.11 is in the data of ip: whoever has it always reaches it",
+        ]
+        assert_that(self.warnings(), equal_to(expected))
+
+    def test_two_systems(self) -> None:
+        """The same address in two systems, in whatever way it is written."""
+        self.systems["ip"]["data"] = ["fd00::1", "a", "10.0.0.1"]
+        self.systems["more"] = self.systems["ip"] | {"data": ["a", "fd00:0::1/64"]}
+        self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = ["ip", "more"]
+        expected = (
+            "cluster.system.more.data[1]: fd00:0::1/64 is in cluster.system.ip too: two servers"
+            " could have the same address"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+
+
+class ResultTests(ConfigurationCase):
+    """What can never be as it says."""
+
+    def test_status(self) -> None:
+        """No answer ends with a status of 1xx."""
+        self.systems["ip"]["check"] = {"http": "http://127.0.0.1/", "expect": 101}
+        expected = (
+            "cluster.system.ip.check.expect: no GET ends with the status 101, so this check always"
+            " fails; 200 says that all is well"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+        self.systems["ip"]["check"]["expect"] = 304
+        assert_that(self.warnings(), has_length(1))
+
+    def test_seconds(self) -> None:
+        """Who thinks of seconds gives a hook no time at all."""
+        self.systems["ip"]["hook_timeout"] = 30
+        expected = "30 ms are over before most hooks have begun: raise that"
+        assert_that(self.warnings(), equal_to([f"cluster.system.ip.hook_timeout: {expected}"]))
+
+    def test_hanging(self) -> None:
+        """A connection alone says nothing of who is to answer it."""
+        self.systems["ip"]["check"] = {"tcp": "127.0.0.1:5432"}
+        expected = (
+            "cluster.system.ip.check.tcp: a service that hangs passes, since the kernel accepts"
+            ' connections for it: add "expect": "" (any answer will do) or what it says, or ask it'
+            " by http"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+        for said in ({"expect": ""}, {"expect": "220"}, {"send": "PING\r\n"}, {"send": "\0"}):
+            self.systems["ip"]["check"] = {"tcp": "127.0.0.1:5432"} | said
+            assert_that(self.warnings(), empty())
+
+    def test_half_a_line(self) -> None:
+        """Who waits for the end of a line never answers."""
+        self.systems["ip"]["check"] = {"tcp": "127.0.0.1:6379", "send": "PING"}
+        expected = r"most services answer only when a line has ended: does it lack \r\n?"
+        assert_that(self.warnings(), equal_to([f"cluster.system.ip.check.send: {expected}"]))
+
+    def test_paths(self) -> None:
+        """Variables of a shell or of systemd are not replaced."""
+        for path, what in (
+            ("$HOME/flip", "$HOME"),
+            ("/srv/a$NAME/x", "a$NAME"),
+            ("~op/flip", "~op"),
+            ("/run/flip/%i", "%i"),
+        ):
+            self.description["state_dir"] = path
+            (warning,) = self.warnings()
+            expected = f'state_dir: "{what}" is taken as it stands; write the whole path'
+            assert_that(warning, starts_with(expected))
+        for path in ("~/flip", "/srv/{id}/a$", "100%/~a~/b~"):
+            self.description["state_dir"] = path
+            told = [warning for warning in self.warnings() if "~a~" not in warning]
+            assert_that(told, empty())
+        self.systems["ip"] |= {"alive": "~/up", "down": "$HOME/down", "check": {"run": "a/b"}}
+        places = [warning.partition(":")[0] for warning in self.warnings() if "stands" in warning]
+        expected = ["state_dir", "cluster.system.ip.alive", "cluster.system.ip.down"]
+        assert_that(places, equal_to(expected))
+
+
+class LocaleTests(ConfigurationCase):
+    """A process whose locale is not UTF-8."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.systems["ip"]["data"] = ["a", "größe"]
+
+    def test_other_bytes(self) -> None:
+        """Its hooks get other bytes than those of the other servers."""
+        assert_that(self.warnings(), empty())
+        self.patch(sys, "getfilesystemencoding", lambda: "iso8859-1")
+        expected = (
+            'cluster.system.ip.data[1]: hooks get "größe" in iso8859-1 from this process, in'
+            " UTF-8 from others: set LC_ALL=C.UTF-8, or PYTHONUTF8=1"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+
+    def test_no_name(self) -> None:
+        """ASCII has no name for some directories."""
+        self.description["id"] = "köln"
+        self.servers["köln"] = self.servers.pop("flip")
+        self.path.write_text(json.dumps(self.description))
+        environ = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}
+        environ |= {"PYTHONPATH": str(Path(flip.__file__).parent.parent), "HOME": "/home/op"}
+        code = "import sys; from flip.config import load; load(sys.argv[1])"
+        command = [sys.executable, "-c", code, str(self.path)]
+        told = subprocess.run(command, env=environ, capture_output=True, text=True).stderr
+        assert_that(told, contains_string("state_dir: "))
+        assert_that(told, contains_string("cannot be written in ascii"))
+
+
+class SizeTests(ConfigurationCase):
+    """Numbers that are allowed, and too small."""
+
+    def test_timeout(self) -> None:
+        """Six pings in a few milliseconds fail for no reason."""
+        self.description["ping_timeout"] = 30
+        expected = (
+            "ping_timeout: each of the six pings of a probe has 5.0 ms: a busy host is easily late"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+        self.description["ping_timeout"] = 60
+        assert_that(self.warnings(), empty())
+
+    def test_packet(self) -> None:
+        """A member's record has to fit a packet, with the names of all that it gave up."""
+        names = [f"system{n:02}" for n in range(50)]
+        for name in names:
+            self.systems[name] = self.systems["ip"] | {"data": []}
+        self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = ["ip", *names]
+        assert_that(self.warnings(), empty())
+        self.description["max_packet"] = 600
+        expected = (
+            "max_packet: the names of a server's systems need up to 729 bytes of a packet; set it"
+            " so high, or news of failed hooks comes late"
+        )
+        assert_that(self.warnings(), equal_to([expected]))
+
+    def test_many(self) -> None:
+        """A log is no place for a thousand times the same."""
+        self.systems["ip"]["data"] = [f" {number}" for number in range(1000)]
+        told = self.warnings()
+        assert_that(told, has_length(51))
+        assert_that(told[-1], equal_to("cluster.system.ip.data: 950 more like these"))
+
+    def test_several(self) -> None:
+        """Warnings come together, too."""
+        self.description |= {"ping_timeout": 30, "key": "secret", "quorum": 1}
+        places = [warning.partition(":")[0] for warning in self.warnings()]
+        assert_that(places, contains_inanyorder("ping_timeout", "key", "quorum"))

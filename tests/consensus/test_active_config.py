@@ -1,0 +1,115 @@
+"""Tests for `flip.consensus.active_config`: what a node goes by, on a host with a file and a disk."""
+
+from __future__ import annotations
+
+import copy
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from hamcrest import assert_that, calling, equal_to, raises
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.consensus.acceptor_store import AGREEMENT, LedgerPage, serialized
+from flip.consensus.active_config import read, start
+from flip.consensus.revision import Revision, encode, first, shared
+from flip.errors import ConfigError
+from tests.cluster.case import system
+
+
+class LoadedTests(SynchronousTestCase):
+    """The server flip1 of the story."""
+
+    def setUp(self) -> None:
+        self.directory = Path(self.mktemp()).resolve()
+        self.directory.mkdir()
+        self.path = self.directory / "flip.json"
+        self.description = system(alive="/bin/true", down="/bin/true")
+        self.description |= {"key": "a" * 43 + "=", "state_dir": str(self.directory)}
+
+    def write(self, **changes: Any) -> None:
+        self.path.write_text(json.dumps(self.description | changes))
+
+    def agree(self, revision: Revision) -> None:
+        """The disk has a revision."""
+        page = LedgerPage("disk", revision.number, encode(revision))
+        (self.directory / AGREEMENT).write_bytes(msgspec.json.encode(page))
+
+    def test_start(self) -> None:
+        """A start goes by what was agreed on, whatever the file says by now."""
+        self.write(config_version=9)
+        self.agree(first(shared(self.description | {"ping_timeout": 900}), {"flip1": "disk"}))
+        loaded, _ = start(str(self.path), "flip1", str)
+        assert_that(loaded.config.ping_timeout, equal_to(0.9))
+
+    def test_damaged(self) -> None:
+        """What a disk has lost nobody can promise again: an operator has to move it away."""
+        self.write()
+        (self.directory / AGREEMENT).write_text("{")
+        refused = raises(ConfigError, "agreement.json cannot be read .*Move it away")
+        assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
+
+    def test_changed_byte(self):
+        """Damage that leaves valid JSON is found: by the checksum, or in older files the digest."""
+        self.write()
+        revision = first(shared(self.description), {"flip1": "disk"})
+        page = LedgerPage("disk", 1, encode(revision))
+        altered = msgspec.structs.replace(page, document=page.document.replace(b"0.2", b"0.7"))
+        for content in (
+            serialized(page).replace(b':"disk"', b':"dusk"'),
+            msgspec.json.encode(altered),
+        ):
+            (self.directory / AGREEMENT).write_bytes(content)
+            refused = raises(ConfigError, "agreement.json cannot be read .*does not match")
+            assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
+
+    def test_intact(self):
+        """Unusual JSON values survive the verification."""
+        odd = {"big": 10**30, "float": 1e-7, "zero": -0.0, "text": "\u2028\U0001f600", "whole": 2.0}
+        self.description["cluster"]["config"] = odd
+        self.write()
+        page = LedgerPage("disk", 1, encode(first(shared(self.description), {"flip1": "disk"})))
+        (self.directory / AGREEMENT).write_bytes(serialized(page))
+        assert_that(start(str(self.path), "flip1", str)[1], equal_to(page))
+
+    def test_stale_file(self):
+        """Cluster-wide settings in the file cannot prevent a start, but node-local ones can."""
+        self.agree(first(shared(self.description), {"flip1": "disk"}))
+        gone = system(alive="/no/such/hook", down="/bin/true")["cluster"]
+        for stale in ({"cluster": gone}, {"quorum": 9}, {"servers": {}}, {"key_file": "/nowhere"}):
+            self.write(**stale)
+            config = start(str(self.path), "flip1", str)[0].config
+            assert_that((config.revision, config.systems["ip"].alive), equal_to((1, "/bin/true")))
+        self.write(log_level="loud")
+        refused = raises(ConfigError, "log_level")
+        assert_that(calling(start).with_args(str(self.path), "flip1", str), refused)
+
+    def test_taken_out(self):
+        """A removed node starts without systems, so that it can learn that it is wanted again."""
+        self.write()
+        servers = {id: one for id, one in self.description["servers"].items() if id != "flip1"}
+        self.agree(first(shared(self.description | {"servers": servers}), {"flip": "disk"}))
+        config = start(str(self.path), "flip1", str)[0].config
+        assert_that((config.joining, config.systems), equal_to((True, {})))
+
+    def addresses(self, agreed: Sequence[str], written: Sequence[str]) -> list[str]:
+        """Where the servers are for flip1, by what all have agreed on and by its file."""
+        versions = []
+        for ips in (agreed, written):
+            servers = copy.deepcopy(self.description["servers"])
+            for server, ip in zip(servers.values(), ips, strict=True):
+                server["ip"] = ip
+            versions.append(self.description | {"servers": servers})
+        self.write(servers=versions[1]["servers"])
+        revision = first(shared(versions[0]), dict.fromkeys(versions[0]["servers"], ""))
+        config = read(str(self.path), "flip1", revision).config
+        return [config.servers[id].ip for id in self.description["servers"]]
+
+    def test_moved(self) -> None:
+        """A host that has not the address any more that all agree on goes by its file's."""
+        old = ["198.51.100.1", "198.51.100.2", "198.51.100.3"]
+        new = ["198.51.100.7", "127.0.0.1", "198.51.100.9"]
+        assert_that(self.addresses(old, new), equal_to(new))
+        assert_that(self.addresses(new, old), equal_to(new))

@@ -1,0 +1,128 @@
+"""Tests for `flip.consensus.history`: what a server remembers of earlier revisions."""
+
+from __future__ import annotations
+
+import copy
+import stat
+from pathlib import Path
+from typing import Any
+
+from hamcrest import assert_that, contains_string, equal_to, has_entries, has_length
+from twisted.internet.defer import Deferred, execute
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.consensus import history
+from flip.consensus.history import MOST, History
+from flip.consensus.revision import Revision, encode
+from flip.errors import NoSuchRevision
+
+FILE = {
+    "key": ["secret one"],
+    "servers": {"a": {"ip": "10.0.0.1", "port": 2200, "systems": ["ip"]}},
+    "cluster": {"system": {"ip": {"type": "shard", "data": ["x", ["y", "z"]], "config": {}}}},
+}
+
+
+class HistoryTests(SynchronousTestCase):
+    """A directory that is not there at first."""
+
+    def setUp(self) -> None:
+        self.directory = Path(self.mktemp())
+        self.history = History(self.directory, execute)
+        self.file: Any = copy.deepcopy(FILE)
+
+    def keep(self, number: int, **members: str) -> None:
+        self.history.keep(number, encode(Revision(number, self.file, members or {"a": "disk"})))
+
+    def numbers(self) -> list[int]:
+        told = self.successResultOf(self.history.answer({}))
+        return [one["number"] for one in told]
+
+    def test_changes(self) -> None:
+        """Each has what it changed, without secrets."""
+        self.keep(1)
+        self.file["key"] = ["secret two"]
+        self.file["gossip_interval"] = 500
+        self.file["servers"]["b"] = {"ip": "10.0.0.2", "port": 2200}
+        system = self.file["cluster"]["system"]["ip"]
+        system["data"] = ["v", "x"]
+        system["config"] = {"password": "secret three"}
+        self.keep(2)
+        self.keep(3, a="disk", b="disk")
+        self.keep(5, b="another")
+        told = self.successResultOf(self.history.answer({}))
+        assert_that(
+            [one["changes"] for one in told],
+            equal_to(
+                [
+                    ["the first that this server knows"],
+                    [
+                        "cluster.system.ip.config.password: added",
+                        "cluster.system.ip.data: v added",
+                        "cluster.system.ip.data: y removed",
+                        "gossip_interval: added",
+                        "key: changed",
+                        "servers.b: added",
+                    ],
+                    ["b came in"],
+                    ["b came in", "a left"],
+                ]
+            ),
+        )
+
+    def test_share(self) -> None:
+        """A revision that only gives a newcomer its share says so."""
+        members = {"a": "disk", "b": "disk"}
+        for number, newcomers in ((1, ("b",)), (2, ())):
+            revision = Revision(number, self.file, members, newcomers=newcomers)
+            self.history.keep(number, encode(revision))
+        told = self.successResultOf(self.history.answer({}))
+        assert_that(told[1]["changes"], equal_to(["b got its share of the data"]))
+
+    def test_file(self) -> None:
+        """One can be had again, and only its owner can read it; of others it says which it has."""
+        self.keep(7)
+        answer = self.successResultOf(self.history.answer({"number": 7}))
+        assert_that(answer, has_entries(file=FILE))
+        assert_that(stat.S_IMODE((self.directory / "7.json").stat().st_mode), equal_to(0o600))
+        refusal = self.failureResultOf(self.history.answer({"number": 8}), NoSuchRevision)
+        assert_that(str(refusal.value), contains_string("It has 7, not 8;"))
+
+    def test_room(self) -> None:
+        """The last ones stay, so many and so large as there is room, but the last one always."""
+        for number in range(1, MOST + 3):
+            self.keep(number)
+        assert_that(self.numbers(), equal_to([*range(3, MOST + 3)]))
+        self.patch(history, "ROOM", 2.5 * (self.directory / "9.json").stat().st_size)
+        self.keep(100)
+        assert_that(self.numbers(), equal_to([MOST + 2, 100]))
+        self.patch(history, "ROOM", 1)
+        self.keep(101)
+        assert_that(self.numbers(), equal_to([101]))
+
+    def test_one_at_a_time(self) -> None:
+        """Two that come at once would remove the same files, and one take that for a full disk."""
+        begun: list[Deferred[None]] = []
+
+        def elsewhere(*work: object) -> Deferred[None]:
+            begun.append(Deferred())
+            return begun[-1]
+
+        slow = History(self.directory, elsewhere)
+        slow.keep(1, b"")
+        slow.keep(2, b"")
+        assert_that(begun, has_length(1))
+        begun[0].callback(None)
+        assert_that(begun, has_length(2))
+
+    def test_disk(self) -> None:
+        """What the disk does not take, or has lost, is missing and does no harm."""
+        self.directory.write_text("no directory")
+        self.keep(1)
+        assert_that(self.numbers(), equal_to([]))
+        self.directory.unlink()
+        self.keep(2)
+        self.keep(3)
+        (self.directory / "2.json").write_text("{")
+        (self.directory / "notes.json").write_text("{}")
+        assert_that(self.numbers(), equal_to([3]))

@@ -1,0 +1,90 @@
+"""Tests for `flip.consensus.proposer` against real acceptors with a prepared state."""
+
+import random
+
+from hamcrest import assert_that, equal_to
+from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.consensus.acceptor import Acceptor
+from flip.consensus.acceptor_store import Ledger, LedgerPage
+from flip.consensus.proposer import Members, Proposer, Ruling
+from flip.errors import SyncFailed
+from flip.wire.messages import Ballot
+
+
+class ProposerTests(SynchronousTestCase):
+    """Three acceptors at revision 1; a proposes, and c cannot be reached."""
+
+    def setUp(self):
+        self.clock, self.learnt, self.writes, self.absent = Clock(), [], [], {"c"}
+        self.ledgers = {
+            id: Ledger(
+                LedgerPage(id, 1, b"1"),
+                self.writes.append,
+                lambda work: succeed(work()),
+                lambda: 0.0,
+            )
+            for id in "abc"
+        }
+        self.acceptors = {
+            id: Acceptor(
+                ledger, lambda *news: self.learnt.append(news[1]), lambda *_: False, lambda *_: b""
+            )
+            for id, ledger in self.ledgers.items()
+        }
+        self.proposer = Proposer(
+            "a",
+            1,
+            self.clock,
+            random.Random(1),
+            self.ledgers["a"],
+            self.acceptors["a"],
+            self.ask,
+            lambda document: Members({id: id for id in "abc"}, 2, document),
+            lambda document: int(document[:1]),
+            lambda later, earlier: False,
+        )
+
+    def ask(self, id, question):
+        if id in self.absent:
+            return fail(SyncFailed("(no answer)"))
+        acceptor, page = self.acceptors[id], self.ledgers["a"].page
+        if self.ledgers[id].page.number < page.number:
+            acceptor.adopt(page.number, page.document)
+        return Deferred.fromCoroutine(acceptor.vote(question))
+
+    def accept(self, id, number, proposal):
+        ballot = Ballot(number, 1, "c")
+        self.ledgers[id].write(promised=ballot, accepted=ballot, proposal=proposal)
+
+    def outcome(self, coroutine):
+        result = Deferred.fromCoroutine(coroutine)
+        self.clock.pump([1] * 20)
+        return self.successResultOf(result).outcome
+
+    def test_highest_accepted_value(self):
+        """Of two accepted values, only the one with the higher ballot may be chosen already."""
+        self.accept("a", 1, b"2 superseded")
+        self.accept("b", 2, b"2 chosen")
+        self.accept("c", 2, b"2 chosen")
+        assert_that(self.outcome(self.proposer.decide(lambda _: None)), equal_to(Ruling.DECIDED))
+        assert_that(self.learnt[0], equal_to(b"2 chosen"))
+
+    def test_confirm_writes_nothing(self):
+        """A read of a quiet cluster needs no disk."""
+        assert_that(self.outcome(self.proposer.confirm()), equal_to(Ruling.DECIDED))
+        assert_that(self.writes, equal_to([]))
+
+    def test_confirm_completes_a_chosen_value(self):
+        """A read does not miss a revision that is chosen, but that no acceptor has learnt."""
+        self.accept("b", 2, b"2 chosen")
+        self.accept("c", 2, b"2 chosen")
+        self.outcome(self.proposer.confirm())
+        assert_that(self.ledgers["a"].page.document, equal_to(b"2 chosen"))
+
+    def test_confirm_needs_a_quorum(self):
+        """A node on its own cannot know that its revision is the latest."""
+        self.absent.add("b")
+        assert_that(self.outcome(self.proposer.confirm()), equal_to(Ruling.UNCHANGED))

@@ -1,0 +1,93 @@
+"""Tests for `flip.consensus.steps`: which step is the next one, and what it waits for."""
+
+from __future__ import annotations
+
+from hamcrest import assert_that, equal_to, none
+from msgspec.structs import replace
+from twisted.internet.defer import succeed
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.consensus.acceptor_set import Attendance
+from flip.consensus.acceptor_store import Ledger, LedgerPage
+from flip.consensus.revision import encode, first
+from flip.consensus.steps import next_step
+from flip.consensus.successors import with_file, with_member
+from flip.membership.roster import Roster
+from flip.wire.messages import Record, Status, Update
+from tests.consensus.test_successors import FILE
+
+
+class NewcomerTests(SynchronousTestCase):
+    """a, b and c have let d in, by revision 2; this is a."""
+
+    def setUp(self) -> None:
+        before = first(FILE, dict.fromkeys("abc", "disk"))
+        self.revision = with_member(before, encode(before), "d", "disk")
+        self.document = encode(self.revision)
+        page = LedgerPage("disk", self.revision.number, self.document)
+        ledger = Ledger(page, lambda content: None, lambda work: succeed(work()), lambda: 0.0)
+        self.roster = Roster("a", "abcd", 3, {})
+        self.attendance = Attendance("a", ledger, self.roster)
+
+    def hear(self, **revisions: int) -> None:
+        """By which revision each of these says that it goes."""
+        for id, number in revisions.items():
+            record = Record(id, 1, number, Status.ACTIVE, 1, 1, b"digest", revision=number + 1)
+            self.roster.merge((Update(id, record, b""),), id)
+
+    def test_shares(self) -> None:
+        """It gets its share when all that are there have heard of it, and not before.
+
+        Who has not would divide the data among the others, and some of it would move twice.
+        """
+        self.hear(b=2, c=1, d=2)
+        assert_that(next_step(self.revision, self.document, self.attendance), none())
+        self.hear(c=2)
+        step = next_step(self.revision, self.document, self.attendance)
+        assert step is not None
+        assert_that(step().newcomers, equal_to(()))
+
+    def test_own(self) -> None:
+        """This node has to go by that revision itself."""
+        self.hear(b=2, c=2, d=2)
+        self.attendance.runs = 1
+        assert_that(next_step(self.revision, self.document, self.attendance), none())
+
+    def test_away(self) -> None:
+        """Nobody waits for who is down."""
+        self.hear(b=2, c=1, d=2)
+        self.roster.accuse("c", 1, "abd")
+        step = next_step(self.revision, self.document, self.attendance)
+        assert step is not None
+        assert_that(step().newcomers, equal_to(()))
+
+
+class LeavingTests(SynchronousTestCase):
+    """The file replaces c and d, which are down, with e and f; this is a."""
+
+    def step(self, *joined, behind=()):
+        """Return the next step when these new servers have joined."""
+        before = first(FILE, dict.fromkeys("abcd", "disk"))
+        servers = {id: {"ip": f"10.0.1.{n}", "port": 2200} for n, id in enumerate("ef", 1)}
+        servers |= {id: FILE["servers"][id] for id in "ab"}
+        revision = with_file(before, encode(before), FILE | {"servers": servers})
+        revision = replace(revision, members=revision.members | dict.fromkeys(joined, "disk"))
+        page = LedgerPage("disk", revision.number, encode(revision))
+        ledger = Ledger(page, lambda content: None, lambda work: succeed(work()), lambda: 0.0)
+        roster = Roster("a", [*revision.members], 2, {})
+        for id in ("b", *joined):
+            number = revision.number + (id not in behind)
+            record = Record(id, 1, 1, Status.ACTIVE, 1, 1, b"digest", revision=number)
+            roster.merge((Update(id, record, b""),), id)
+        for id in "cd":
+            roster.accuse(id, 0, "ab")
+        return next_step(revision, page.document, Attendance("a", ledger, roster))
+
+    def test_half_is_not_enough(self):
+        """No member leaves until a majority of the wanted servers runs the revision."""
+        assert_that(self.step(), none())
+        assert_that(self.step("e", behind="e"), none())
+
+    def test_majority(self):
+        """Then they leave one at a time."""
+        assert_that([*self.step("e")().leaving], equal_to(["d"]))

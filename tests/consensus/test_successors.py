@@ -1,0 +1,36 @@
+"""Tests for `flip.consensus.successors`: where data is from one revision to the next."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from hamcrest import assert_that, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.consensus.revision import encode, first
+from flip.consensus.successors import with_member, with_shares
+
+DATA = [f"d{n}" for n in range(12)]
+SERVERS = {
+    id: {"ip": f"10.0.0.{n}", "port": 2200, "systems": ["web"]} for n, id in enumerate("abcd", 1)
+}
+FILE = {
+    "key": "secret",
+    "servers": SERVERS,
+    "cluster": {"system": {"web": {"type": "shard", "data": DATA}}},
+}
+
+
+class NewcomerTests(SynchronousTestCase):
+    """Three servers, and a fourth that comes in."""
+
+    def test_share(self) -> None:
+        """It has nothing before all have heard of it; then its share, and nothing else moves."""
+        before = first(FILE, dict.fromkeys("abc", "disk"))
+        known = with_member(before, encode(before), "d", "disk")
+        homes = known.homes["web"]
+        assert_that(Counter(homes.values()), equal_to(Counter("aaaabbbbcccc")))
+        after = with_shares(known, encode(known)).homes["web"]
+        assert_that(Counter(after.values()), equal_to(Counter("aaabbbcccddd")))
+        moved = {datum for datum in DATA if after[datum] != homes[datum]}
+        assert_that(moved, equal_to({datum for datum in DATA if after[datum] == "d"}))

@@ -1,0 +1,118 @@
+"""Tests for `flip.control.socket_discovery`."""
+
+from __future__ import annotations
+
+import os
+import socket
+from pathlib import Path
+from shutil import rmtree
+from tempfile import gettempdir, mkdtemp
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.internet import reactor
+from twisted.internet.defer import inlineCallbacks
+from twisted.trial.unittest import SynchronousTestCase, TestCase
+
+from flip.control.server import ControlService
+from flip.control.socket_discovery import VARIABLE, Whereabouts, directories, leave_link, look
+
+USER = os.geteuid()
+
+
+class DirectoriesTests(SynchronousTestCase):
+    """Where links are."""
+
+    def test_users(self) -> None:
+        """The default sockets' directory; without one a user's own in that for all."""
+        common = directories({}, 0)
+        assert_that(len(common), equal_to(1))
+        found = directories({"XDG_RUNTIME_DIR": "/run/user/7"}, 7)
+        assert_that(found, equal_to([Path("/run/user/7/flip"), *common]))
+        assert_that(directories({}, 7), equal_to([Path(gettempdir(), "flip-7"), *common]))
+
+    def test_variable(self) -> None:
+        """Another one, or none, for everybody."""
+        assert_that(directories({VARIABLE: "/there"}, 0), equal_to([Path("/there")]))
+        assert_that(directories({VARIABLE: ""}, 7), empty())
+
+
+class LookTests(SynchronousTestCase):
+    """Real sockets, of which some are left over."""
+
+    def setUp(self) -> None:
+        self.root = Path(mkdtemp())  # short, as a socket's path must be
+        self.addCleanup(rmtree, self.root)
+        self.directory = self.root / "run"
+
+    def socket(self, path: Path, *, listens: bool = True) -> Path:
+        """A node's, which may have been killed."""
+        path.parent.mkdir(exist_ok=True)
+        listening = socket.socket(socket.AF_UNIX)
+        self.addCleanup(listening.close)
+        listening.bind(str(path))
+        if listens:
+            listening.listen()
+        return path
+
+    def test_nothing(self) -> None:
+        """No directory, no nodes."""
+        assert_that(look([self.directory], USER), equal_to(Whereabouts([], [])))
+
+    def test_sockets(self) -> None:
+        """Both kinds are found, once; what nobody listens on is told apart."""
+        here = self.socket(self.directory / "web1.sock")
+        there = self.socket(self.root / "control")
+        killed = self.socket(self.root / "killed", listens=False)
+        for control in (here, there, there, killed, self.root / "gone"):
+            leave_link(self.directory, control)
+        (self.directory / "README").touch()
+        answering, silent = look([self.directory, self.directory], USER)
+        assert_that({*answering}, equal_to({here, there}))
+        assert_that(silent, equal_to([killed]))
+        assert_that(len(answering), equal_to(2))
+
+    def test_gone(self) -> None:
+        """Who leaves a link removes those to sockets that are gone, and no others."""
+        killed = self.socket(self.root / "killed", listens=False)
+        for control in (self.root / "gone", killed, self.socket(self.root / "control")):
+            leave_link(self.directory, control)
+        left = {link.readlink() for link in self.directory.iterdir()}
+        assert_that(left, equal_to({killed, self.root / "control"}))
+
+    def test_stranger(self) -> None:
+        """A directory that anybody could have made for this user is not looked into."""
+        self.socket(self.directory / "web1.sock")
+        self.root.chmod(0o1777)
+        assert_that(len(look([self.directory], USER).answering), equal_to(1))
+        if USER == 0:  # nobody else can give a directory away
+            os.chown(self.directory, 12345, -1)
+            assert_that(look([self.directory], 7), equal_to(Whereabouts([], [])))
+
+
+class ServiceLinkTests(TestCase):
+    """The node's side."""
+
+    @inlineCallbacks
+    def test_life(self) -> object:
+        """There is a link while it listens, which follows the socket to another path."""
+        root = Path(mkdtemp())
+        self.addCleanup(rmtree, root)
+        service = ControlService(reactor, root / "one", {}, root / "run")
+        service.startService()
+        assert_that(look([root / "run"], USER).answering, equal_to([root / "one"]))
+        with service.moving(root / "two"):
+            pass
+        assert_that(look([root / "run"], USER).answering, equal_to([root / "two"]))
+        yield service.stopService()
+        assert_that([*(root / "run").iterdir()], empty())
+
+    @inlineCallbacks
+    def test_no_directory(self) -> object:
+        """That nobody can find it by chance keeps no node from running."""
+        root = Path(mkdtemp())
+        self.addCleanup(rmtree, root)
+        (root / "run").touch()
+        service = ControlService(reactor, root / "one", {}, root / "run")
+        service.startService()
+        assert_that((root / "one").is_socket(), equal_to(True))
+        yield service.stopService()

@@ -1,0 +1,78 @@
+"""Tests for `flip.monitoring.alarm_registry`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from hamcrest import assert_that, empty, equal_to, has_entries
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.alarms import Alarm, AlarmCode
+from flip.log import LISTED
+from flip.monitoring.alarm_registry import DELAY, AlarmRegistry
+from flip.monitoring.events import plain
+from flip.monitoring.notify import variables
+from tests.reconciler.bed import open_journal
+
+
+class AlarmRegistryTests(SynchronousTestCase):
+    """An alarm produces one event when it is raised and one when it is cleared."""
+
+    def setUp(self):
+        self.clock = Clock()
+        self.journal = open_journal(Path(self.mktemp()), self.clock)
+        self.addCleanup(self.journal.close)
+        self.derived = []
+        self.registry = AlarmRegistry(self.clock, self.journal, lambda: self.derived)
+
+    def events(self):
+        """Return the events that follow an unrelated one."""
+        self.journal.note_event("kind", "text")
+        last = self.journal.newest_event
+        self.clock.advance(DELAY)
+        events = map(plain, self.journal.events_after(last, 99))
+        return [(event["kind"], event["code"], event.get("subject")) for event in events]
+
+    def test_identity(self):
+        """Code and subject identify an alarm; its wording does not."""
+        code = AlarmCode.NODE_CONFIRMED_DOWN
+        self.derived = [Alarm(code, f"{id} is off", id) for id in ("web2", "web3")]
+        assert_that(self.events(), equal_to([("alarm", code, "web2"), ("alarm", code, "web3")]))
+        self.derived = [Alarm(code, "different words", "web3")]
+        assert_that(self.events(), equal_to([("alarm-ended", code, "web2")]))
+
+    def test_reported(self):
+        """A reported alarm keeps its older event kind, once, and is active until cleared."""
+        for _ in range(2):
+            self.registry.set(AlarmCode.DUPLICATE_ID, "two processes")
+        self.clock.advance(DELAY)
+        self.registry.set(AlarmCode.DUPLICATE_ID, None)
+        self.clock.advance(DELAY)
+        kinds = [event.kind for event in self.journal.events(9)]
+        assert_that(kinds, equal_to(["double", "alarm", "alarm-ended"]))
+        assert_that(self.registry.active(), empty())
+
+    def test_notify(self):
+        """A notify program receives the code, the severity and the subject."""
+        self.derived = [Alarm(AlarmCode.LEASE_EXPIRED, "text", "db/one", "db")]
+        self.registry.publish()
+        assert_that(
+            variables(self.journal.events(1)[0], "a", 0),
+            has_entries(FLIP_CODE="lease-expired", FLIP_SEVERITY="critical", FLIP_SUBJECT="db/one"),
+        )
+
+    def test_flood(self):
+        """Many alarms with one code are counted, and never hide a different code."""
+        self.derived = [Alarm(AlarmCode.RELEASE_FAILED, "text", str(n)) for n in range(LISTED + 7)]
+        self.derived.append(Alarm(AlarmCode.LEASE_EXPIRED, "urgent"))
+        rest = [alarm.message for alarm in self.registry.active()[LISTED:]]
+        assert_that(rest, equal_to(["7 more release-failed alarms", "urgent"]))
+
+    def test_stopped(self):
+        """No timer is left, and no event follows."""
+        self.journal.note_event("kind", "text")
+        self.registry.stop()
+        assert_that(self.clock.getDelayedCalls(), empty())
+        self.derived = [Alarm(AlarmCode.NODE_REMOVED, "too late")]
+        assert_that(self.events(), empty())

@@ -1,0 +1,98 @@
+"""Tests for `flip.monitoring.ownership`, on real nodes in virtual time."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from hamcrest import assert_that, contains_string, empty, equal_to
+
+from flip.journal.journal import About
+from flip.monitoring.ownership import where
+from flip.simulation.world import World
+from tests.cluster.case import ONE, TWO, ClusterTestCase, system
+from tests.matchers import has_entries
+
+
+def ask(world: World, id: str, name: str) -> dict[str, Any]:
+    """What a node answers, as a script reads it."""
+    node = world[id].node
+    assert node is not None
+    answer: dict[str, Any] = json.loads(json.dumps(where(node.parts, name), allow_nan=False))
+    return answer
+
+
+class WhereTests(ClusterTestCase):
+    """The story's two data points, asked for on any node."""
+
+    def test_point(self) -> None:
+        """Who has it, and who would be next: also an arbiter knows."""
+        world = self.story()
+        for id in ("flip", "flip1", "flip2"):
+            answer = ask(world, id, TWO)
+            assert_that(answer, has_entries(in_touch=True, more=0))
+            (point,) = answer["points"]
+            expected = has_entries(
+                system="ip", datum=TWO, servers={"flip1": "held"}, unreached=[], next="flip"
+            )
+            assert_that(point, expected)
+
+    def test_since(self) -> None:
+        """The event by which its server got it, on any node."""
+        world = self.story()
+        world["flip1"].kill()
+        world.run(10)
+        for id in ("flip", "flip2"):
+            (moved,) = ask(world, id, TWO)["points"]
+            assert_that(moved["servers"], equal_to({"flip": "held"}))
+            assert_that(moved["since"]["text"], contains_string("flip1 is down"))
+            assert_that(moved["since"]["reason"], equal_to("down"))
+            (stayed,) = ask(world, id, ONE)["points"]
+            assert_that(stayed["since"]["reason"], equal_to("vacant"))
+
+    def test_too_long_ago(self) -> None:
+        """When the last event tells that somebody else got it, nobody knows."""
+        world = self.story()
+        node = world["flip2"].node
+        assert node is not None
+        about = About("ip", (TWO,), None, "flip", "down")
+        node.parts.journal.note_event("taken", "flip took it", about)
+        (point,) = ask(world, "flip2", TWO)["points"]
+        assert_that(point["since"], equal_to(None))
+
+    def test_nobody(self) -> None:
+        """What cannot be served says why, on the node that should."""
+        world = self.story()
+        world["flip"].failing.add(("alive", TWO))
+        world["flip1"].kill()
+        world.run(4)
+        (point,) = ask(world, "flip", TWO)["points"]
+        assert_that(point["why"], contains_string("alive: (exit status 1)"))
+        assert_that(point["servers"].get("flip1"), equal_to(None))
+
+    def test_no_quorum(self) -> None:
+        """A server that is not reached may have it or not."""
+        world = self.story()
+        world["flip1"].kill()
+        world["flip2"].kill()
+        world.run(10)
+        answer = ask(world, "flip", TWO)
+        assert_that(answer["in_touch"], equal_to(False))
+        expected = has_entries(servers={"flip1": "held"}, unreached=["flip1"])
+        assert_that(answer["points"][0], expected)
+
+    def test_names(self) -> None:
+        """A system, a server, a member of a group and an address without its length will do."""
+        group = {"id": "web", "members": [TWO, "192.168.0.3"], "prefer": "flip1"}
+        world = self.cluster(system(data=[group, f"{ONE}/24"]))
+        world.start()
+        world.run(12)
+
+        def found(name: str) -> list[str]:
+            return [point["datum"] for point in ask(world, "flip2", name)["points"]]
+
+        assert_that(found("ip"), equal_to(["web", f"{ONE}/24"]))
+        assert_that(found("192.168.0.3"), equal_to(["web"]))
+        assert_that(found(ONE), equal_to([f"{ONE}/24"]))
+        assert_that(found("flip1"), equal_to(["web"]))
+        assert_that(found("flip2") + found("192.168.0.9"), empty())

@@ -1,0 +1,123 @@
+"""Answers of other versions: shown, or refused in a sentence, and never a traceback."""
+
+from __future__ import annotations
+
+import copy
+import io
+import math
+from collections.abc import Iterator
+from typing import Any
+
+from hamcrest import assert_that, contains_string, equal_to, greater_than
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.cli.page import Page
+from flip.cli.status import show
+from flip.errors import UnknownAnswer
+from flip.monitoring.status_types import read
+from tests.cli.test_status import STATUS
+from tests.matchers import all_of
+
+OTHERS: tuple[Any, ...] = (
+    None,
+    True,
+    7,
+    -1.5,
+    math.nan,
+    1e300,
+    "",
+    "\ud800",
+    [],
+    [[]],
+    {},
+    {"": 1},
+)
+ADDRESS = {"interface": "eth0", "left": 2.5, "missing": ["10.0.0.1"], "conflict": "02:00::1"}
+POINT = {"number": [1, 2], "granted": {"a": 1.0}, "permitted": True, "left": 2.0, "lets_go": 1.0}
+GRANT = {"to": "flip", "number": [1, 2], "answered": 1.0, "kept": 2.0}
+
+
+def everything() -> dict[str, Any]:
+    """An answer in which nothing is empty."""
+    status = copy.deepcopy(STATUS)
+    status["witness"] = {"reached": True, "answered": {"10.0.0.254": 0.1}, "trouble": None}
+    status["guard"] = {"pid": 7, "ready": True, "armed": 1, "trouble": None}
+    status["voting"]["granted"] = {"ip": {"192.168.0.2": GRANT}}
+    status["alarms"] = ["look here"]
+    status["journal"]["error"] = "full"
+    status["events"] = [{"time": 1.0, "kind": "tick", "text": "tick"}]
+    status["systems"]["ip"] |= {
+        "failed": {"192.168.0.2": "exit status 1"},
+        "waiting": {"192.168.0.3": "its turn comes"},
+        "ineligible": "it gave up",
+        "check": {"fit": False, "for": 3.0, "successes": 0, "failures": 2, "reason": "refused"},
+        "grants": {"voters": ["a"], "quorum": 1, "lease": 3.0, "points": {"192.168.0.2": POINT}},
+        "addresses": {"192.168.0.2": ADDRESS},
+    }
+    return status
+
+
+def places(value: Any) -> Iterator[tuple[Any, Any]]:
+    """Every container in it, with each of its keys."""
+    if isinstance(value, dict | list):
+        for key in [*value] if isinstance(value, dict) else range(len(value)):
+            yield value, key
+            yield from places(value[key])
+
+
+class AnswerTests(SynchronousTestCase):
+    """What is looked at before it is shown."""
+
+    def try_it(self, answer: Any) -> bool:
+        """Whether it was shown; if not, a sentence said why."""
+        try:
+            known = read(answer)
+        except UnknownAnswer:
+            return False
+        show(known, Page(io.StringIO()))
+        return True
+
+    def test_any_field(self) -> None:
+        """Each field may be missing, or be something else."""
+        whole = everything()
+        assert_that(self.try_it(whole), equal_to(True))
+        shown = refused = 0
+        for container, key in list(places(whole)):
+            before = container[key]
+            for other in OTHERS:
+                container[key] = other
+                if self.try_it(whole):
+                    shown += 1
+                else:
+                    refused += 1
+            if isinstance(container, dict):
+                order = dict(container)
+                del container[key]
+                self.try_it(whole)
+                container.clear()
+                container.update(order)
+            container[key] = before
+        assert_that(shown, greater_than(300))
+        assert_that(refused, greater_than(300))
+
+    def test_more(self) -> None:
+        """What a newer node says beyond that is passed over."""
+        answer = everything()
+        for part in (answer, answer["members"]["flip"], answer["systems"]["ip"], answer["guard"]):
+            part["newer"] = [{}]
+        assert_that(self.try_it(answer), equal_to(True))
+
+    def test_revision(self) -> None:
+        """By which revision a node goes is shown, where it says so."""
+        answer, file = everything(), io.StringIO()
+        answer["config"]["revision"] = 7
+        show(read(answer), Page(file))
+        assert_that(" ".join(file.getvalue().split()), contains_string("revision 7 of what all"))
+
+    def test_sentence(self) -> None:
+        """It names both versions, what is missing, and what to do."""
+        answer = everything() | {"version": "9.0"}
+        del answer["members"]["flip"]["votes"]
+        told = str(self.assertRaises(UnknownAnswer, read, answer))
+        assert_that(told, all_of(*map(contains_string, ("9.0", "`votes`", "--json"))))
+        self.assertRaises(UnknownAnswer, read, [])

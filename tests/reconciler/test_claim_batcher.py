@@ -1,0 +1,40 @@
+"""Tests for `flip.reconciler.claim_batcher`."""
+
+from __future__ import annotations
+
+from hamcrest import assert_that, equal_to
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.reconciler.claim_batcher import PAUSE, Bulletin
+from flip.reconciler.hook_queue import NextTurn
+from flip.wire.claims import Phase
+
+TOLD = {"ip": {"a": Phase.TAKING, "b": Phase.TAKING}}
+HELD = {"ip": {"a": Phase.HELD, "b": Phase.TAKING}}
+
+
+class BulletinTests(SynchronousTestCase):
+    """Claims were told a moment ago, and many hooks are to come."""
+
+    def setUp(self) -> None:
+        self.clock, self.turns = Clock(), []
+        turn = NextTurn(self.clock, lambda: self.turns.append(self.due(HELD)))
+        self.bulletin = Bulletin(self.clock, turn)
+        self.bulletin.is_due({}, TOLD, ["ip"])
+
+    def due(self, claims, crowded=("ip",)) -> bool:
+        return self.bulletin.is_due(TOLD, claims, crowded)
+
+    def test_held(self) -> None:
+        """That one is held is told a little later, even if no other hook ends."""
+        assert_that(self.due(HELD), equal_to(False))
+        self.clock.advance(PAUSE)
+        assert_that(self.turns, equal_to([True]))
+
+    def test_at_once(self) -> None:
+        """A claim that begins or ends never waits, nor does anything of few hooks."""
+        new = {"c": Phase.TAKING}
+        others = ({"ip": TOLD["ip"] | new}, {"ip": {"a": Phase.TAKING}}, TOLD | {"job": new}, {})
+        found = [*map(self.due, others), self.due(HELD, ()), self.due(HELD, ["job"])]
+        assert_that(set(found), equal_to({True}))

@@ -1,0 +1,199 @@
+"""Tests for `flip.reconciler.hook_queue`."""
+
+from __future__ import annotations
+
+from hamcrest import assert_that, empty, equal_to
+from hypothesis import given
+from hypothesis import strategies as st
+from twisted.internet.defer import Deferred, succeed
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.reconciler.hook_queue import TURN, HookQueue, NextTurn, Urgency
+
+
+class HookQueueTests(SynchronousTestCase):
+    """How many hooks run at once, and which begins first.
+
+    :ivar idle: for what there is nothing to do when its time comes.
+    :ivar slowness: seconds that it takes to begin a hook.
+    """
+
+    def setUp(self) -> None:
+        self.clock = Clock()
+        self.begun: list[str] = []
+        self.running: dict[str, Deferred[None]] = {}
+        self.idle: set[str] = set()
+        self.slowness = 0.0
+
+    def queue(self, limit: int, patience: float | None = None) -> HookQueue:
+        """A queue whose hooks the test ends."""
+        self.turn = NextTurn(self.clock, self.take_turn)
+        self.hook_queue = HookQueue(self.clock, self.turn, limit, patience)
+        return self.hook_queue
+
+    def take_turn(self) -> None:
+        for datum in self.hook_queue.ready():
+            self.begun.append(datum)
+            self.clock.rightNow += self.slowness
+            if datum not in self.idle:
+                self.hook_queue.begun(self.run_hook(datum))
+
+    def run_hook(self, datum: str) -> Deferred[None]:
+        assert datum not in self.running
+        self.running[datum] = Deferred()
+        return self.running[datum]
+
+    def end(self, datum: str) -> None:
+        """A hook ends, and the next turn comes."""
+        self.running.pop(datum).callback(None)
+        self.clock.advance(0)
+
+    def end_all(self) -> None:
+        while self.running:
+            self.end(next(iter(self.running)))
+
+    def test_limit(self) -> None:
+        """Only so many run at once; the end of one lets the next begin."""
+        hook_queue = self.queue(2)
+        for datum in "abc":
+            hook_queue.add(datum, Urgency.ALIVE)
+        self.take_turn()
+        assert_that([self.begun, hook_queue.outstanding], equal_to([["a", "b"], 3]))
+        self.end("b")
+        assert_that(self.begun, equal_to(["a", "b", "c"]))
+        self.end("a")
+        self.end("c")
+        assert_that(hook_queue.outstanding, equal_to(0))
+
+    def test_lapsed(self) -> None:
+        """What has lapsed waits for nobody; the others wait for it, too."""
+        hook_queue = self.queue(1)
+        hook_queue.add("serves", Urgency.ALIVE)
+        hook_queue.add("waits", Urgency.DOWN)
+        self.take_turn()
+        for datum in ("waits", "late"):
+            hook_queue.add(datum, Urgency.LAPSED)
+        hook_queue.add("last", Urgency.ALIVE)
+        self.take_turn()
+        assert_that(self.begun, equal_to(["serves", "waits", "late"]))
+        for datum in ("waits", "late", "serves"):
+            self.end(datum)
+        assert_that(self.begun, equal_to(["serves", "waits", "late", "last"]))
+
+    def test_order(self) -> None:
+        """What serves goes first, tidying last; among equals the first come."""
+        hook_queue = self.queue(1)
+        for datum, urgency in (
+            ("tidy", Urgency.CLEANING),
+            ("down 1", Urgency.DOWN),
+            ("alive 1", Urgency.ALIVE),
+            ("down 2", Urgency.DOWN),
+            ("alive 2", Urgency.ALIVE),
+        ):
+            hook_queue.add(datum, urgency)
+        self.take_turn()
+        self.end_all()
+        assert_that(self.begun, equal_to(["alive 1", "alive 2", "down 1", "down 2", "tidy"]))
+
+    def test_more_urgent(self) -> None:
+        """What is queued again more urgently runs once, at the better place."""
+        hook_queue = self.queue(1)
+        hook_queue.add("tidy", Urgency.CLEANING)
+        hook_queue.add("late", Urgency.CLEANING)
+        hook_queue.add("late", Urgency.ALIVE)
+        hook_queue.add("late", Urgency.DOWN)
+        self.take_turn()
+        self.end_all()
+        assert_that(self.begun, equal_to(["late", "tidy"]))
+
+    def test_nothing_to_do(self) -> None:
+        """What is no longer needed takes no slot."""
+        hook_queue = self.queue(1)
+        self.idle.add("a")
+        hook_queue.add("a", Urgency.ALIVE)
+        hook_queue.add("b", Urgency.DOWN)
+        self.take_turn()
+        assert_that([self.begun, hook_queue.outstanding], equal_to([["a", "b"], 1]))
+
+    def test_ends_at_once(self) -> None:
+        """Ten thousand hooks that cannot even be started exhaust no stack."""
+        self.patch(self, "run_hook", lambda datum: succeed(None))
+        hook_queue = self.queue(4)
+        for number in range(10_000):
+            hook_queue.add(str(number), Urgency.ALIVE)
+        self.take_turn()
+        assert_that([len(self.begun), hook_queue.outstanding], equal_to([10_000, 0]))
+
+    def test_slow_to_start(self) -> None:
+        """Where a process takes long to start the node does other things in between."""
+        self.slowness = TURN / 2
+        hook_queue = self.queue(9)
+        for number in range(7):
+            hook_queue.add(str(number), Urgency.ALIVE)
+        self.take_turn()
+        assert_that(len(self.begun), equal_to(3))
+        self.clock.advance(0)
+        assert_that(len(self.begun), equal_to(7))
+
+    def test_stuck(self) -> None:
+        """A hook that does not end gives its slot to others, once."""
+        hook_queue = self.queue(1, patience=25)
+        for datum in "abc":
+            hook_queue.add(datum, Urgency.ALIVE)
+        self.take_turn()
+        self.clock.advance(24)
+        assert_that(self.begun, equal_to(["a"]))
+        self.clock.advance(1)
+        assert_that(self.begun, equal_to(["a", "b"]))
+        self.end("a")
+        assert_that([self.begun, hook_queue.outstanding], equal_to([["a", "b"], 2]))
+        self.end("b")
+        assert_that(self.begun, equal_to(["a", "b", "c"]))
+        hook_queue.clear()
+        assert_that(self.clock.getDelayedCalls(), empty())
+        self.end("c")
+        assert_that(hook_queue.outstanding, equal_to(0))
+
+    def test_clear(self) -> None:
+        """After `clear` what runs ends and nothing else begins."""
+        hook_queue = self.queue(1)
+        hook_queue.add("a", Urgency.ALIVE)
+        hook_queue.add("b", Urgency.ALIVE)
+        self.take_turn()
+        hook_queue.clear()
+        self.end("a")
+        assert_that([self.begun, hook_queue.outstanding], equal_to([["a"], 0]))
+
+    @given(
+        limit=st.integers(1, 4),
+        steps=st.lists(
+            st.tuples(st.sampled_from("abcdef"), st.sampled_from(Urgency), st.booleans())
+        ),
+    )
+    def test_law(self, limit: int, steps: list[tuple[str, Urgency, bool]]) -> None:
+        """Whatever is added and ended when: never over the limit, and all that was added runs.
+
+        What has lapsed is no part of the limit, and runs at once.
+        """
+        self.setUp()
+        added: set[str] = set()
+        lapsed: set[str] = set()
+        hook_queue = self.queue(limit)
+        for datum, urgency, end in steps:
+            if datum not in self.running:
+                added.add(datum)
+                hook_queue.add(datum, urgency)
+                (lapsed.add if urgency is Urgency.LAPSED else lapsed.discard)(datum)
+            self.take_turn()
+            added.difference_update(self.begun)
+            self.begun.clear()
+            assert not lapsed & added
+            assert len(self.running.keys() - lapsed) <= limit
+            if end and self.running:
+                self.end(next(iter(self.running)))
+                added.difference_update(self.begun)
+                self.begun.clear()
+            assert_that(hook_queue.outstanding, equal_to(len(self.running) + len(added)))
+        self.end_all()
+        assert_that(added - set(self.begun), empty())

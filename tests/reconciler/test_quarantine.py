@@ -1,0 +1,273 @@
+"""Tests for `flip.reconciler.quarantine`; those of whole clusters are in tests/cluster."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_key
+from twisted.internet.defer import Deferred, fail, succeed
+
+from flip.errors import HookFailed
+from flip.journal.journal import Held, Trust
+from flip.programs.hooks import Hook
+from flip.reconciler.quarantine import CALM, LOSSES, PROVEN
+from flip.wire.claims import Phase
+from tests.reconciler.case import DELAY, KeeperTestCase
+
+RETRY = 60.0  # seconds, `retry_after`
+
+
+class QuarantineTests(KeeperTestCase):
+    """This node fails at "a"; flip1, which serves the rest, takes it over."""
+
+    def setUp(self) -> None:
+        self.program = Path(self.mktemp())
+        self.program.write_text("#!/bin/sh\n")
+        super().setUp()
+
+    def hooks_of(self, name: str) -> dict[str, Hook]:
+        program = Hook("alive", (str(self.program.absolute()),))
+        return super().hooks_of(name) | {"alive": program}
+
+    def give_up(self) -> None:
+        """`alive` fails until others take over."""
+        self.act()
+        while self.eligible():
+            self.hooks.fail("a")
+            for pause in (0.5, 1.0):
+                self.clock.advance(pause)
+                self.clock.advance(0)
+        self.succeed_all()
+        self.serve()
+        self.wait()
+
+    def serve(self) -> None:
+        """The others serve everything."""
+        self.others.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
+        self.others.say("flip2", {"ip": {"c": Phase.HELD}})
+
+    def eligible(self) -> bool:
+        """Whether others may give it data."""
+        return not self.membership.own.record.ineligible
+
+    def pass_time(self, seconds: float, step: float = 1.0) -> None:
+        for _ in range(int(seconds / step)):
+            self.clock.advance(step)
+
+    def test_others_serve(self) -> None:
+        """Time alone lets nobody in; status says what does."""
+        self.give_up()
+        self.pass_time(100 * RETRY, RETRY / 2)
+        assert_that([self.eligible(), self.wait()], equal_to([False, []]))
+        alarm = self.keeper.systems["ip"].quarantine.alarm
+        assert_that(alarm, contains_string("so others serve its data"))
+        self.keeper.retry()
+        self.wait()
+        assert_that([self.eligible(), alarm != ""], equal_to([True, True]))
+        assert_that(self.keeper.systems["ip"].quarantine.alarm, equal_to(""))
+
+    def test_nobody_serves(self) -> None:
+        """What nobody else serves either is tried again."""
+        self.give_up()
+        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        self.pass_time(RETRY + 1)
+        assert_that(self.eligible(), equal_to(True))
+
+    def test_in_their_way(self) -> None:
+        """The others' time begins when this node has let go."""
+        self.hold_own()
+        self.keeper.lose([("ip", "a")])
+        self.clock.advance(0)
+        for pause in (0.5, 1, 0):
+            self.hooks.fail("a")
+            self.clock.advance(pause)
+            self.clock.advance(0)
+        self.pass_time(RETRY - 1)
+        self.succeed_all()  # `down` had taken so long
+        self.pass_time(RETRY - 1)
+        assert_that([self.claims(), self.eligible()], equal_to([{}, False]))
+        self.pass_time(RETRY + 1)
+        assert_that(self.eligible(), equal_to(True))
+
+    def test_unfit_holder(self) -> None:
+        """Whose own check fails does not serve it."""
+        self.give_up()
+        self.others.say("flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=4)
+        self.pass_time(RETRY + 1)
+        assert_that(self.eligible(), equal_to(True))
+
+    def test_less_and_less(self) -> None:
+        """That costs those who serve the rest: the pauses double."""
+        self.give_up()
+        pauses = []
+        for _ in range(4):
+            self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+            began = self.clock.seconds()
+            while not self.eligible():
+                self.clock.advance(RETRY)
+            pauses.append(round((self.clock.seconds() - began) / RETRY))
+            self.others.say("flip1")
+            self.clock.advance(DELAY)
+            self.clock.advance(0)
+            self.give_up()
+        assert_that(pauses, equal_to([1, 2, 4, 8]))
+
+    def test_one_more_try(self) -> None:
+        """Who held it well is given one more, and `alive` may fail once."""
+        self.hold_own()
+        self.pass_time(CALM + 1)
+        self.keeper.lose([("ip", "a")])
+        self.clock.advance(0)
+        self.give_up()
+        self.pass_time(RETRY + 1)
+        assert_that(self.eligible(), equal_to(True))
+        self.others.say("flip1", {"ip": {"b": Phase.HELD}})
+        assert_that(self.wait(DELAY), equal_to(["alive a"]))
+        self.hooks.fail("a")
+        self.wait()
+        assert_that(self.eligible(), equal_to(False))
+        self.succeed_all()
+        self.serve()
+        self.pass_time(100 * RETRY, RETRY / 2)
+        assert_that(self.eligible(), equal_to(False))
+
+    def test_other_program(self) -> None:
+        """Who repairs the hook need not tell flip."""
+        self.give_up()
+        self.program.write_text("#!/bin/sh\nexit 0\n")
+        self.pass_time(RETRY + 1)
+        assert_that(self.eligible(), equal_to(True))
+
+    def test_mended(self) -> None:
+        """What made it unfit as well is gone: that counts once."""
+        self.give_up()
+        found = []
+        for _ in range(3):
+            self.keeper.fitness.exclude("link down", None)
+            self.wait()
+            self.keeper.fitness.admit("link down")
+            self.wait()
+            found.append(self.eligible())
+            self.others.say("flip1")
+            self.clock.advance(DELAY)
+            self.give_up()
+        assert_that(found, equal_to([True, False, False]))
+
+    def test_trial(self) -> None:
+        """What can be tried without data decides, if it failed as well."""
+        outcomes: list[Deferred[None]] = [fail(HookFailed("(no IPv6)")) for _ in range(3)]
+        tried = []
+
+        def trial(datum: str) -> Deferred[None]:
+            tried.append(datum)
+            return outcomes.pop() if outcomes else succeed(None)
+
+        self.keeper.systems["ip"].quarantine.try_with(trial)
+        self.give_up()
+        self.pass_time(2.5 * RETRY)
+        assert_that([self.eligible(), tried], equal_to([False, ["a"] * 3]))
+        self.pass_time(RETRY)
+        assert_that(self.eligible(), equal_to(True))
+
+    def test_trial_after_a_start(self) -> None:
+        """Who is kept out from its start on tries as well."""
+        self.journal.remember_trust("ip", Trust(-5, self.keeper.systems["ip"].quarantine._version))
+        self.keeper.systems["ip"].quarantine.start(())
+        self.serve()
+        outcomes: list[Deferred[None]] = [fail(HookFailed("(no IPv6)"))]
+        self.keeper.systems["ip"].quarantine.try_with(
+            lambda datum: outcomes.pop() if outcomes else succeed(None)
+        )
+        self.act()
+        assert_that([self.eligible(), outcomes], equal_to([False, []]))
+        self.pass_time(RETRY + 1)
+        assert_that(self.eligible(), equal_to(True))
+
+    def test_trial_says_nothing(self) -> None:
+        """One that passes at once does not."""
+        self.keeper.systems["ip"].quarantine.try_with(lambda datum: succeed(None))
+        self.give_up()
+        self.pass_time(10 * RETRY)
+        assert_that(self.eligible(), equal_to(False))
+
+    def test_stopped(self) -> None:
+        """Nothing is left to do."""
+        self.give_up()
+        self.keeper.stop()
+        assert_that(self.clock.getDelayedCalls(), empty())
+
+
+class TrustTests(KeeperTestCase):
+    """What one life remembers of the one before."""
+
+    def trust(self, level: int, version: int = 0) -> None:
+        """A node starts whose journal says this."""
+        self.build()
+        self.journal.remember_trust("ip", Trust(level, version))
+
+    def start(self, left: tuple[Held, ...] = ()) -> bool:
+        """Start; returns whether it may be given data."""
+        quarantine = self.keeper.systems["ip"].quarantine
+        quarantine.start(left)
+        return not self.membership.own.record.ineligible
+
+    def test_start(self) -> None:
+        """One start is worth a try, many are not; other hooks begin anew."""
+        version = self.keeper.systems["ip"].quarantine._version  # of the same hooks
+        found = []
+        for level, of in ((0, 0), (-1, version), (-2, version), (-9, version), (-9, version + 1)):
+            self.trust(level, of)
+            found.append(self.start())
+        assert_that(found, equal_to([True, True, False, False, True]))
+
+    def test_held(self) -> None:
+        """What the journal names was held."""
+        self.start((Held("ip", "a", Phase.HELD, ("x",), "{}", ("a",)),))
+        assert_that(self.journal.trust("ip").level, equal_to(PROVEN))
+
+
+class LossTests(KeeperTestCase):
+    """What is held vanishes."""
+
+    def lose(self, times: int, pause: float) -> None:
+        for _ in range(times):
+            self.keeper.systems["ip"].quarantine.lost("a")
+            self.clock.advance(pause)
+
+    def test_yields(self) -> None:
+        """Three times in a row are too many; in one go, or now and then, they are not."""
+        for times, pause, yields in (
+            (LOSSES - 1, 3, False),
+            (LOSSES, 3, True),
+            (9, 0.1, False),
+            (9, CALM, False),
+        ):
+            self.build()
+            self.hold_own()
+            self.lose(times, pause)
+            found = bool(self.membership.own.record.ineligible)
+            assert_that((times, pause, found), equal_to((times, pause, yields)))
+
+    def test_alone(self) -> None:
+        """With nobody to yield to it stays."""
+        self.hold_own()
+        for other in ("flip1", "flip2"):
+            self.others.say(other, ineligible=("ip",))
+        self.lose(10, 3)
+        assert_that(self.membership.own.record.ineligible, empty())
+
+    def test_stays_at_last(self) -> None:
+        """Who had to keep it, and does, is as good as any other."""
+        self.hold_own()
+        self.lose(LOSSES, 3)
+        for other in ("flip1", "flip2"):
+            self.others.say(other, ineligible=("ip",))
+        self.wait(DELAY)
+        self.succeed_all()
+        self.wait(DELAY)
+        self.succeed_all()
+        assert_that(self.claims(), has_key("a"))
+        assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
+        self.clock.advance(CALM)
+        self.clock.advance(RETRY)
+        assert_that(self.membership.own.record.ineligible, empty())

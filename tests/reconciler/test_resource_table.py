@@ -1,0 +1,85 @@
+"""What a new description of a system means for what this node holds of it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from hamcrest import assert_that, equal_to
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.config import System
+from flip.journal.journal import Held
+from flip.programs.hooks import Hook
+from flip.reconciler.resource_table import Book, Holding
+from flip.wire.claims import Phase
+from tests.addresses.case import ADDRESS, addresses
+from tests.configuration import system
+from tests.reconciler.bed import HOOKS, open_journal
+
+PROVIDED = {"alive": ADDRESS, "down": ADDRESS}
+PLACE = {"interface": "eth0", "label": "web"}
+STAYS, AGAIN, MOVES = "stays", "alive runs again", "is let go of first"
+
+
+class BookTests(SynchronousTestCase):
+    """A node that holds the data point a."""
+
+    def book(self, one: System, hooks: Mapping[str, Hook]) -> Book:
+        journal = open_journal(Path(self.mktemp()), Clock())
+        self.addCleanup(journal.close)
+        return Book("me", one, hooks, journal)
+
+    def switched(self, before: System, after: System, hooks: Mapping[str, Hook]) -> str:
+        """What becomes of a when the system is described anew."""
+        book = self.book(before, hooks)
+        book.claim("a", Holding(), Phase.TAKING)
+        book.hold("a")
+        book.switch(after, hooks)
+        holding = book.holdings["a"]
+        return MOVES if holding.outdated else AGAIN if holding.again else STAYS
+
+    def test_place(self) -> None:
+        """An address that belongs elsewhere now is taken away where it was."""
+        before = addresses("a", config=PLACE)
+        for other in ({"interface": "eth1"}, {"label": "mail"}, {"prefix": 24}):
+            after = addresses("a", config=PLACE | other)
+            assert_that(self.switched(before, after, PROVIDED), equal_to(MOVES), str(other))
+
+    def test_keeping(self) -> None:
+        """How an address is kept and announced is no reason to take it away."""
+        before = addresses("a", config=PLACE)
+        announced: dict[str, Any] = PLACE | {"announce": {"repeat": 60000}}
+        after = addresses("a", config=announced, repeat=60.0)
+        assert_that(self.switched(before, after, PROVIDED), equal_to(STAYS))
+        after = addresses("a", config=PLACE | {"kernel_lease": 3000}, kernel_lease=3)
+        assert_that(self.switched(before, after, PROVIDED), equal_to(AGAIN))
+
+    def test_recorded(self) -> None:
+        """The journal learns of it all the same: what moves along is looked for after a crash."""
+        book = self.book(addresses("a", config=PLACE), PROVIDED)
+        book.claim("a", Holding(), Phase.TAKING)
+        config = PLACE | {"routes": ["default"]}
+        book.switch(addresses("a", config=config), PROVIDED)
+        book.hold("a")
+        book.switch(addresses("a", config=PLACE), PROVIDED)
+        assert_that([one.config for one in book._journal.held()], equal_to([json.dumps(PLACE)]))
+
+    def test_hooks(self) -> None:
+        """What a program makes of its config, flip cannot know."""
+        before, after = system(config=PLACE), system(config=PLACE | {"announce": {}})
+        assert_that(self.switched(before, after, HOOKS), equal_to(MOVES))
+
+    def test_restarted(self) -> None:
+        """A restart takes another description in the same way."""
+        for other, outdated in (({"kernel_lease": 3000}, False), ({"label": "mail"}, True)):
+            book = self.book(addresses("a", config=PLACE), PROVIDED)
+            config = json.dumps(PLACE | other)
+            book.remember(
+                [Held("ip", "a", Phase.HELD, ADDRESS.recorded, config, ("a",))], complete=True
+            )
+            found = book.holdings["a"].outdated is not None
+            assert_that(found, equal_to(outdated), str(other))

@@ -1,0 +1,67 @@
+"""Tests for `flip.wire.eligibility`."""
+
+from __future__ import annotations
+
+from hamcrest import assert_that, equal_to
+from hypothesis import given
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.wire.eligibility import Ailment, Standing, ailment, encode_standings, standing
+from flip.wire.messages import Record, Status
+
+SYSTEMS = ("db", "ip", "web")
+
+
+def record(ineligible: tuple[str, ...] = (), standings: bytes = b"") -> Record:
+    return Record(
+        "flip1",
+        1,
+        1,
+        Status.ACTIVE,
+        1,
+        1,
+        b"",
+        ineligible=ineligible,
+        standings=standings,
+    )
+
+
+class StandingTests(SynchronousTestCase):
+    """What a member says of itself, and what others read in it."""
+
+    @given(st.dictionaries(st.sampled_from(SYSTEMS), st.sampled_from(list(Standing)[1:])))
+    def test_round_trip(self, said: dict[str, Standing]) -> None:
+        """Whatever is said of each system is read of it; of all others it is fit."""
+        one = record(tuple(sorted(said)), encode_standings(said[name] for name in sorted(said)))
+        found = {name: standing(one, name) for name in SYSTEMS}
+        assert_that(found, equal_to(dict.fromkeys(SYSTEMS, Standing.FIT) | said))
+
+    def test_unheard_of(self) -> None:
+        """Nothing moves without agreement: a member not yet heard of counts as fit."""
+        assert_that(standing(None, "ip"), equal_to(Standing.FIT))
+
+    def test_older(self) -> None:
+        """An older node names its systems only: it fails, as far as anybody can tell."""
+        assert_that(standing(record(("db", "ip")), "ip"), equal_to(Standing.FAILING))
+
+    @given(st.integers(0, 255))
+    def test_newer(self, word: int) -> None:
+        """No byte makes a system that is named eligible, or raises."""
+        known = Standing.FIT < word <= Standing.UNKNOWN
+        read = standing(record(("ip",), bytes((word,))), "ip")
+        assert_that(read, equal_to(Standing(word) if known else Standing.FAILING))
+
+    def test_ailments(self) -> None:
+        """What makes it unfit comes behind all standings, where older nodes do not look."""
+        unfit = (Standing.DRAINED, Standing.UNFIT)
+        ailments = (Ailment.UNTOLD, Ailment.LINK)
+        one = record(("db", "ip"), encode_standings(unfit, ailments))
+        assert_that([standing(one, name) for name in ("db", "ip")], equal_to([*unfit]))
+        assert_that([ailment(one, name) for name in ("db", "ip")], equal_to([*ailments]))
+        for untold in (
+            record(("db", "ip"), encode_standings(unfit)),
+            record(("ip",), bytes((4, 99))),
+            record((), b""),
+        ):
+            assert_that(ailment(untold, "ip"), equal_to(Ailment.UNTOLD))
