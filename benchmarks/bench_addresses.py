@@ -29,7 +29,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater, react
 
-from flip.kernel.interface import Address, Put, Remove
+from flip.kernel.interface import AddAddress, Address, RemoveAddress
 from flip.kernel.linux import LinuxKernel
 
 PROMISE, LONGEST_TURN = 0.150, 0.020  # seconds
@@ -92,13 +92,13 @@ async def flip(reactor: Any, version: int) -> dict[str, float]:
     with turns.measured():
         busy = time.process_time()
         began = time.perf_counter()
-        results = await kernel.apply([Put(address, 60) for address in data])
+        results = await kernel.apply([AddAddress(address, 60) for address in data])
         times["add"] = time.perf_counter() - began
         began = time.perf_counter()
         await kernel.announce(data)
         times["announce"] = time.perf_counter() - began
         began = time.perf_counter()
-        results += await kernel.apply([Remove(address) for address in data])
+        results += await kernel.apply([RemoveAddress(address) for address in data])
         times["remove"] = time.perf_counter() - began
         # What is told to observers, and what the reactor has put off, belongs to it.
         await deferLater(reactor, 0)

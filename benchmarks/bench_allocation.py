@@ -11,7 +11,7 @@ import statistics
 import sys
 import time
 
-from flip.allocation.preferences import NO_WISHES, Wishes
+from flip.allocation.preferences import NO_WISHES, PlacementPreferences
 from flip.allocation.topology import shard
 
 PROMISES = {(1_000, 10): 0.002, (100_000, 1_000): 0.5}  # (data, servers): seconds
@@ -26,7 +26,9 @@ def measure(points: int, ring: int, down: int, *, uneven: bool) -> list[float]:
     wishes = NO_WISHES
     if uneven:
         weights = {server: 1 + place % 7 for place, server in enumerate(servers)}
-        wishes = Wishes(weights, {datum: servers[n % ring] for n, datum in enumerate(data[::10])})
+        wishes = PlacementPreferences(
+            weights, {datum: servers[n % ring] for n, datum in enumerate(data[::10])}
+        )
     times = []
     for _ in range(RUNS):
         started = time.perf_counter()

@@ -10,21 +10,21 @@ from typing import Any
 from twisted.application.service import MultiService
 from twisted.internet.defer import Deferred, succeed
 
-from flip.addresses.provider import Dispatch
-from flip.addresses.service import Addresses
+from flip.addresses.provider import HookDispatcher
+from flip.addresses.service import AddressService
 from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
 from flip.config import Config, System
-from flip.consensus.acceptor_store import Ledger
+from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.applier import Configurable
-from flip.consensus.service import Agreement
+from flip.consensus.service import ConsensusService
 from flip.errors import CannotListen
-from flip.exclusive.claim_numbers import Numbers
-from flip.exclusive.hold_down import Silence
-from flip.exclusive.lease_client import Asking
-from flip.exclusive.lease_server import Granting
-from flip.exclusive.transport import Post
+from flip.exclusive.claim_numbers import ClaimNumberSource
+from flip.exclusive.hold_down import VoterHoldDown
+from flip.exclusive.lease_client import LeaseClient
+from flip.exclusive.lease_server import LeaseServer
+from flip.exclusive.transport import LeaseTransport
 from flip.exclusive.voter import Voter
 from flip.guard.interface import Guard
 from flip.journal.journal import Journal
@@ -37,15 +37,15 @@ from flip.monitoring.alarm_conditions import derived_alarms
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
 from flip.monitoring.local_moves import LocalMoves
-from flip.monitoring.membership_log import Chronicle
-from flip.monitoring.moves import Moves
+from flip.monitoring.membership_log import MembershipLogger
+from flip.monitoring.moves import MoveTracker
 from flip.monitoring.parts import NodeParts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
-from flip.reconciler.reconciler import Keeper
+from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.shutdown import RELEASE_LIMIT, leave
 from flip.reconciler.state_hooks import StateHooks
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from flip.wire.seal import Cipher, Ciphers, Seal
 
 STATE_HOOK_GRACE = 1.0  # seconds for `on_release` if the `down` hooks have used up their time
@@ -90,7 +90,7 @@ class Node(MultiService):
         prober: Prober,
         echo: Echo | None = None,
         ciphers: Ciphers = Cipher,
-        agreed: tuple[Ledger, Configurable] | None = None,
+        agreed: tuple[AcceptorStore, Configurable] | None = None,
     ) -> None:
         super().__init__()
         self.setName("flip")
@@ -126,7 +126,7 @@ class Node(MultiService):
         seal = Seal(
             self._keys, config.id, boot, config.servers, ciphers=self._ciphers, wall=self._wall
         )
-        numbers = Numbers(birth, self._rng, journal.remember_incarnation)
+        numbers = ClaimNumberSource(birth, self._rng, journal.remember_incarnation)
 
         def raised(incarnation: int) -> None:
             journal.remember_incarnation(incarnation)
@@ -144,9 +144,9 @@ class Node(MultiService):
         )
         membership.setServiceParent(self)
         membership.on_doubled(self._doubled)
-        chronicle = Chronicle(config, membership, journal)
+        chronicle = MembershipLogger(config, membership, journal)
         self._alarms = AlarmRegistry(self.reactor, journal, lambda: derived_alarms(self.parts))
-        silence = Silence(config, self.reactor, journal)
+        silence = VoterHoldDown(config, self.reactor, journal)
         voter = Voter(
             config,
             journal,
@@ -155,10 +155,10 @@ class Node(MultiService):
             silent_until=silence.until,
         )
         addresses = self._addresses(config, self._hooks, chronicle)
-        runner = Dispatch(self._runner, addresses.provider if addresses else None)
-        post = Post(config.id, membership.protocol, config.max_packet - seal.overhead)
-        granting = Granting(self.reactor, post, voter, journal.grant)
-        grants = Asking(
+        runner = HookDispatcher(self._runner, addresses.provider if addresses else None)
+        post = LeaseTransport(config.id, membership.protocol, config.max_packet - seal.overhead)
+        granting = LeaseServer(self.reactor, post, voter, journal.grant)
+        grants = LeaseClient(
             config,
             self.reactor,
             self._rng,
@@ -168,14 +168,14 @@ class Node(MultiService):
             wall=self._wall,
             note=chronicle.warn,
         )
-        keeper = Keeper(config, self.reactor, membership, journal, runner, self._hooks, grants)
+        keeper = Reconciler(config, self.reactor, membership, journal, runner, self._hooks, grants)
         health = HealthChecks(
             config, self.reactor, self._prober, keeper.fitness, journal.note_event
         )
         agreement = None
         if self._agreed is not None:
             ledger, host = self._agreed
-            agreement = Agreement(
+            agreement = ConsensusService(
                 config.id, boot, self.reactor, self._rng, ledger, membership, host, chronicle.warn
             )
             voter.barred = agreement.attendance.has_lost_vote
@@ -192,7 +192,7 @@ class Node(MultiService):
             chronicle=chronicle,
             alarms=self._alarms,
             events=EventLog(journal, self.reactor),
-            moves=Moves(
+            moves=MoveTracker(
                 config,
                 self.reactor,
                 membership,
@@ -343,14 +343,14 @@ class Node(MultiService):
         self.journal.close()
 
     def _addresses(
-        self, config: Config, hooks: Mapping[str, Mapping[str, Hook]], chronicle: Chronicle
-    ) -> Addresses | None:
+        self, config: Config, hooks: Mapping[str, Mapping[str, Hook]], chronicle: MembershipLogger
+    ) -> AddressService | None:
         """What keeps this server's addresses; None where there are none without hooks."""
         held, systems = self.journal.held(), _with_addresses(config, hooks)
         provided = {one.config for one in held if Hook.of_record(one.down).provided}
         if self._kernel is None or not (systems or provided):
             return None
-        return Addresses(
+        return AddressService(
             self.reactor,
             self._kernel(),
             systems,
@@ -363,7 +363,7 @@ class Node(MultiService):
             configs=provided,
         )
 
-    def _guards(self, config: Config, addresses: Addresses | None) -> dict[str, Guard]:
+    def _guards(self, config: Config, addresses: AddressService | None) -> dict[str, Guard]:
         """What runs the hooks of each exclusive system, and lets go in time."""
         guards: dict[str, Guard] = {}
         for name in config.me.systems:
@@ -381,7 +381,7 @@ class Node(MultiService):
         self._guard_absent = absent
         fitness.admit(UNGUARDED)
         if absent and guarded:
-            fitness.exclude(UNGUARDED, None, guarded, Standing.FAILING)
+            fitness.exclude(UNGUARDED, None, guarded, EligibilityState.FAILING)
 
     def _doubled(self, younger: bool) -> None:
         id = self.config.id

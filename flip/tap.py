@@ -26,11 +26,11 @@ import flip
 from flip import log
 from flip.alarms import AlarmCode
 from flip.checks.probes import Probes
-from flip.checks.resolver import Names
+from flip.checks.resolver import ThreadedResolver
 from flip.config import Config
-from flip.consensus.acceptor_store import AGREEMENT, Ledger, LedgerPage
-from flip.consensus.active_config import Loaded, start
-from flip.consensus.history import REVISIONS, History
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
+from flip.consensus.active_config import ActiveConfig, start
+from flip.consensus.history import REVISIONS, RevisionHistory
 from flip.control.commands import commands
 from flip.control.server import ControlService
 from flip.control.socket_discovery import directories
@@ -50,7 +50,7 @@ from flip.process.signals import Signals
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
-from flip.reconfiguration.config_commands import Proposing
+from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch, summary
 from flip.reconfiguration.reload import Reload
 from flip.web.service import WebService
@@ -104,7 +104,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
 
     use_monotonic_clock(reactor)
     sys.setswitchinterval(GIVE_WAY)
-    reactor.installNameResolver(Names(reactor))  # type: ignore[attr-defined]
+    reactor.installNameResolver(ThreadedResolver(reactor))  # type: ignore[attr-defined]
     gc.freeze()  # it is looked through once, when all is there: `Daemon.startService`
     try:
         loaded, page = start(options["config"], options["id"], lambda: secrets.token_hex(8))
@@ -137,7 +137,7 @@ class Daemon(MultiService):
         reactor: Any,
         hooks: Mapping[str, Mapping[str, Hook]],
         output: Output | None = None,
-        agreed: tuple[Loaded, LedgerPage] | None = None,
+        agreed: tuple[ActiveConfig, AcceptorState] | None = None,
     ) -> None:
         """
         :param output: what takes the log.
@@ -154,13 +154,13 @@ class Daemon(MultiService):
         self._runner = runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
         self._guard = _guard(config, reactor, runner)
         disk = StateDirectory(config.state_dir)
-        loaded = Loaded(config, hooks, tuple(map(stretch, config.keys)), {}, {})
-        history = History(config.state_dir / REVISIONS, self._elsewhere)
+        loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {})
+        history = RevisionHistory(config.state_dir / REVISIONS, self._elsewhere)
         ledger = None
         if agreed is not None:
             loaded, page = agreed
             save = partial(disk.save, name=AGREEMENT)
-            ledger = Ledger(page, save, self._elsewhere, time.time, history.keep)
+            ledger = AcceptorStore(page, save, self._elsewhere, time.time, history.keep)
         reload = Reload(
             loaded, lambda: self.node.parts, self._elsewhere, self._switch, prober=self._prober
         )
@@ -180,7 +180,7 @@ class Daemon(MultiService):
             prober=self._prober(loaded),
             agreed=None if ledger is None else (ledger, reload),
         )
-        proposing = Proposing(lambda: self.node.parts, reload, history.keys)
+        proposing = ConfigCommands(lambda: self.node.parts, reload, history.keys)
         self._file = FileWatch(lambda: self.node.parts, reload, proposing)
         self.control = ControlService(
             reactor,
@@ -252,7 +252,7 @@ class Daemon(MultiService):
         """What would hold up the reactor runs in a thread."""
         return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), work, *args)
 
-    def _prober(self, loaded: Loaded) -> Probes:
+    def _prober(self, loaded: ActiveConfig) -> Probes:
         return Probes(loaded.config, self._reactor, self._runner, loaded.hooks)
 
     def _hung_up(self) -> None:
@@ -265,7 +265,7 @@ class Daemon(MultiService):
             lambda failure: _log.failure("an error while reloading", failure)
         )
 
-    async def _switch(self, loaded: Loaded) -> None:
+    async def _switch(self, loaded: ActiveConfig) -> None:
         """Go by another configuration, all or nothing."""
         config, reactor, before = loaded.config, self._reactor, self.node.config
         longest = longest_hook(config)
@@ -321,7 +321,7 @@ def _guard(config: Config, reactor: Any, runner: HookRunner) -> RemoteGuard | No
     if longest is None:
         return None
     from flip.guard.link import ProcessLink
-    from flip.guard.lock import FileTurn
+    from flip.guard.lock import GuardLock
 
     lock = str(config.state_dir / "guard")
     words = [config.id, lock]
@@ -331,7 +331,7 @@ def _guard(config: Config, reactor: Any, runner: HookRunner) -> RemoteGuard | No
         reactor,
         lambda received, lost: ProcessLink(reactor, words, os.environ, received, lost),
         runner,
-        FileTurn(lock, lambda text: _log.warn("guard: {text}", text=text), daemon=None),
+        GuardLock(lock, lambda text: _log.warn("guard: {text}", text=text), daemon=None),
         longest,
     )
 

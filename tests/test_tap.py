@@ -35,7 +35,7 @@ from twisted.scripts.twistd import ServerOptions  # type: ignore[attr-defined]  
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip import log, tap
-from flip.checks.resolver import Names
+from flip.checks.resolver import ThreadedResolver
 from flip.config import load
 from flip.errors import CannotListen, StateDirectoryInUse
 from flip.journal.disk import DirectoryLock
@@ -144,7 +144,7 @@ class MakeServiceTests(TapTestCase):
         """They are not looked up by the threads that write to the disk."""
         self.make(self.file())
         pluggable: Any = reactor
-        assert_that(pluggable.nameResolver, instance_of(Names))
+        assert_that(pluggable.nameResolver, instance_of(ThreadedResolver))
 
     def test_node(self) -> None:
         """The service runs the node that the file names, or the one that --id names."""

@@ -16,9 +16,9 @@ from random import Random
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses.managed import Kept
+from flip.addresses.managed import ManagedPoint
 from flip.config import System
-from flip.kernel.interface import Address, Kernel, Notice
+from flip.kernel.interface import Address, AnnouncementKind, Kernel
 from flip.log import Logger
 
 # Seconds after an address was put: as long as any switch takes to forward, and some.
@@ -39,7 +39,7 @@ class _Series:
     def __init__(self, addresses: Sequence[Address], times: Iterable[float]) -> None:
         self.addresses = addresses
         self.times = deque(times)
-        self.round: Iterator[tuple[Notice, Address]] = iter(())
+        self.round: Iterator[tuple[AnnouncementKind, Address]] = iter(())
 
 
 class Announcer:
@@ -80,7 +80,7 @@ class Announcer:
             if system.addressing is not None
         }
 
-    def tell(self, kept: Iterable[Kept]) -> None:
+    def tell(self, kept: Iterable[ManagedPoint]) -> None:
         """Begin a series for these, as their systems have it, in one announcement for each."""
         addresses: dict[str, list[Address]] = {}
         for one in kept:
@@ -154,7 +154,7 @@ class Announcer:
             series.addresses = self._left(series)
             series.round = _round(series.addresses, Random(number))
             self._speaking.append(series)
-        said: dict[Notice, list[Address]] = {}
+        said: dict[AnnouncementKind, list[Address]] = {}
         left = AT_ONCE
         while self._speaking and left:
             series = self._speaking.popleft()
@@ -180,7 +180,9 @@ class Announcer:
                 del self._latest[address]
         return [address for address in own if address in self._latest]
 
-    def _announce(self, addresses: Iterable[Address], notice: Notice | None = None) -> None:
+    def _announce(
+        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+    ) -> None:
         here = [address for address in addresses if self._kept(address)]
         if here:
             self._kernel.announce(here, notice).addErrback(self._failed)
@@ -196,10 +198,12 @@ class Announcer:
             )
 
 
-def _round(addresses: Sequence[Address], rng: Random) -> Iterator[tuple[Notice, Address]]:
+def _round(addresses: Sequence[Address], rng: Random) -> Iterator[tuple[AnnouncementKind, Address]]:
     """All that is to be said, one kind after another, each in an order of its own."""
-    for notice in Notice:
-        order = [one for one in addresses if notice is not Notice.REPLY or one.version == 4]
+    for notice in AnnouncementKind:
+        order = [
+            one for one in addresses if notice is not AnnouncementKind.REPLY or one.version == 4
+        ]
         rng.shuffle(order)
         for address in order:
             yield notice, address

@@ -45,7 +45,7 @@ class _Question:
     found: tuple[Address, str] | None = None
 
 
-class Conflicts:
+class ConflictDetector:
     """Who answers for which addresses.
 
     :param systems: by name, those with this provider.

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 
 from flip.addresses.managed import assignment
 from flip.errors import HookFailed
-from flip.kernel.interface import Address, Kernel, Put, Remove
+from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
 
 # Nobody asks the neighbours for these: ARP ignores the loopback's network, and the other is of
 # the prefix that stands for nothing (RFC 6666).
@@ -16,7 +16,7 @@ STAND_INS = {4: Address("", "127.241.102.108", 32), 6: Address("", "100::f11b", 
 VALID = 1  # seconds, should this process die before it takes them back
 
 
-class Trial:
+class AddressDryRun:
     """Puts a stand-in beside each place where a data point's addresses belong, and removes it.
 
     What the kernel refuses for all addresses (IPv6 is off, a capability is missing) shows; what
@@ -40,8 +40,8 @@ class Trial:
             STAND_INS[address.version]._replace(interface=address.interface)
             for address in assignment(*self._configured(system, datum)).addresses
         }
-        puts = [Put(place, VALID) for place in sorted(places)]
-        errors = await self._kernel.apply([*puts, *(Remove(put.address) for put in puts)])
+        puts = [AddAddress(place, VALID) for place in sorted(places)]
+        errors = await self._kernel.apply([*puts, *(RemoveAddress(put.address) for put in puts)])
         for error in errors[: len(puts)]:
             if error is not None:
                 raise HookFailed(f"address: {error}")

@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred, succeed
 
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.provider import AddressProvider, Results
-from flip.addresses.renewals import Renewals
-from flip.guard.interface import CommonDeadline, Condition, Deadline, LetGo, Point
+from flip.addresses.renewals import RenewalScheduler
+from flip.guard.interface import CommonDeadline, Deadline, ForcedRelease, GuardHealth, Point
 from flip.programs.call import HookCall, HookResult
 
 
@@ -20,7 +20,9 @@ class KernelGuard:
     it does not, nobody is there to be told.
     """
 
-    def __init__(self, provider: AddressProvider, lifetimes: Lifetimes, renewals: Renewals) -> None:
+    def __init__(
+        self, provider: AddressProvider, lifetimes: Lifetimes, renewals: RenewalScheduler
+    ) -> None:
         self._provider = provider
         self._lifetimes = lifetimes
         self._renewals = renewals
@@ -55,7 +57,7 @@ class KernelGuard:
         """Fail an `alive` that waits; what the kernel has been told cannot be stopped."""
         self._provider.cancel(point)
 
-    def on_let_go(self, observer: Callable[[LetGo], None]) -> None:
+    def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
         """There is never anything to tell."""
 
     def on_trouble(self, observer: Callable[[str | None], None]) -> None:
@@ -65,9 +67,9 @@ class KernelGuard:
         """The kernel is always there."""
 
     @property
-    def condition(self) -> Condition:
+    def condition(self) -> GuardHealth:
         """How it is."""
-        return Condition(None, self._provider.ready, self._lifetimes.armed, 0, None)
+        return GuardHealth(None, self._provider.ready, self._lifetimes.armed, 0, None)
 
     def start(self) -> None:
         """It is there already."""

@@ -16,7 +16,7 @@ from flip.config.address_settings import sweep
 from flip.membership.roster import Change, Roster, State
 
 
-class Orphans:
+class LeaseWait:
     """Knows until when the addresses of servers that are down must be left alone.
 
     :param systems: by name, those with this provider.

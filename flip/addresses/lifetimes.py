@@ -18,7 +18,7 @@ from flip.guard.interface import Point
 
 # How late the kernel may be to end a lifetime. It looks again no sooner than 1 s after its last
 # look (ADDRCONF_TIMER_FUZZ_MAX), and rounds that up to a jiffy that suits it; any other address
-# that is put or ends makes it look. 0.1 s is left for our own way to the kernel (`Put.by`).
+# that is put or ends makes it look. 0.1 s is left for our own way to the kernel (`AddAddress.by`).
 LATENESS = KERNEL_DELAY / 1000
 LEAD = 0.05  # seconds before a second is over, for a timer that is not to miss it
 SHORTEST = 1  # second; 0 would be invalid

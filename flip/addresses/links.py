@@ -10,11 +10,11 @@ from twisted.internet.interfaces import IReactorTime
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
 from flip.kernel.interface import Address, Assigned, Kernel, Link
-from flip.wire.eligibility import Ailment
+from flip.wire.eligibility import UnhealthyReason
 
 
-class Unfit(Protocol):
-    """Of `flip.reconciler.eligibility.Fitness` what is needed here."""
+class EligibilityReporter(Protocol):
+    """Of `flip.reconciler.eligibility.Eligibility` what is needed here."""
 
     def exclude(
         self,
@@ -22,7 +22,7 @@ class Unfit(Protocol):
         seconds: float | None,
         systems: Iterable[str] = ...,
         *,
-        ailment: Ailment = ...,
+        ailment: UnhealthyReason = ...,
     ) -> None:
         """Become ineligible."""
 
@@ -30,7 +30,7 @@ class Unfit(Protocol):
         """Take that back."""
 
 
-class Links:
+class LinkMonitor:
     """An observer of the kernel (`flip.kernel.interface.AddressObserver`).
 
     :param systems: by name, those with this provider.
@@ -46,7 +46,7 @@ class Links:
         clock: IReactorTime,
         kernel: Kernel,
         systems: Mapping[str, System],
-        fitness: Unfit,
+        fitness: EligibilityReporter,
         recovered: Callable[[str], None],
         *,
         note: Callable[[str, str], None],
@@ -151,7 +151,7 @@ class Links:
         if cause is not None:
             self._causes[key] = cause
             if cause != before:
-                self._fitness.exclude(cause, None, (key[0],), ailment=Ailment.LINK)
+                self._fitness.exclude(cause, None, (key[0],), ailment=UnhealthyReason.LINK)
         if before is not None and before != cause:
             self._fitness.admit(before, key[0])
             if cause is None:

@@ -11,10 +11,10 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.managed import Keeping, Kept, Term, Together
+from flip.addresses.managed import LifetimeGroup, LifetimeTerm, ManagedAddresses, ManagedPoint
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
-from flip.kernel.interface import Kernel, Remove, Renewal
+from flip.kernel.interface import Kernel, RemoveAddress, Renewal
 from flip.log import LISTED, Logger
 
 RETRY = 0.5  # seconds until what the kernel refused is tried again
@@ -23,7 +23,7 @@ EARLY = 0.05  # seconds by which the kernel may end a lifetime early
 _log = Logger()
 
 
-class Upkeep:
+class AddressMaintainer:
     """Renews and repairs what is kept.
 
     :param restored: called with addresses that are there again, to be announced.
@@ -38,10 +38,10 @@ class Upkeep:
         self,
         clock: IReactorTime,
         kernel: Kernel,
-        keeping: Keeping,
+        keeping: ManagedAddresses,
         lifetimes: Lifetimes,
         *,
-        restored: Callable[[Sequence[Kept]], None],
+        restored: Callable[[Sequence[ManagedPoint]], None],
         lost: Callable[[Sequence[Point]], None],
         trouble: Callable[[str | None], None],
         refused: Callable[[Point], None] = lambda point: None,
@@ -67,7 +67,7 @@ class Upkeep:
         """Give these their lifetimes anew, in one batch; what is missing is put back by that."""
         now = self._clock.seconds()
         self._lifetimes.look(now)
-        renewed: list[tuple[Kept, int | None]] = []
+        renewed: list[tuple[ManagedPoint, int | None]] = []
         lost: list[Point] = []
         for point in points:
             kept = self._keeping.by_point.get(point)
@@ -83,7 +83,7 @@ class Upkeep:
         self.expire(lost)
         for kept, valid in renewed:
             self._keeping.part(kept)
-            kept.term = Term(kept.term.ends, -math.inf if valid is None else now + valid)
+            kept.term = LifetimeTerm(kept.term.ends, -math.inf if valid is None else now + valid)
         puts = [
             kept.assignment.puts(valid, *self._lifetimes.bounds(kept.point))
             for kept, valid in renewed
@@ -96,7 +96,7 @@ class Upkeep:
             lambda failure: self._broken(renewed, failure),
         ).addErrback(lambda failure: _log.failure("addresses: renewals were lost", failure))
 
-    def renew_together(self, kept: Together, first: Point) -> None:
+    def renew_together(self, kept: LifetimeGroup, first: Point) -> None:
         """Give what has one lifetime that anew, in one batch.
 
         :param first: the data point whose right ends first.
@@ -115,7 +115,7 @@ class Upkeep:
                 for one in kept.each:
                     if one.term is term:
                         self._keeping.part(one)
-                        one.term = Term(term.ends)
+                        one.term = LifetimeTerm(term.ends)
                 self._renewed(errors, [(one, valid) for one in kept.each], now)
             else:
                 term.ends, term.asked = ends, -math.inf
@@ -124,7 +124,7 @@ class Upkeep:
             lambda failure: _log.failure("addresses: renewals were lost", failure)
         )
 
-    def is_well(self, kept: Kept, now: float) -> bool:
+    def is_well(self, kept: ManagedPoint, now: float) -> bool:
         """Whether nothing is the matter with one, so that it can be renewed with others."""
         idle = kept.term.asked == -math.inf and kept.point not in self._failing
         return idle and not kept.missing and not self.has_run_out(kept, now)
@@ -137,18 +137,18 @@ class Upkeep:
         if lost:
             self._lost(lost)
 
-    def has_run_out(self, kept: Kept | Together, now: float) -> bool:
+    def has_run_out(self, kept: ManagedPoint | LifetimeGroup, now: float) -> bool:
         """Whether the kernel may have ended a lifetime that nobody renewed in time."""
         return kept.term.ends is not None and now >= kept.term.ends - EARLY
 
     def _renewed(
         self,
         errors: Sequence[AddressError | None],
-        renewed: Sequence[tuple[Kept, int | None]],
+        renewed: Sequence[tuple[ManagedPoint, int | None]],
         told: float,
     ) -> None:
         at = 0
-        back: list[Kept] = []
+        back: list[ManagedPoint] = []
         for kept, valid in renewed:
             addresses = kept.assignment.addresses
             own, at = errors[at : at + len(addresses)], at + len(addresses)
@@ -176,7 +176,7 @@ class Upkeep:
         if back:
             self._restored(back)
 
-    def _take_back(self, kept: Kept) -> None:
+    def _take_back(self, kept: ManagedPoint) -> None:
         """The kernel was told too late: what it was told, if anything, may be too much.
 
         With the next answer of the voters it is put again.
@@ -184,11 +184,11 @@ class Upkeep:
         self._failing.pop(kept.point, None)
         kept.term.ends = self._clock.seconds()
         self._keeping.miss(kept, kept.assignment.addresses)
-        self._kernel.apply([Remove(address) for address in kept.assignment.addresses]).addErrback(
-            lambda failure: _log.failure("addresses cannot be taken back", failure)
-        )
+        self._kernel.apply(
+            [RemoveAddress(address) for address in kept.assignment.addresses]
+        ).addErrback(lambda failure: _log.failure("addresses cannot be taken back", failure))
 
-    def _broken(self, renewed: Sequence[tuple[Kept, int | None]], failure: Failure) -> None:
+    def _broken(self, renewed: Sequence[tuple[ManagedPoint, int | None]], failure: Failure) -> None:
         for kept, _ in renewed:
             kept.term.asked = -math.inf
             self._failing[kept.point] = failure.getErrorMessage()

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from flip.config.address_settings import DEFAULT_LABEL
 from flip.errors import HookFailed
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Assigned, Put, Renewal, label_fits, room_for_label
+from flip.kernel.interface import AddAddress, Address, Assigned, Renewal, label_fits, room_for_label
 
 REMEMBERED = 10_000  # assignments; to read one takes longer than to have it carried out
 _BYTE = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
@@ -24,7 +24,7 @@ _PLAIN = re.compile(r"\.".join([_BYTE] * 4))  # an IPv4 address as `ipaddress` s
 
 
 @dataclass(slots=True, eq=False)
-class Term:
+class LifetimeTerm:
     """The lifetime that the kernel was told of addresses, together.
 
     :ivar ends: when it may have removed them, unless they are renewed; None: never.
@@ -36,7 +36,7 @@ class Term:
 
 
 @dataclass(slots=True)
-class Kept:
+class ManagedPoint:
     """One data point whose addresses are here, or have to be put back.
 
     :ivar missing: those that are not there although they should be.
@@ -44,25 +44,25 @@ class Kept:
 
     point: Point
     assignment: Assignment
-    term: Term = field(default_factory=Term)
+    term: LifetimeTerm = field(default_factory=LifetimeTerm)
     missing: frozenset[Address] = frozenset()
 
 
 @dataclass(slots=True)
-class Together:
+class LifetimeGroup:
     """What is kept of one system and has one lifetime.
 
-    :ivar whole: whether all of them are kept still, and none is `Keeping.apart`.
+    :ivar whole: whether all of them are kept still, and none is `ManagedAddresses.apart`.
     :ivar renewal: the last one.
     """
 
-    each: tuple[Kept, ...]
-    term: Term
+    each: tuple[ManagedPoint, ...]
+    term: LifetimeTerm
     whole: bool = True
     renewal: Renewal | None = None
 
 
-class Keeping:
+class ManagedAddresses:
     """All that is kept. Two data points never keep the same address: the later one has it.
 
     :ivar together: by system, the lifetimes that several data points have in common.
@@ -71,30 +71,30 @@ class Keeping:
     """
 
     def __init__(self) -> None:
-        self.together: defaultdict[str, list[Together]] = defaultdict(list)
+        self.together: defaultdict[str, list[LifetimeGroup]] = defaultdict(list)
         self.apart: defaultdict[str, dict[Point, None]] = defaultdict(dict)
         self.incomplete: set[Point] = set()
-        self._points: dict[Point, Kept] = {}
+        self._points: dict[Point, ManagedPoint] = {}
         self._owners: dict[Address, Point] = {}
 
-    def __getitem__(self, point: Point) -> Kept:
+    def __getitem__(self, point: Point) -> ManagedPoint:
         return self._points[point]
 
     def __contains__(self, point: Point) -> bool:
         return point in self._points
 
-    def __iter__(self) -> Iterator[Kept]:
+    def __iter__(self) -> Iterator[ManagedPoint]:
         return iter(self._points.values())
 
     def __len__(self) -> int:
         return len(self._points)
 
     @property
-    def by_point(self) -> Mapping[Point, Kept]:
+    def by_point(self) -> Mapping[Point, ManagedPoint]:
         """All of it."""
         return self._points
 
-    def keep(self, kept: Kept) -> None:
+    def keep(self, kept: ManagedPoint) -> None:
         """From now on this is kept; an earlier life of the same data point is forgotten."""
         if kept.point in self._points:
             self.forget(kept.point)
@@ -114,7 +114,7 @@ class Keeping:
             if self._owners.get(address) == point:
                 del self._owners[address]
 
-    def miss(self, kept: Kept, addresses: Iterable[Address]) -> None:
+    def miss(self, kept: ManagedPoint, addresses: Iterable[Address]) -> None:
         """These of its addresses are not there although they should be."""
         kept.missing = frozenset(addresses)
         if kept.missing:
@@ -123,10 +123,10 @@ class Keeping:
         else:
             self.incomplete.discard(kept.point)
 
-    def join(self, system: str, each: tuple[Kept, ...]) -> Together:
+    def join(self, system: str, each: tuple[ManagedPoint, ...]) -> LifetimeGroup:
         """Give these one lifetime from now on: the one that ends first."""
         ends = [one.term.ends for one in each if one.term.ends is not None]
-        joined = Together(each, Term(min(ends, default=None)))
+        joined = LifetimeGroup(each, LifetimeTerm(min(ends, default=None)))
         for one in each:
             self._leave(one)
             one.term = joined.term
@@ -138,8 +138,8 @@ class Keeping:
         """Give all that have lifetimes in common a single one: the one that ends first."""
         parts = self.together[system]
         ends = [part.term.ends for part in parts if part.term.ends is not None]
-        merged = Together(
-            tuple(chain(*(part.each for part in parts))), Term(min(ends, default=None))
+        merged = LifetimeGroup(
+            tuple(chain(*(part.each for part in parts))), LifetimeTerm(min(ends, default=None))
         )
         for one in merged.each:
             one.term = merged.term
@@ -148,24 +148,24 @@ class Keeping:
             merged.renewal = Renewal(chain(*puts))
         self.together[system] = [merged]
 
-    def rest(self, joined: Together) -> Together | None:
+    def rest(self, joined: LifetimeGroup) -> LifetimeGroup | None:
         """What is left of it, with the same lifetime."""
         apart = self.apart[joined.each[0].point[0]]
         each = (one for one in joined.each if self._points.get(one.point) is one)
         left = tuple(one for one in each if one.point not in apart)
-        return Together(left, joined.term) if left else None
+        return LifetimeGroup(left, joined.term) if left else None
 
-    def part(self, kept: Kept) -> None:
+    def part(self, kept: ManagedPoint) -> None:
         """Have a data point renewed by itself."""
         self._leave(kept)
         self.apart[kept.point[0]][kept.point] = None
 
-    def _leave(self, kept: Kept) -> None:
+    def _leave(self, kept: ManagedPoint) -> None:
         for joined in self.together[kept.point[0]]:
             if joined.term is kept.term:
                 joined.whole = False
 
-    def owner(self, address: Address) -> Kept | None:
+    def owner(self, address: Address) -> ManagedPoint | None:
         """The data point that keeps an address."""
         point = self._owners.get(address)
         return None if point is None else self._points.get(point)
@@ -200,10 +200,12 @@ class Assignment(NamedTuple):
         """Where all of them belong."""
         return self.addresses[0].interface
 
-    def puts(self, valid: int | None, by: float | None, anchor: str | None) -> list[Put]:
+    def puts(self, valid: int | None, by: float | None, anchor: str | None) -> list[AddAddress]:
         """What puts all of them, or renews them; `by` when they have to end at last."""
         return [
-            Put(address, valid, self.label if address.version == 4 else None, by, True, anchor)
+            AddAddress(
+                address, valid, self.label if address.version == 4 else None, by, True, anchor
+            )
             for address in self.addresses
         ]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.addresses.maintainer import Upkeep
-from flip.addresses.managed import Keeping
+from flip.addresses.maintainer import AddressMaintainer
+from flip.addresses.managed import ManagedAddresses
 from flip.kernel.interface import Kernel
 
 RECHECK = 1.0  # seconds; an address that is still being acquired cannot be renewed yet
@@ -15,7 +15,11 @@ class OrderRepair:
     """Renews misplaced addresses, which replaces them; see `flip.kernel.order`."""
 
     def __init__(
-        self, clock: IReactorTime, kernel: Kernel, keeping: Keeping, upkeep: Upkeep
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        keeping: ManagedAddresses,
+        upkeep: AddressMaintainer,
     ) -> None:
         self._clock = clock
         self._kernel = kernel

@@ -18,10 +18,16 @@ from twisted.python.failure import Failure
 
 from flip.addresses.announcer import Announcer
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.managed import Assignment, Keeping, Kept, Term, assignment
+from flip.addresses.managed import (
+    Assignment,
+    LifetimeTerm,
+    ManagedAddresses,
+    ManagedPoint,
+    assignment,
+)
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Kernel, Put, Remove
+from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
 from flip.log import Logger
 from flip.programs.call import HookCall, HookResult, no_executable
 from flip.programs.runner import HookProcesses, Provider
@@ -57,7 +63,7 @@ class _Job:
     order: _Order
     place: int  # in its order
     ends: float | None = None  # the lifetime that the kernel was told
-    changes: Sequence[Put | Remove] = ()
+    changes: Sequence[AddAddress | RemoveAddress] = ()
     before: Sequence[Address] = ()  # what was there already
 
     def fail(self, reason: str) -> None:
@@ -77,7 +83,7 @@ class AddressProvider:
         self,
         clock: IReactorTime,
         kernel: Kernel,
-        keeping: Keeping,
+        keeping: ManagedAddresses,
         lifetimes: Lifetimes,
         announcer: Announcer,
         recorded: Collection[Point],
@@ -225,7 +231,7 @@ class AddressProvider:
         # What this life has not held has its clients elsewhere by now.
         resets = job.assignment.resets and job.point in self._keeping
         self._keeping.forget(job.point)  # or what vanishes now would be put back
-        ours = [Remove(one, resets) for one in addresses if self._is_ours(job, one, there)]
+        ours = [RemoveAddress(one, resets) for one in addresses if self._is_ours(job, one, there)]
         job.changes = [*ours, *self._likenesses(job)]
 
     def _is_ours(self, job: _Job, address: Address, there: Collection[Address]) -> bool:
@@ -249,14 +255,14 @@ class AddressProvider:
         found = self._kernel.addresses()[address]
         return found.marked or (found.label is not None and found.label == job.assignment.label)
 
-    def _likenesses(self, job: _Job) -> list[Remove]:
+    def _likenesses(self, job: _Job) -> list[RemoveAddress]:
         """Where else flip has put these addresses, and no data point keeps them.
 
         An earlier configuration had another prefix length or interface, or the interface got
         another name while no flip ran.
         """
         return [
-            Remove(place)
+            RemoveAddress(place)
             for address in job.assignment.addresses
             for place in self._kernel.places(address.ip)
             if place not in job.assignment.addresses
@@ -266,7 +272,7 @@ class AddressProvider:
 
     def _applied(self, jobs: list[_Job], errors: list[AddressError | None]) -> None:
         now, at = self._clock.seconds(), 0
-        taken: list[Kept] = []
+        taken: list[ManagedPoint] = []
         with self._together():
             for job in jobs:
                 own, at = errors[at : at + len(job.changes)], at + len(job.changes)
@@ -275,7 +281,7 @@ class AddressProvider:
                 if job.call.event == "down":
                     self._ours.discard(job.point)
                 else:
-                    taken.append(Kept(job.point, job.assignment, Term(job.ends)))
+                    taken.append(ManagedPoint(job.point, job.assignment, LifetimeTerm(job.ends)))
                     self._keeping.keep(taken[-1])
                 job.order.end(job.place, HookResult(now - job.order.began))
         self._announcer.tell(taken)
@@ -301,7 +307,7 @@ class AddressProvider:
 
     def _remove(self, addresses: Iterable[Address]) -> None:
         """Take away what must not stay, whatever else there is to do."""
-        undone = [Remove(address) for address in addresses]
+        undone = [RemoveAddress(address) for address in addresses]
         if undone:
             self._kernel.apply(undone).addErrback(
                 lambda failure: _log.failure("addresses cannot be taken back", failure)
@@ -333,12 +339,12 @@ def _unplaced(call: HookCall, error: HookFailed) -> HookResult | HookFailed:
     return HookResult(0.0)
 
 
-def _counts(job: _Job, change: Put | Remove, error: AddressError) -> bool:
+def _counts(job: _Job, change: AddAddress | RemoveAddress, error: AddressError) -> bool:
     """Whether an error means that it is not as it was asked to be.
 
     On no interface there is no address; and what was put serves beside what is left of old.
     """
-    if isinstance(change, Put):
+    if isinstance(change, AddAddress):
         return True
     return job.call.event == "down" and error.errno != ENODEV
 
@@ -349,7 +355,7 @@ def _told(address: Address, error: AddressError) -> str:
     return details if details.startswith(str(address)) else f"{address}: {details}"
 
 
-class Dispatch:
+class HookDispatcher:
     """A `flip.programs.runner.HookProcesses` with a provider beside the processes.
 
     :ivar provider: None while this server has nothing that it would be needed for.

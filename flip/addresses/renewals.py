@@ -10,8 +10,8 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
 
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.maintainer import EARLY, Upkeep
-from flip.addresses.managed import Keeping, Kept, Together
+from flip.addresses.maintainer import EARLY, AddressMaintainer
+from flip.addresses.managed import LifetimeGroup, ManagedAddresses, ManagedPoint
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 from flip.membership.repeat import repeating
@@ -19,8 +19,8 @@ from flip.membership.repeat import repeating
 WORTH = 0.25  # seconds by which a renewal must prolong a lifetime
 
 
-class Renewals:
-    """Has an `Upkeep` renew what is kept.
+class RenewalScheduler:
+    """Has an `AddressMaintainer` renew what is kept.
 
     The lifetimes of an exclusive system follow from its grants. Each answer of each voter moves
     them on, but the kernel needs to be told only before it would end them.
@@ -32,9 +32,9 @@ class Renewals:
         self,
         clock: IReactorTime,
         systems: Iterable[str],
-        keeping: Keeping,
+        keeping: ManagedAddresses,
         lifetimes: Lifetimes,
-        upkeep: Upkeep,
+        upkeep: AddressMaintainer,
     ) -> None:
         self._clock = clock
         self._keeping = keeping
@@ -118,13 +118,15 @@ class Renewals:
         elif len(together) > 1 and all(self._upkeep.is_well(one.each[0], now) for one in together):
             keeping.merge(system)
 
-    def _break_up(self, kept: Together) -> None:
+    def _break_up(self, kept: LifetimeGroup) -> None:
         rest = self._keeping.rest(kept)
         for one in () if rest is None else rest.each:
             self._keeping.part(one)
         self._keeping.together[kept.each[0].point[0]].remove(kept)
 
-    def _gains(self, kept: Kept | Together, point: Point, now: float, worth: float) -> bool:
+    def _gains(
+        self, kept: ManagedPoint | LifetimeGroup, point: Point, now: float, worth: float
+    ) -> bool:
         """Whether its addresses would last longer by that much if they were renewed.
 
         What is being renewed is not asked for again: a kernel that takes longer than from one

@@ -8,8 +8,8 @@ from functools import partial
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.addresses.maintainer import Upkeep
-from flip.addresses.managed import Keeping, Kept
+from flip.addresses.maintainer import AddressMaintainer
+from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Assigned, Kernel, Link
 from flip.log import few
@@ -33,10 +33,10 @@ class Repair:
         self,
         clock: IReactorTime,
         kernel: Kernel,
-        keeping: Keeping,
-        upkeep: Upkeep,
+        keeping: ManagedAddresses,
+        upkeep: AddressMaintainer,
         *,
-        restored: Callable[[Sequence[Kept]], None],
+        restored: Callable[[Sequence[ManagedPoint]], None],
         note: Callable[[str, str], None],
         vanished: Callable[[Point], None] = lambda point: None,
     ) -> None:

@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import System
 from flip.config.routes import former
-from flip.config.values import Companion
+from flip.config.values import RouteOrRule
 from flip.errors import AddressError
 from flip.kernel.interface import Address, Assigned, Kernel, Link
 from flip.kernel.route_plan import installed_as, plan_changes, variants
@@ -257,7 +257,7 @@ class Routes:
             )
 
 
-def _entry(companion: Companion) -> Entry:
+def _entry(companion: RouteOrRule) -> Entry:
     words = dict(companion.words)
     if companion.setting == "routes":
         return Route(**words).normalized()

@@ -13,21 +13,21 @@ from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
 from flip.addresses.announcer import Announcer
-from flip.addresses.conflicts import Conflicts
-from flip.addresses.dry_run import Trial
+from flip.addresses.conflicts import ConflictDetector
+from flip.addresses.dry_run import AddressDryRun
 from flip.addresses.guard import KernelGuard
-from flip.addresses.lease_wait import Orphans
+from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.links import Links
-from flip.addresses.maintainer import Upkeep
-from flip.addresses.managed import Keeping
+from flip.addresses.links import LinkMonitor
+from flip.addresses.maintainer import AddressMaintainer
+from flip.addresses.managed import ManagedAddresses
 from flip.addresses.ordering import OrderRepair
 from flip.addresses.provider import AddressProvider
-from flip.addresses.renewals import Renewals
+from flip.addresses.renewals import RenewalScheduler
 from flip.addresses.repair import Repair
 from flip.addresses.routes import Routes
 from flip.addresses.shared_lease import SharedLeaseCheck
-from flip.addresses.unmanaged import Strangers
+from flip.addresses.unmanaged import UnmanagedAddressCheck
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
@@ -36,7 +36,7 @@ from flip.kernel.interface import Address, Kernel
 from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Roster
-from flip.reconciler.reconciler import Keeper
+from flip.reconciler.reconciler import Reconciler
 
 RETRY = 5.0  # seconds between attempts to reach the kernel
 UNREACHED = "its addresses cannot be put"  # the cause of being unfit without a kernel
@@ -47,13 +47,13 @@ _log = Logger()
 class _Outside(NamedTuple):
     """What goes by more than the kernel: the plan, and what is known of others."""
 
-    keeper: Keeper
-    links: Links
-    orphans: Orphans
-    conflicts: Conflicts
+    keeper: Reconciler
+    links: LinkMonitor
+    orphans: LeaseWait
+    conflicts: ConflictDetector
 
 
-class Addresses:
+class AddressService:
     """Keeps the addresses of this node's systems with the provider "address".
 
     :param systems: by name, those of this server.
@@ -89,7 +89,7 @@ class Addresses:
         self._note = note
         self._ended = ended
         self._outside: _Outside | None = None
-        self._keeping = Keeping()
+        self._keeping = ManagedAddresses()
         self._lifetimes = Lifetimes(systems, rng)
         self._announcer = Announcer(
             clock,
@@ -108,7 +108,7 @@ class Addresses:
             together=together,
             taken=self._taken,
         )
-        self._upkeep = Upkeep(
+        self._upkeep = AddressMaintainer(
             clock,
             kernel,
             self._keeping,
@@ -118,7 +118,9 @@ class Addresses:
             trouble=lambda text: self._tell(AlarmCode.ADDRESS_NOT_RENEWED, text),
             refused=self._vanished,
         )
-        self._renewals = Renewals(clock, systems, self._keeping, self._lifetimes, self._upkeep)
+        self._renewals = RenewalScheduler(
+            clock, systems, self._keeping, self._lifetimes, self._upkeep
+        )
         self._order = OrderRepair(clock, kernel, self._keeping, self._upkeep)
         self._repair = Repair(
             clock,
@@ -129,7 +131,7 @@ class Addresses:
             note=note,
             vanished=self._vanished,
         )
-        self._strangers = Strangers(
+        self._strangers = UnmanagedAddressCheck(
             clock,
             kernel,
             systems,
@@ -148,13 +150,13 @@ class Addresses:
         self.guard = KernelGuard(self.provider, self._lifetimes, self._renewals)
         self._repeats = self._repeating(systems)
 
-    def start(self, config: Config, keeper: Keeper, roster: Roster) -> None:
+    def start(self, config: Config, keeper: Reconciler, roster: Roster) -> None:
         """Ask the kernel; until it has answered, calls wait.
 
         :param keeper: told for which systems an interface is down, what this node may not hold
             any more since it stood still, and what must not be taken yet.
         """
-        links = Links(
+        links = LinkMonitor(
             self._clock,
             self._kernel,
             self._systems,
@@ -164,14 +166,14 @@ class Addresses:
             ended=self._ended,
             alarm=self._trouble,
         )
-        orphans = Orphans(
+        orphans = LeaseWait(
             config,
             self._clock,
             roster,
             self._systems,
             lambda name: keeper.systems[name].mark_all(),
         )
-        conflicts = Conflicts(
+        conflicts = ConflictDetector(
             self._clock,
             self._kernel,
             roster,
@@ -281,7 +283,9 @@ class Addresses:
         """The kernel can be asked, for these too."""
         if self._outside is not None:
             keeper = self._outside.keeper
-            trial = Trial(self._kernel, lambda name, datum: keeper.systems[name].configured(datum))
+            trial = AddressDryRun(
+                self._kernel, lambda name, datum: keeper.systems[name].configured(datum)
+            )
             for name in systems:
                 keeper.fitness.admit(UNREACHED, name)
                 keeper.systems[name].quarantine.try_with(partial(trial.run, name))

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.addresses.managed import Keeping, default_label, placed
+from flip.addresses.managed import ManagedAddresses, default_label, placed
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import System
 from flip.errors import HookFailed
@@ -24,14 +24,14 @@ SETTLED = 1.0  # seconds that one has to stay: what flip itself puts is known to
 Named = tuple[System, str, str]  # an address of the data: its system, data point and text
 
 
-class Spot(NamedTuple):
+class AddressLocation(NamedTuple):
     """Where flip would put an address, and how."""
 
     address: Address
     label: str | None
 
 
-class Strangers:
+class UnmanagedAddressCheck:
     """An observer of the kernel (`flip.kernel.interface.AddressObserver`).
 
     :param systems: by name, those with this provider.
@@ -43,7 +43,7 @@ class Strangers:
         clock: IReactorTime,
         kernel: Kernel,
         systems: Mapping[str, System],
-        keeping: Keeping,
+        keeping: ManagedAddresses,
         trouble: Callable[[str | None], None],
     ) -> None:
         self._clock = clock
@@ -113,7 +113,7 @@ def data_of(system: System) -> Iterator[tuple[str, Named]]:
                 yield str(ip_address(ip)) if ":" in ip else ip, (system, datum, member)
 
 
-def place_of(named: Named) -> Spot | None:
+def place_of(named: Named) -> AddressLocation | None:
     """Where flip would put an address; None where nothing says so."""
     system, datum, member = named
     special = system.special.get(datum)
@@ -125,10 +125,10 @@ def place_of(named: Named) -> Spot | None:
         address = placed(member, interface, config.get("prefix"))
     except HookFailed:
         return None
-    return Spot(address, config.get("label") or default_label(interface))
+    return AddressLocation(address, config.get("label") or default_label(interface))
 
 
-def _is_strange(address: Address, assigned: Assigned, place: Spot | None) -> bool:
+def _is_strange(address: Address, assigned: Assigned, place: AddressLocation | None) -> bool:
     return place is not None and is_strange(address, assigned, place.address.interface, place.label)
 
 

@@ -10,12 +10,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from flip.allocation.preferences import Wishes
+from flip.allocation.preferences import PlacementPreferences
 from flip.allocation.topology import shard
 
 
 def rehome(
-    data: Sequence[str], servers: Sequence[str], wishes: Wishes, old: Mapping[str, str]
+    data: Sequence[str],
+    servers: Sequence[str],
+    wishes: PlacementPreferences,
+    old: Mapping[str, str],
 ) -> dict[str, str]:
     """The home of each data point.
 

@@ -17,7 +17,7 @@ from flip.config import Config
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class PlacementPreferences:
     """What makes a division uneven; empty for none.
 
     :ivar weights: of the servers, where any is not 1: whole numbers from 1 on.
@@ -31,19 +31,24 @@ class Wishes:
         return bool(self.weights or self.prefer)
 
 
-NO_WISHES = Wishes()
+NO_WISHES = PlacementPreferences()
 
 
-def wishes(config: Config, system: str) -> Wishes:
+def wishes(config: Config, system: str) -> PlacementPreferences:
     """What a configuration wishes for the division of a system."""
     weights = {id: config.servers[id].weight for id in config.servers_of(system)}
     found = config.systems[system]
     prefer = {one.id: one.prefer for one in found.special.values() if one.prefer is not None}
-    return Wishes(weights if len(set(weights.values())) > 1 else {}, {**found.homes, **prefer})
+    return PlacementPreferences(
+        weights if len(set(weights.values())) > 1 else {}, {**found.homes, **prefer}
+    )
 
 
 def divide(
-    data: Sequence[str], servers: Sequence[str], eligible: Collection[str], wishes: Wishes
+    data: Sequence[str],
+    servers: Sequence[str],
+    eligible: Collection[str],
+    wishes: PlacementPreferences,
 ) -> dict[str, list[str]]:
     """Deal and pile with wishes; see `flip.allocation.topology.shard`.
 

@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from flip.allocation.overflow import walk
-from flip.allocation.preferences import NO_WISHES, Wishes, divide
+from flip.allocation.preferences import NO_WISHES, PlacementPreferences, divide
 
 Division = dict[str, list[str]]
 
 
-class Divide(Protocol):
+class PlacementFunction(Protocol):
     """The function of a topology."""
 
     def __call__(
@@ -27,7 +27,7 @@ class Divide(Protocol):
         data: Sequence[str],
         servers: Sequence[str],
         eligible: Collection[str],
-        wishes: Wishes = ...,
+        wishes: PlacementPreferences = ...,
     ) -> Division: ...
 
 
@@ -41,7 +41,7 @@ class Topology:
     """
 
     name: str
-    divide: Divide
+    divide: PlacementFunction
     single_owner: bool
 
 
@@ -49,7 +49,7 @@ def shard(
     data: Sequence[str],
     servers: Sequence[str],
     eligible: Collection[str],
-    wishes: Wishes = NO_WISHES,
+    wishes: PlacementPreferences = NO_WISHES,
 ) -> Division:
     """Divide evenly, and move as little as an even division allows: deal and pile.
 
@@ -111,7 +111,7 @@ def failover(
     data: Sequence[str],
     servers: Sequence[str],
     eligible: Collection[str],
-    wishes: Wishes = NO_WISHES,
+    wishes: PlacementPreferences = NO_WISHES,
 ) -> Division:
     """Everything on the first eligible server."""
     first = next((server for server in servers if server in eligible), None)
@@ -122,7 +122,7 @@ def replicate(
     data: Sequence[str],
     servers: Sequence[str],
     eligible: Collection[str],
-    wishes: Wishes = NO_WISHES,
+    wishes: PlacementPreferences = NO_WISHES,
 ) -> Division:
     """Everything on every eligible server."""
     return {server: list(data) if server in eligible else [] for server in servers}

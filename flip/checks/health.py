@@ -18,11 +18,11 @@ from twisted.python.failure import Failure
 from flip.checks.prober import Prober
 from flip.config import Check, Config
 from flip.errors import CheckFailed
-from flip.journal.journal import About
+from flip.journal.journal import EventDetails
 from flip.log import Logger
-from flip.membership.health import Pulse
-from flip.reconciler.eligibility import Fitness
-from flip.wire.eligibility import Ailment, Standing
+from flip.membership.health import LagMonitor
+from flip.reconciler.eligibility import Eligibility
+from flip.wire.eligibility import EligibilityState, UnhealthyReason
 
 UNKNOWN = "its health check has not ended yet"
 FAILS = "its health check fails"
@@ -32,7 +32,7 @@ PERIOD = 0.25  # seconds between two looks whether this node stood still
 _log = Logger()
 
 
-class Findings(NamedTuple):
+class CheckResults(NamedTuple):
     """What the checks of a system found.
 
     :ivar fit: None before the first result.
@@ -61,12 +61,12 @@ class HealthCheck:
         check: Check,
         clock: IReactorTime,
         prober: Prober,
-        fitness: Fitness,
+        fitness: Eligibility,
         *,
         stalled: Callable[[float], bool],
-        note: Callable[[str, str, About], None],
+        note: Callable[[str, str, EventDetails], None],
     ) -> None:
-        self.condition = Findings(None, clock.seconds(), 0, 0, "")
+        self.condition = CheckResults(None, clock.seconds(), 0, 0, "")
         self._system = system
         self._check = check
         self._clock = clock
@@ -82,7 +82,7 @@ class HealthCheck:
 
     def start(self) -> None:
         """Take nothing until something is known, and begin."""
-        self._fitness.exclude(UNKNOWN, None, (self._system,), Standing.UNKNOWN)
+        self._fitness.exclude(UNKNOWN, None, (self._system,), EligibilityState.UNKNOWN)
         self._begin()
 
     def start_beside(self) -> None:
@@ -177,12 +177,12 @@ class HealthCheck:
 
     def _become(self, fit: bool, text: str) -> None:
         (_log.info if fit else _log.warn)("{text}", text=text)
-        self._note("fit" if fit else "unfit", text, About(self._system))
+        self._note("fit" if fit else "unfit", text, EventDetails(self._system))
         self.condition = self.condition._replace(fit=fit, since=self._clock.seconds())
         if fit:
             self._fitness.admit(FAILS, self._system)
         else:
-            self._fitness.exclude(FAILS, None, (self._system,), ailment=Ailment.CHECK)
+            self._fitness.exclude(FAILS, None, (self._system,), ailment=UnhealthyReason.CHECK)
         self._fitness.admit(UNKNOWN, self._system)
 
 
@@ -198,15 +198,15 @@ class HealthChecks:
         config: Config,
         clock: IReactorTime,
         prober: Prober,
-        fitness: Fitness,
-        note: Callable[[str, str, About], None],
+        fitness: Eligibility,
+        note: Callable[[str, str, EventDetails], None],
     ) -> None:
         self._clock = clock
         self._prober = prober
         self._fitness = fitness
         self._note = note
         self._stood_still = float("-inf")
-        self._pulse = Pulse(clock, PERIOD, self._late)
+        self._pulse = LagMonitor(clock, PERIOD, self._late)
         self._checks = {name: self._checking(name, check) for name, check in _asked(config)}
 
     def _checking(self, system: str, check: Check) -> HealthCheck:
@@ -245,7 +245,7 @@ class HealthChecks:
             self._pulse.start()
 
     @property
-    def conditions(self) -> Mapping[str, Findings]:
+    def conditions(self) -> Mapping[str, CheckResults]:
         """What was found, by system."""
         return {name: check.condition for name, check in self._checks.items()}
 

@@ -39,7 +39,7 @@ class _Lookup:
 
 
 @implementer(IHostnameResolver)
-class Names:
+class ThreadedResolver:
     """Asks the system, as Twisted's own resolver does; once for all who ask meanwhile.
 
     :param reactor: for IReactorFromThreads.

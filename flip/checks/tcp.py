@@ -39,7 +39,9 @@ class TcpProbe:
     def look(self) -> Deferred[None]:
         """Fails with `CheckFailed`: refused, unreachable, silent, an unknown name, or no answer."""
         wanted = self._check.answer
-        protocol = Protocol if wanted is None else partial(Conversation, self._check.send, wanted)
+        protocol = (
+            Protocol if wanted is None else partial(SendExpectProtocol, self._check.send, wanted)
+        )
         connected: Deferred[Any] = self._endpoint.connect(quiet(Factory.forProtocol(protocol)))
         connected.addCallback(_hang_up if wanted is None else _answered)
         return within(self._reactor, self._check.timeout, connected).addErrback(self._failed)
@@ -48,7 +50,7 @@ class TcpProbe:
         raise CheckFailed(f"{self._check.target}: {described(failure)}")
 
 
-class Conversation(Protocol):
+class SendExpectProtocol(Protocol):
     """Says something, and listens until it was answered.
 
     For a service that hangs the kernel accepts connections and takes what is sent, but it never
@@ -141,7 +143,7 @@ def _quoted(said: bytes | bytearray) -> str:
     return shown(said[: LONGEST + 1].decode(errors="replace"))
 
 
-def _answered(conversation: Conversation) -> Deferred[None]:
+def _answered(conversation: SendExpectProtocol) -> Deferred[None]:
     return conversation.answered
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from flip.cli.arguments import BAD_CONFIGURATION, add_config
 from flip.cli.page import Cell, Page
 from flip.config import Config, Problem, load
-from flip.config.locations import Misfit
+from flip.config.locations import ValidationIssue
 from flip.errors import ConfigError, TlsFileInvalid, TlsFileUnreadable
 from flip.process import preflight, realtime
 
@@ -83,7 +83,7 @@ def _warnings(config: Config) -> list[Problem]:
     except OSError as error:
         where = ("bind",) if config.bind else ("servers", config.id, "ip")
         message = f"{address} cannot be bound here ({error.strerror}); on the node it must"
-        warnings.append(Misfit(where, message).problem)
+        warnings.append(ValidationIssue(where, message).problem)
     else:
         warnings += _strangers(config)
     warnings += _not_permitted(config)
@@ -105,15 +105,21 @@ def _validate_tls(config: Config) -> list[Problem]:
     try:
         from flip.web.tls import Credentials
     except ModuleNotFoundError:
-        return [Misfit(("http", "certificate"), "TLS needs: pip install pyOpenSSL").problem]
+        return [
+            ValidationIssue(("http", "certificate"), "TLS needs: pip install pyOpenSSL").problem
+        ]
     try:
         problem = Credentials(config.http.tls).problem()
     except TlsFileUnreadable as error:
-        return [Misfit(("http", error.setting), f"cannot be read here: {error.details}").problem]
+        return [
+            ValidationIssue(
+                ("http", error.setting), f"cannot be read here: {error.details}"
+            ).problem
+        ]
     except TlsFileInvalid as error:
-        invalid = Misfit(("http", error.setting), error.details).problem
+        invalid = ValidationIssue(("http", error.setting), error.details).problem
         raise ConfigError(str(config.path), (invalid,)) from error
-    return [] if problem is None else [Misfit(("http", "certificate"), problem).problem]
+    return [] if problem is None else [ValidationIssue(("http", "certificate"), problem).problem]
 
 
 def _refused(config: Config) -> list[Problem]:
@@ -132,7 +138,7 @@ def _refused(config: Config) -> list[Problem]:
                 read_interface(json.dumps(dict(one)))
             except HookError as failure:
                 where = ("cluster", "system", name, "config")
-                found.append(Misfit(where, f"ip_up cannot work: {failure}").problem)
+                found.append(ValidationIssue(where, f"ip_up cannot work: {failure}").problem)
                 break
     return found
 
@@ -154,7 +160,7 @@ def _strangers(config: Config) -> list[Problem]:
             continue  # the node says so itself, and why
         if strangers:
             where = ("cluster", "system", name, "data")
-            found.append(Misfit(where, complaint(strangers)).problem)
+            found.append(ValidationIssue(where, complaint(strangers)).problem)
     return found
 
 
@@ -163,7 +169,9 @@ def _not_permitted(config: Config) -> list[Problem]:
     from flip.membership import ping
 
     unusable = preflight.complaints(config.state_dir, config.control)
-    found = [Misfit((name,), f"cannot be used: {why}").problem for name, why in unusable.items()]
+    found = [
+        ValidationIssue((name,), f"cannot be used: {why}").problem for name, why in unusable.items()
+    ]
     provided = [name for name in config.me.systems if config.systems[name].provider is not None]
     if provided:
         from flip.kernel import capabilities
@@ -171,16 +179,16 @@ def _not_permitted(config: Config) -> list[Problem]:
         missing = capabilities.complaint(capabilities.missing())
         if missing is not None:
             where = ("cluster", "system", provided[0], "provider")
-            found.append(Misfit(where, f"not permitted here: {missing}").problem)
+            found.append(ValidationIssue(where, f"not permitted here: {missing}").problem)
     if config.witness is not None:
         addresses = config.witness.addresses
         families = [AF_INET6 if ":" in address else AF_INET for address in addresses]
         missing = ping.complaint(families)
         if missing is not None:
-            found.append(Misfit(("witness",), f"cannot be pinged here: {missing}").problem)
+            found.append(ValidationIssue(("witness",), f"cannot be pinged here: {missing}").problem)
     missing = realtime.complaint(config.realtime)
     if missing is not None:
-        found.append(Misfit(("realtime",), f"not permitted here: {missing}").problem)
+        found.append(ValidationIssue(("realtime",), f"not permitted here: {missing}").problem)
     return found
 
 

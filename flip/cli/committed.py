@@ -16,7 +16,7 @@ from flip.config.canonical import equivalent
 from flip.config.document import Document
 from flip.config.loading import OWNERS_ONLY, assemble, locate, read_document
 from flip.config.merge import merge
-from flip.consensus.acceptor_store import AGREEMENT, LedgerPage
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.active_config import stored
 from flip.consensus.base import base_of
 from flip.consensus.revision import Revision, Values, decode, encode, local, shared
@@ -56,7 +56,9 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
     return PlacedCluster(config, file, f"{FILE_ALONE}; no local node has a revision")
 
 
-def _wanted(file: Values, page: LedgerPage, revision: Revision, *, own: bool) -> tuple[Values, str]:
+def _wanted(
+    file: Values, page: AcceptorState, revision: Revision, *, own: bool
+) -> tuple[Values, str]:
     """Return the settings that a file stands for, and a phrase that says why."""
     base = base_of(page)
     if equivalent(file, revision.file):
@@ -78,7 +80,7 @@ def _cluster(path: str, file: Values, revision: Revision, source: str) -> Placed
     return PlacedCluster(agreed(config, revision.number, revision.homes), settings, source)
 
 
-def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, LedgerPage, bool]]:
+def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, AcceptorState, bool]]:
     """Yield the ID and state of each node here that has a revision, and whether `path` is its."""
     running = files_here()
     candidates = [(id, path, Document(dict(file), (), OWNERS_ONLY)) for id in file["servers"]]

@@ -12,9 +12,9 @@ from flip.cli.page import Cell, Page
 from flip.cli.streams import unescaped
 
 if TYPE_CHECKING:
-    from flip.demo.reporting import Moment
+    from flip.demo.reporting import DemoEvent
     from flip.demo.scenario import Observation, Row
-    from flip.demo.session import Ending
+    from flip.demo.session import DemoOutcome
 
 
 def add(subparsers: Any) -> None:
@@ -83,7 +83,7 @@ class Screen:
             line = f"   {text} ... {seconds:.1f} s"[: self._page.width - 1]
             print(f"\r{line}\x1b[K", end="", file=self._file, flush=True)
 
-    def moments(self, moments: list[Moment]) -> None:
+    def moments(self, moments: list[DemoEvent]) -> None:
         for moment in moments:
             lead = f"   {moment.after:6.2f} s  {moment.node:<6}"
             self._clear()
@@ -103,7 +103,7 @@ class Screen:
     def remark(self, text: str) -> None:
         self._paragraph(text, Cell("  ok", "green"))
 
-    def end(self, outcome: Ending) -> None:
+    def end(self, outcome: DemoOutcome) -> None:
         """The last lines, whatever came before."""
         self._line()
         if outcome.status == 0:
@@ -146,7 +146,7 @@ def _cell(seen: Observation, id: str) -> Cell:
     )
 
 
-def _complain(outcome: Ending) -> None:
+def _complain(outcome: DemoOutcome) -> None:
     page = Page(sys.stderr)
     for line in outcome.error.splitlines():
         page.paragraph(Cell("flip demo:", "bold red"), line)

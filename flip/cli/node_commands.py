@@ -17,7 +17,7 @@ FORGOTTEN = (
 )
 
 
-class Order(NamedTuple):
+class NodeCommand(NamedTuple):
     """A command whose arguments are the request.
 
     :ivar done: printed when the node has obeyed; may name the arguments.
@@ -60,7 +60,7 @@ def _claim(parser: argparse.ArgumentParser) -> None:
 
 
 ORDERS = {
-    "reload": Order(
+    "reload": NodeCommand(
         "commit the edits in a node's file, and activate its node-local settings",
         "Submit what was edited in the node's file since the node last accepted it, and nothing"
         " else. Exit status 0 means that the edits are committed. If they conflict with a change"
@@ -70,14 +70,14 @@ ORDERS = {
         told=_changes,
         patience=120.0,
     ),
-    "retry": Order(
+    "retry": NodeCommand(
         "let a running node try failed hooks again, now",
         "Let a running node run its failed hooks again now, and be eligible again for the systems"
         " that it gave up.",
         "The node tries again; flip status shows what comes of it.",
         _system,
     ),
-    "drain": Order(
+    "drain": NodeCommand(
         "let other servers take a node's data, until undrain",
         "Let other servers take a running node's data, one hook after the other, and give it none"
         " until 'flip undrain', over restarts too. A drained node still votes, and serves when no"
@@ -86,7 +86,7 @@ ORDERS = {
         _system,
         lasts=True,
     ),
-    "undrain": Order(
+    "undrain": NodeCommand(
         "give data to a node that was drained, or was away (failback)",
         "Let a running node have data again that was drained by 'flip drain', or that was down or"
         " unfit and waits for this because of the setting failback.",
@@ -94,7 +94,7 @@ ORDERS = {
         _system,
         lasts=True,
     ),
-    "release": Order(
+    "release": NodeCommand(
         "make a running node drop a claim that its down hook cannot end",
         "A node claims a data point until its down hook has ended well, and meanwhile nobody else"
         " may take it. When that never happens, and you made sure that nothing of it is left on"

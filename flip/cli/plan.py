@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 MOST_LINES = 20  # of a list of moves
 
 
-class Case(NamedTuple):
+class PlanScenario(NamedTuple):
     """Some servers are down, and this is how the others divide the data."""
 
     down: frozenset[str]
@@ -65,7 +65,7 @@ def run(args: argparse.Namespace) -> int:
         print(f"flip plan: {message}", file=sys.stderr)
     if unknown:
         return BAD_CONFIGURATION
-    before, after = (Case(down, plan(config, down)) for down in (first, first | later))
+    before, after = (PlanScenario(down, plan(config, down)) for down in (first, first | later))
     if args.json:
         answer = _json(config, before, after) if later else _described(config, before.plan)
         print(json.dumps(answer, indent=2))
@@ -73,7 +73,7 @@ def run(args: argparse.Namespace) -> int:
             print(f"Placement: {source}.", file=sys.stderr)
         return 0
     page = Page()
-    active = Case(frozenset(), plan(config))
+    active = PlanScenario(frozenset(), plan(config))
     cases = [active, *([before] if first else []), *([after] if later else [])]
     for number, system in enumerate(config.systems.values()):
         if number:
@@ -93,7 +93,7 @@ def _ids(options: Sequence[str]) -> frozenset[str]:
     return frozenset(name.strip() for option in options for name in option.split(",") if name)
 
 
-def _json(config: Config, before: Case, after: Case) -> dict[str, Any]:
+def _json(config: Config, before: PlanScenario, after: PlanScenario) -> dict[str, Any]:
     from flip.allocation import moves
 
     return {
@@ -121,7 +121,9 @@ def _point(system: System, datum: str) -> str | dict[str, Any]:
     return {"id": point.id, "members": point.members, "prefer": point.prefer}
 
 
-def _print_division(page: Page, config: Config, system: System, cases: Sequence[Case]) -> None:
+def _print_division(
+    page: Page, config: Config, system: System, cases: Sequence[PlanScenario]
+) -> None:
     """A line per case where everything fits, as in the README; else a line per server."""
     page.line(Cell(system.name, "bold"), f" ({system.type}, {len(system.data)} data points)")
     ids = sorted(config.servers)
@@ -151,7 +153,7 @@ def _print_wishes(page: Page, config: Config, system: System) -> None:
         page.line("  weights: ", ", ".join(f"{id} {weight}" for id, weight in weights.items()))
 
 
-def _cell(config: Config, system: System, case: Case, id: str) -> Cell:
+def _cell(config: Config, system: System, case: PlanScenario, id: str) -> Cell:
     server = config.servers[id]
     if id in case.down:
         return Cell("x", "red")
@@ -160,7 +162,7 @@ def _cell(config: Config, system: System, case: Case, id: str) -> Cell:
     return listing(case.plan[system.name][id]) if system.name in server.systems else Cell("")
 
 
-def _print_moves(page: Page, config: Config, before: Case, after: Case) -> None:
+def _print_moves(page: Page, config: Config, before: PlanScenario, after: PlanScenario) -> None:
     from flip.allocation import moves
 
     page.line(Cell(f"From {before.label} to {after.label}:", "bold"))
@@ -179,7 +181,7 @@ def _print_moves(page: Page, config: Config, before: Case, after: Case) -> None:
             page.line(f"  and {len(rows) - MOST_LINES} more such lines; --json shows all")
 
 
-def _print_note(page: Page, config: Config, case: Case) -> None:
+def _print_note(page: Page, config: Config, case: PlanScenario) -> None:
     active, servers = len(config.servers) - len(case.down), len(config.servers)
     if active < config.quorum:
         page.line()

@@ -16,8 +16,8 @@ from flip.cli.page import Cell, Page
 from flip.errors import BadFault, BadSchedule, ConfigError, UnusableOption
 
 if TYPE_CHECKING:
-    from flip.cli.simulation_input import Input
-    from flip.simulation.playback import Rehearsal
+    from flip.cli.simulation_input import SimulationInput
+    from flip.simulation.playback import RecordedRun
     from flip.simulation.report.answers import Answers
 
 VIOLATED = 1
@@ -141,7 +141,7 @@ def run(args: argparse.Namespace) -> int:
     return _run_once(args, asked) if args.repeat is None else _run_often(args, asked)
 
 
-def _run_once(args: argparse.Namespace, asked: Input) -> int:
+def _run_once(args: argparse.Namespace, asked: SimulationInput) -> int:
     from flip.cli.simulation_progress import following
 
     with following(asked.schedule.duration, silent=args.json) as watch:
@@ -165,7 +165,7 @@ def _run_once(args: argparse.Namespace, asked: Input) -> int:
     return _status([rehearsal.answers])
 
 
-def _run_often(args: argparse.Namespace, asked: Input) -> int:
+def _run_often(args: argparse.Namespace, asked: SimulationInput) -> int:
     from flip.cli.simulation_page import show_spreads
     from flip.cli.simulation_progress import counting
     from flip.simulation.repetition import repeated, spreads
@@ -204,7 +204,7 @@ def _run_often(args: argparse.Namespace, asked: Input) -> int:
     return INTERRUPTED if stopped else _status(answers)
 
 
-def _draw(path: Path, rehearsal: Rehearsal) -> None:
+def _draw(path: Path, rehearsal: RecordedRun) -> None:
     """Write the picture.
 
     :raises OSError: it cannot be written.

@@ -41,7 +41,7 @@ NOT_WITH_SCHEDULE = {
 
 
 @dataclass(frozen=True)
-class Input:
+class SimulationInput:
     """What to play, and how.
 
     :ivar source: says which placement is used; None for a schedule file.
@@ -52,7 +52,7 @@ class Input:
     source: str | None = None
 
 
-def read_input(args: argparse.Namespace) -> Input:
+def read_input(args: argparse.Namespace) -> SimulationInput:
     """What the options ask for.
 
     :raises ConfigError: the configuration cannot be used.
@@ -91,7 +91,7 @@ def read_input(args: argparse.Namespace) -> Input:
         _check_work(schedule, one, args.repeat or 1)
     carrier = _uplink(args.gossip_interface, given)
     play = partial(rehearse, hook_time=_hook_time(args.hook_time), uplink=carrier)
-    return Input(schedule, play, source)
+    return SimulationInput(schedule, play, source)
 
 
 def _check_numbers(args: argparse.Namespace) -> None:
@@ -120,7 +120,7 @@ def _check_picture(path: Path | None) -> None:
         raise UnusableOption(f"--picture {path}: cannot be written")
 
 
-def _from_schedule(args: argparse.Namespace) -> Input:
+def _from_schedule(args: argparse.Namespace) -> SimulationInput:
     for name, option in NOT_WITH_SCHEDULE.items():
         if getattr(args, name) is not None:
             raise UnusableOption(f"{option} with --schedule: its file says that")
@@ -131,7 +131,7 @@ def _from_schedule(args: argparse.Namespace) -> Input:
     _check_work(schedule, config, args.repeat or 1)
     if args.seed is not None:
         schedule = replace(schedule, seed=args.seed)
-    return Input(schedule, replay)
+    return SimulationInput(schedule, replay)
 
 
 def _uplink(asked: str | None, config: Config) -> str | None:

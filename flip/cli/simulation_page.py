@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from flip.cli.page import Cell, Page, Row
-from flip.simulation.playback import Rehearsal
-from flip.simulation.repetition import Spread, Spreads
+from flip.simulation.playback import RecordedRun
+from flip.simulation.repetition import AnswerDistribution, RepeatedRuns
 from flip.simulation.report.answers import Answers, Ownership, Traffic
 from flip.simulation.report.series import Interval, total
 from flip.simulation.report.timeline import Tone, timeline
@@ -29,7 +29,7 @@ TIMES: dict[str, Callable[[Ownership], Sequence[Interval]]] = {
 }
 
 
-def show(page: Page, rehearsal: Rehearsal) -> None:
+def show(page: Page, rehearsal: RecordedRun) -> None:
     """The timeline, then the answers."""
     answers = rehearsal.answers
     lines = timeline(rehearsal.recording)
@@ -46,7 +46,7 @@ def show(page: Page, rehearsal: Rehearsal) -> None:
     _show_verdict(page, answers)
 
 
-def _show_assumption(page: Page, rehearsal: Rehearsal) -> None:
+def _show_assumption(page: Page, rehearsal: RecordedRun) -> None:
     """Say what a lost link was taken for."""
     if not any(mark.text.startswith(OF_LINKS) for mark in rehearsal.recording.faults):
         return
@@ -173,7 +173,7 @@ def _show_ownerless(page: Page, count: int) -> None:
     page.line(Cell(f"{some} without a live owner.", "bold red"))
 
 
-def show_spreads(page: Page, spreads: Spreads, runs: Sequence[Answers]) -> None:
+def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> None:
     """How the answers of many runs are spread."""
     for title, groups, questions in (
         ("FAILURE", spreads.failures, FAILURE),
@@ -234,7 +234,7 @@ IN_SECONDS = ("longest_gap", "longest_unanswered", "longest_together")
 def _show_groups(
     page: Page,
     title: str,
-    groups: Mapping[str, Mapping[str, Spread]],
+    groups: Mapping[str, Mapping[str, AnswerDistribution]],
     questions: Mapping[str, str],
 ) -> None:
     rows: list[Row] = [[title, "", "MEDIAN", "P95", "MAX", "RUNS"]]
@@ -254,11 +254,13 @@ def _show_groups(
     page.line()
 
 
-def _most(found: Iterable[Spread]) -> float:
+def _most(found: Iterable[AnswerDistribution]) -> float:
     return max((spread.max or 0.0 for spread in found), default=0.0)
 
 
-def _highest(found: Sequence[Spread]) -> tuple[float | None, float | None, float | None]:
+def _highest(
+    found: Sequence[AnswerDistribution],
+) -> tuple[float | None, float | None, float | None]:
     """Of the node that has the most."""
     highest = max(found, key=lambda spread: spread.max or 0.0)
     return highest.median, highest.p95, highest.max

@@ -24,8 +24,8 @@ from flip.config.address_settings import (
 )
 from flip.config.declarations import HOOK, Setting, value_of
 from flip.config.hosts import host, never_of_one
-from flip.config.locations import JsonPath, Misfit, meant, place, shown
-from flip.config.partial import Parts, Section
+from flip.config.locations import JsonPath, ValidationIssue, meant, place, shown
+from flip.config.partial import PartialDocument, Section
 from flip.config.points import members_at, written_points
 from flip.config.schema import fits
 from flip.config.values import Addressing
@@ -54,7 +54,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
     )
 
 
-def faults(parts: Parts) -> Iterator[Misfit]:
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Everything in which providers are not as they must be."""
     for name, system in parts.systems.items():
         path: JsonPath = ("cluster", "system", name)
@@ -66,13 +66,15 @@ def faults(parts: Parts) -> Iterator[Misfit]:
         for event in ("alive", "down"):
             if event not in system and (*path, event) not in parts.lost:
                 message = f'missing; expected {HOOK["description"]}, or "provider": "address"'
-                yield Misfit((*path, event), message)
+                yield ValidationIssue((*path, event), message)
 
 
-def _faults(parts: Parts, system: Section, path: JsonPath) -> Iterator[Misfit]:
+def _faults(parts: PartialDocument, system: Section, path: JsonPath) -> Iterator[ValidationIssue]:
     for setting in NEEDLESS:
         if setting in system:
-            yield Misfit((*path, setting), 'a system with "provider" runs no hooks: remove it')
+            yield ValidationIssue(
+                (*path, setting), 'a system with "provider" runs no hooks: remove it'
+            )
     common = parts.cluster.get("config", {})
     places = {key: ("cluster", "config", key) for key in common}
     shared = system.get("config", {})
@@ -87,16 +89,18 @@ def _faults(parts: Parts, system: Section, path: JsonPath) -> Iterator[Misfit]:
     yield from _data(system, config, places, path)
 
 
-def _strange(config: Section, path: JsonPath, settings: Iterable[Setting]) -> Iterator[Misfit]:
+def _strange(
+    config: Section, path: JsonPath, settings: Iterable[Setting]
+) -> Iterator[ValidationIssue]:
     known = [setting.name for setting in settings]
     for key in config:
         if key not in known:
-            yield Misfit((*path, key), f"there is no such setting{meant(key, known)}")
+            yield ValidationIssue((*path, key), f"there is no such setting{meant(key, known)}")
 
 
 def _misfits(
     config: Section, places: Mapping[str, JsonPath], settings: Iterable[Setting] = CONFIG
-) -> Iterator[Misfit]:
+) -> Iterator[ValidationIssue]:
     for setting in settings:
         if setting.name not in config or fits(config[setting.name], setting.schema):
             continue
@@ -106,34 +110,36 @@ def _misfits(
             yield from _misfits(value, _under(path, value), ANNOUNCE)
         else:
             expected = setting.schema["description"]
-            yield Misfit(path, f"expected {expected}, not {shown(value)}")
+            yield ValidationIssue(path, f"expected {expected}, not {shown(value)}")
 
 
-def _lease(system: Section, config: Section, path: JsonPath) -> Iterator[Misfit]:
+def _lease(system: Section, config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
     lease = config.get("kernel_lease", False)
     where = (*path, "config", "kernel_lease")
     if lease and system.get("exclusive"):
         message = "the addresses of an exclusive system end with its `lease`: remove it"
-        yield Misfit(where, message)
+        yield ValidationIssue(where, message)
     elif lease % WHOLE_SECOND:
-        yield Misfit(
+        yield ValidationIssue(
             where, f"the kernel counts whole seconds: expected a multiple of 1000, not {lease}"
         )
     if config.get("shared_lease") and not (lease or system.get("exclusive")):
         message = "the addresses have no lease that they could share: set kernel_lease too"
-        yield Misfit((*path, "config", "shared_lease"), message)
+        yield ValidationIssue((*path, "config", "shared_lease"), message)
     if config.get("wait_for_lease"):
         where = (*path, "config", "wait_for_lease")
         if system.get("exclusive"):
-            yield Misfit(where, "an exclusive system waits for the voters' grants: remove it")
+            yield ValidationIssue(
+                where, "an exclusive system waits for the voters' grants: remove it"
+            )
         elif not lease:
             message = "nothing ends by itself that could be waited for: set kernel_lease too"
-            yield Misfit(where, message)
+            yield ValidationIssue(where, message)
 
 
 def _data(
     system: Section, config: Section, places: Mapping[str, JsonPath], path: JsonPath
-) -> Iterator[Misfit]:
+) -> Iterator[ValidationIssue]:
     first: dict[bytes, JsonPath] = {}
     own = {setting.name for setting in OWN}
     lacking = False
@@ -147,7 +153,7 @@ def _data(
         for key in special:
             if key in {setting.name for setting in SHARED}:
                 message = "a data point has interface, prefix and label of its own, nothing else"
-                yield Misfit((*here, key), f"{message}: set it in the system's config")
+                yield ValidationIssue((*here, key), f"{message}: set it in the system's config")
         yield from _strange(special, here, CONFIG)
         wrong = [*_misfits({key: special[key] for key in special if key in own}, _under(here, own))]
         yield from wrong
@@ -155,7 +161,7 @@ def _data(
         if "interface" not in complete and not lacking:
             lacking = True
             message = f"missing; expected {INTERFACE['description']}"
-            yield Misfit((*path, "config", "interface"), message)
+            yield ValidationIssue((*path, "config", "interface"), message)
         elif not wrong and ("label" in special or "interface" in special or at == 0):
             yield from _label(complete, here if special else (*path, "config"))
         for where, member in members_at(written):
@@ -166,44 +172,44 @@ def _under(path: JsonPath, names: Iterable[str]) -> dict[str, JsonPath]:
     return {name: (*path, name) for name in names}
 
 
-def _label(config: Section, path: JsonPath) -> Iterator[Misfit]:
+def _label(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
     interface, label = config.get("interface"), config.get("label")
     if not isinstance(interface, str) or not isinstance(label, str):
         return
     if not label_fits(interface, label):
         size = len(f"{interface}:{label}".encode())
         message = f"{shown(f'{interface}:{label}')} takes {size} bytes; Linux has {LONGEST_LABEL}"
-        yield Misfit((*path, "label"), message)
+        yield ValidationIssue((*path, "label"), message)
 
 
 def _member(
     text: str, config: Section, path: JsonPath, first: dict[bytes, JsonPath]
-) -> Iterator[Misfit]:
+) -> Iterator[ValidationIssue]:
     found = host(text)
     if found is None:
         message = f"expected an IPv4 or IPv6 address, with this provider, not {shown(text)}"
         if "%" in text and host(text.partition("%")[0]) is not None:
             message = f"{shown(text)} {ZONE}"
-        yield Misfit(path, message)
+        yield ValidationIssue(path, message)
         return
     if ":" in text and len(found.packed) == 4:
         mapped = f'is IPv4 inside IPv6; write "{IPv4Address(found.packed)}"'
-        yield Misfit(path, f"{shown(text)} {mapped}")
+        yield ValidationIssue(path, f"{shown(text)} {mapped}")
         return
     if never_of_one(found.packed):
-        yield Misfit(path, f"{shown(text)} {never_of_one(found.packed)}")
+        yield ValidationIssue(path, f"{shown(text)} {never_of_one(found.packed)}")
         return
     prefix, longest = config.get("prefix"), 8 * len(found.packed)
     if found.prefix is None and isinstance(prefix, int) and prefix > longest:
         message = f"the prefix {prefix} is longer than an address of IPv{6 if ':' in text else 4}"
-        yield Misfit(path, f'{message}: write "{text}/{longest}"')
+        yield ValidationIssue(path, f'{message}: write "{text}/{longest}"')
     length = found.prefix or prefix
     if config.get("shared_lease") and longest == 32 and isinstance(length, int) and length < 32:
         message = "with a prefix length needs promote_secondaries, and shared_lease needs that off"
-        yield Misfit(path, f"{shown(text)} {message}: do without one of them")
+        yield ValidationIssue(path, f"{shown(text)} {message}: do without one of them")
     before = first.setdefault(found.packed, path)
     if before is not path:
-        yield Misfit(path, f"{shown(text)} is in {place(before)} already")
+        yield ValidationIssue(path, f"{shown(text)} is in {place(before)} already")
 
 
 def label_fits(interface: str, label: str) -> bool:

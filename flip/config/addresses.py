@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
-from flip.config.locations import Misfit, place, shown
-from flip.config.partial import Parts
+from flip.config.locations import ValidationIssue, place, shown
+from flip.config.partial import PartialDocument
 
 Address = IPv4Address | IPv6Address
 
@@ -16,13 +16,13 @@ def normal(text: str) -> str:
     return str(ip_address(text))
 
 
-def faults(parts: Parts, id: str | None) -> Iterator[Misfit]:
+def faults(parts: PartialDocument, id: str | None) -> Iterator[ValidationIssue]:
     """Addresses that cannot be used, at all or together."""
     for name, server in parts.servers.items():
         if "ip" in server:
             message = _unusable(ip_address(server["ip"])) or _unreachable(ip_address(server["ip"]))
             if message:
-                yield Misfit(("servers", name, "ip"), f"{shown(server['ip'])} {message}")
+                yield ValidationIssue(("servers", name, "ip"), f"{shown(server['ip'])} {message}")
     yield from _shared(parts)
     yield from _families(parts)
     yield from _bind(parts, id)
@@ -49,7 +49,7 @@ def _unreachable(address: Address) -> str | None:
     return None
 
 
-def _shared(parts: Parts) -> Iterator[Misfit]:
+def _shared(parts: PartialDocument) -> Iterator[ValidationIssue]:
     first: dict[tuple[str, int], str] = {}
     for id, server in parts.servers.items():
         if "ip" not in server or "port" not in server:
@@ -58,11 +58,11 @@ def _shared(parts: Parts) -> Iterator[Misfit]:
         if where in first:
             other = place(("servers", first[where]))
             message = f"{where[0]} port {where[1]} is that of {other} too; give each its own"
-            yield Misfit(("servers", id, "port"), message)
+            yield ValidationIssue(("servers", id, "port"), message)
         first.setdefault(where, id)
 
 
-def _families(parts: Parts) -> Iterator[Misfit]:
+def _families(parts: PartialDocument) -> Iterator[ValidationIssue]:
     first: tuple[str, Address] | None = None
     for id, server in parts.servers.items():
         if "ip" not in server:
@@ -75,18 +75,18 @@ def _families(parts: Parts) -> Iterator[Misfit]:
                 f"{address} is IPv{address.version}, but that of {place(('servers', first[0]))} is"
                 f" IPv{first[1].version}: a node binds one address and reaches only its own kind"
             )
-            yield Misfit(("servers", id, "ip"), message)
+            yield ValidationIssue(("servers", id, "ip"), message)
 
 
-def _bind(parts: Parts, id: str | None) -> Iterator[Misfit]:
+def _bind(parts: PartialDocument, id: str | None) -> Iterator[ValidationIssue]:
     if "bind" not in parts.top:
         return
     address = ip_address(parts.top["bind"])
     ip = parts.servers.get(id or "", {}).get("ip")
     message = _unusable(address)
     if message:
-        yield Misfit(("bind",), f"{shown(parts.top['bind'])} {message}")
+        yield ValidationIssue(("bind",), f"{shown(parts.top['bind'])} {message}")
     elif ip is not None and ip_address(ip).version != address.version:
         where = place(("servers", str(id), "ip"))
         message = f"{address} is IPv{address.version}, but {where} is {ip}: take the same kind"
-        yield Misfit(("bind",), message)
+        yield ValidationIssue(("bind",), message)

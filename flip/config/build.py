@@ -23,7 +23,7 @@ from flip.config import (
 )
 from flip.config.addresses import normal
 from flip.config.declarations import TYPES, value_of
-from flip.config.partial import Parts, Section, listed
+from flip.config.partial import PartialDocument, Section, listed
 from flip.config.paths import Paths
 from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import SYSTEM
@@ -32,7 +32,7 @@ from flip.config.values import Config, Server, System
 ABOVE_FILES = 1 << 40  # a `config_version` that no file has
 
 
-def config(parts: Parts, id: str, file: Path, paths: Paths) -> Config:
+def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
     """All of it, without warnings."""
     servers, systems = layout(parts.top)
     quorum = int(parts.top.get("quorum", len(servers) // 2 + 1))
@@ -77,11 +77,11 @@ class Layout(NamedTuple):
 
 def layout(file: Section) -> Layout:
     """Interpret the servers and systems of a valid configuration."""
-    parts = Parts(file)
+    parts = PartialDocument(file)
     return Layout(_servers(parts), _systems(parts))
 
 
-def _servers(parts: Parts) -> dict[str, Server]:
+def _servers(parts: PartialDocument) -> dict[str, Server]:
     """The servers in the order that every division uses."""
     found = [_server(id, server) for id, server in parts.servers.items()]
     return {server.id: server for server in sorted(found, key=_order)}
@@ -104,7 +104,7 @@ def _order(server: Server) -> tuple[bool, float, str]:
     return server.priority is None, server.priority or 0.0, server.id
 
 
-def _systems(parts: Parts) -> dict[str, System]:
+def _systems(parts: PartialDocument) -> dict[str, System]:
     """The systems in the order of their names."""
     common = parts.cluster.get("config", {})
     return {
@@ -112,7 +112,9 @@ def _systems(parts: Parts) -> dict[str, System]:
     }
 
 
-def _system(name: str, system: Section, common: Mapping[str, Any], parts: Parts) -> System:
+def _system(
+    name: str, system: Section, common: Mapping[str, Any], parts: PartialDocument
+) -> System:
     value = partial(value_of, SYSTEM, system)
     sole, config = value("exclusive"), {**common, **system.get("config", {})}
     return System(

@@ -10,7 +10,7 @@ import msgspec
 from flip.config.addresses import normal
 from flip.config.declarations import TYPES
 from flip.config.locations import JsonPath
-from flip.config.partial import Parts, Section, listed
+from flip.config.partial import PartialDocument, Section, listed
 from flip.config.points import Written, id_of
 
 Values = Mapping[str, Any]  # the JSON value of a configuration file
@@ -18,7 +18,7 @@ Values = Mapping[str, Any]  # the JSON value of a configuration file
 
 def canonical(file: Values) -> dict[str, Any]:
     """Return a configuration with aliases and equivalent forms replaced by one spelling."""
-    parts, result = Parts(file), dict(file)
+    parts, result = PartialDocument(file), dict(file)
     if isinstance(key := file.get("key"), list) and len(key) == 1:
         result["key"] = key[0]
     result["servers"] = {id: _server(server) for id, server in parts.servers.items()}

@@ -11,7 +11,7 @@ from dataclasses import fields
 from typing import Any
 
 from flip.config.canonical import Values, by_name, canonical, identical, is_name_list
-from flip.config.locations import JsonPath, Misfit, place
+from flip.config.locations import JsonPath, ValidationIssue, place
 from flip.config.resources import exclusive_slots
 from flip.config.values import Config
 from flip.log import few
@@ -24,17 +24,19 @@ DERIVED = {  # or told apart from the rest
 LISTED = 5  # data points in one line
 
 
-def obstacles(before: Config, after: Config) -> Iterator[Misfit]:
+def obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
     """What keeps `after` from following `before` without a restart of all nodes."""
     yield from own_obstacles(before, after)
     yield from _keys(before, after)
     quorums = before.quorum, after.quorum
     if not before.two_sided and not _meet(quorums, before.servers, after.servers):
-        yield Misfit(("servers",), _split(quorums, before.servers, after.servers, "server"))
+        yield ValidationIssue(
+            ("servers",), _split(quorums, before.servers, after.servers, "server")
+        )
     yield from split_voters(before, after)
 
 
-def split_voters(before: Config, after: Config) -> Iterator[Misfit]:
+def split_voters(before: Config, after: Config) -> Iterator[ValidationIssue]:
     """Exclusive systems of which the voters before and after could each grant the same."""
     for name, system in after.systems.items():
         former = before.systems.get(name)
@@ -43,10 +45,10 @@ def split_voters(before: Config, after: Config) -> Iterator[Misfit]:
         majorities = len(former.voters) // 2 + 1, len(system.voters) // 2 + 1
         if not _meet(majorities, former.voters, system.voters):
             message = _split(majorities, former.voters, system.voters, "voter")
-            yield Misfit(("cluster", "system", name, "voters"), message)
+            yield ValidationIssue(("cluster", "system", name, "voters"), message)
 
 
-def moved_exclusive(before: Config, after: Config) -> Iterator[Misfit]:
+def moved_exclusive(before: Config, after: Config) -> Iterator[ValidationIssue]:
     """Yield the exclusive data points that gain a resource from a different one.
 
     Only a revision can fence the old lease, so nodes must not make such a change one by one.
@@ -59,14 +61,14 @@ def moved_exclusive(before: Config, after: Config) -> Iterator[Misfit]:
             f"{datum} would have two leases while the nodes reload one by one: remove it on all"
             " nodes, wait for its lease to end, then add it"
         )
-        yield Misfit(("cluster", "system", system, "data"), message)
+        yield ValidationIssue(("cluster", "system", system, "data"), message)
 
 
-def own_obstacles(before: Config, after: Config) -> Iterator[Misfit]:
+def own_obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
     """What keeps a node from it without a restart, whatever others go by."""
     if after.state_dir != before.state_dir:
         message = f"a node keeps its state directory ({before.state_dir}) until it is restarted"
-        yield Misfit(("state_dir",), message)
+        yield ValidationIssue(("state_dir",), message)
 
 
 def counts_otherwise(before: Config, after: Config) -> bool:
@@ -115,14 +117,14 @@ def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]
     return found
 
 
-def _keys(before: Config, after: Config) -> Iterator[Misfit]:
+def _keys(before: Config, after: Config) -> Iterator[ValidationIssue]:
     if before.keys[0] in after.keys and after.keys[0] in before.keys:
         return
     message = (
         "nodes with this key and nodes with the one before would not hear each other: have all"
         ' nodes take ["OLD", "NEW"] first, then ["NEW", "OLD"], then "NEW"'
     )
-    yield Misfit(("key",), message)
+    yield ValidationIssue(("key",), message)
 
 
 def _meet(enough: tuple[int, int], before: Iterable[str], after: Iterable[str]) -> bool:

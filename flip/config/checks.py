@@ -9,8 +9,8 @@ from functools import partial
 from urllib.parse import quote, urlsplit
 
 from flip.config.declarations import HOOK, Setting, milliseconds, value_of, whole
-from flip.config.locations import Misfit, shown
-from flip.config.partial import Parts, Section
+from flip.config.locations import ValidationIssue, shown
+from flip.config.partial import PartialDocument, Section
 from flip.config.values import Check
 
 # Where to look, of which a check has one.
@@ -134,7 +134,7 @@ def host_and_port(text: str) -> tuple[str, int]:
     return host.strip("[]"), int(port)
 
 
-def faults(parts: Parts) -> Iterator[Misfit]:
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Everything in which health checks are not as they must be."""
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
@@ -143,43 +143,49 @@ def faults(parts: Parts) -> Iterator[Misfit]:
             yield from _faults(parts, (*path, "check"), given)
         if "verify" in system and "provider" in system:
             message = "the provider looks by itself: remove it, or use hooks"
-            yield Misfit((*path, "verify"), message)
+            yield ValidationIssue((*path, "verify"), message)
         looks = "verify" in system or "provider" in system
         if "check_interval" in system and not looks and (*path, "verify") not in parts.lost:
-            yield Misfit((*path, "check_interval"), "there is no `verify` to run that often")
+            yield ValidationIssue(
+                (*path, "check_interval"), "there is no `verify` to run that often"
+            )
 
 
-def _faults(parts: Parts, path: tuple[str, ...], given: Section) -> Iterator[Misfit]:
+def _faults(
+    parts: PartialDocument, path: tuple[str, ...], given: Section
+) -> Iterator[ValidationIssue]:
     kinds = [kind for kind in KINDS if kind in given]
     lost = any((*path, kind) in parts.lost for kind in KINDS)
     if len(kinds) != 1 and not lost:
         found = " and ".join(kinds) or "none"
-        yield Misfit(path, f"expected one of {', '.join(KINDS)}, not {found}")
+        yield ValidationIssue(path, f"expected one of {', '.join(KINDS)}, not {found}")
     if len(kinds) == 1:
         yield from _answer(path, given, kinds[0])
     if "tcp" in given and not 1 <= host_and_port(given["tcp"])[1] <= PORTS:
         message = f"expected a port from 1 to {PORTS}, not {shown(given['tcp'])}"
-        yield Misfit((*path, "tcp"), message)
+        yield ValidationIssue((*path, "tcp"), message)
     if "http" in given:
         reason = _unusable(given["http"])
         if reason:
-            yield Misfit((*path, "http"), reason)
+            yield ValidationIssue((*path, "http"), reason)
 
 
-def _answer(path: tuple[str, ...], given: Section, kind: str) -> Iterator[Misfit]:
+def _answer(path: tuple[str, ...], given: Section, kind: str) -> Iterator[ValidationIssue]:
     """What of `send` and `expect` does not fit the way to look."""
     expect = given.get("expect")
     if "send" in given and kind != "tcp":
-        yield Misfit((*path, "send"), "only a check by tcp says something")
+        yield ValidationIssue((*path, "send"), "only a check by tcp says something")
     if expect is None:
         return
     if kind == "run":
-        yield Misfit((*path, "expect"), "a hook is to end with exit status 0, always")
+        yield ValidationIssue((*path, "expect"), "a hook is to end with exit status 0, always")
     elif kind == "http" and isinstance(expect, str):
-        yield Misfit((*path, "expect"), f"expected a status, such as {WELL}, not {shown(expect)}")
+        yield ValidationIssue(
+            (*path, "expect"), f"expected a status, such as {WELL}, not {shown(expect)}"
+        )
     elif kind == "tcp" and not isinstance(expect, str):
         message = f'expected a text that the service says, such as "{expect}", not {expect}'
-        yield Misfit((*path, "expect"), message)
+        yield ValidationIssue((*path, "expect"), message)
 
 
 def _unusable(url: str) -> str:

@@ -11,13 +11,13 @@ from urllib.parse import urlsplit
 from flip.config.checks import host_and_port
 from flip.config.hosts import HostAddress, host, is_loopback, never_of_one, of_network
 from flip.config.insecure_keys import placeholder
-from flip.config.locations import JsonPath, Misfit, place, shown
+from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.values import Check, Config, System
 
 _NEARLY = re.compile(r"\d+(\.\d+){3}([/-].*)?")  # an address, or a range of them
 
 
-def faults(config: Config) -> Iterator[Misfit]:
+def faults(config: Config) -> Iterator[ValidationIssue]:
     """Everything that an operator should look at once more."""
     addresses = _Addresses(config)
     for name, system in config.systems.items():
@@ -29,31 +29,33 @@ def faults(config: Config) -> Iterator[Misfit]:
                 yield from addresses.add(system, at, member, found)
             elif not member.strip() or member != member.strip():
                 message = f"{shown(member)} is empty, or begins or ends with a blank"
-                yield Misfit((*path, at), message)
+                yield ValidationIssue((*path, at), message)
             elif _NEARLY.fullmatch(member):
-                yield Misfit((*path, at), f"{shown(member)} looks like an address, and is none")
+                yield ValidationIssue(
+                    (*path, at), f"{shown(member)} looks like an address, and is none"
+                )
             elif not member.isascii():
                 foreign.append(((*path, at), member))
             elif (left := placeholder(member)) is not None:
-                yield Misfit((*path, at), f"nothing has filled in {shown(left)}")
+                yield ValidationIssue((*path, at), f"nothing has filled in {shown(left)}")
         yield from alike(foreign)
     yield from addresses.elsewhere(config)
 
 
-def names(config: Config) -> Iterator[Misfit]:
+def names(config: Config) -> Iterator[ValidationIssue]:
     """Servers, and systems, that nobody can tell apart."""
     yield from alike((("servers", id), id) for id in config.servers)
     yield from alike((("cluster", "system", name), name) for name in config.systems)
 
 
-def alike(texts: Iterable[tuple[JsonPath, str]]) -> Iterator[Misfit]:
+def alike(texts: Iterable[tuple[JsonPath, str]]) -> Iterator[ValidationIssue]:
     """Texts that differ only in how their accents are written."""
     first: dict[str, tuple[JsonPath, str]] = {}
     for path, text in texts:
         before, other = first.setdefault(normalize("NFC", text), (path, text))
         if other != text:
             message = f"looks the same as {place(before)}, and is another one"
-            yield Misfit(path, f"{message}: {json.dumps(text)}, not {json.dumps(other)}")
+            yield ValidationIssue(path, f"{message}: {json.dumps(text)}, not {json.dumps(other)}")
 
 
 def _members(system: System) -> Iterator[tuple[int, str]]:
@@ -76,7 +78,9 @@ class _Addresses:
             self._servers.setdefault(_packed(config.bind), ("bind",))
         self._first: dict[tuple[bytes, str], tuple[str, int, str]] = {}
 
-    def add(self, system: System, at: int, text: str, found: HostAddress) -> Iterator[Misfit]:
+    def add(
+        self, system: System, at: int, text: str, found: HostAddress
+    ) -> Iterator[ValidationIssue]:
         """One more; what is doubtful about it."""
         packed, prefix = found
         path = ("cluster", "system", system.name, "data", at)
@@ -90,22 +94,24 @@ class _Addresses:
         if odd is None and prefix is not None:
             odd = of_network(packed, prefix)
         if odd is not None:
-            yield Misfit(path, f"{text} {odd}")
+            yield ValidationIssue(path, f"{text} {odd}")
         if packed in self._servers:
             server = place(self._servers[packed])
             message = f"{text} is {server} too: another server that gets it no longer reaches that"
-            yield Misfit(path, f"{message} one, and the cluster falls apart; take another address")
+            yield ValidationIssue(
+                path, f"{message} one, and the cluster falls apart; take another address"
+            )
         link = str(config.get("interface")) if found.is_link_local else ""
         here = (system.name, at, text)
         name, before, other = self._first.setdefault((packed, link), here)
         if name != system.name:
             message = f"{text} is in {place(('cluster', 'system', name))} too: two servers could"
-            yield Misfit(path, f"{message} have the same address")
+            yield ValidationIssue(path, f"{message} have the same address")
         elif (before, other) != (at, text):
             message = f"{text} is the same address as {other} in {place((*path[:-1], before))}"
-            yield Misfit(path, f"{message}: two servers could have it; keep one")
+            yield ValidationIssue(path, f"{message}: two servers could have it; keep one")
 
-    def elsewhere(self, config: Config) -> Iterator[Misfit]:
+    def elsewhere(self, config: Config) -> Iterator[ValidationIssue]:
         """What asks such an address, and gets an answer from whoever has it."""
         for name, system in config.systems.items():
             target = _target(system.check)
@@ -113,12 +119,16 @@ class _Addresses:
             if system.check is not None and found is not None:
                 message = f"{target} is in the data of {found[0]}: whoever has it answers, not this"
                 path = ("cluster", "system", name, "check", system.check.kind)
-                yield Misfit(path, f"{message} server; check an address that it always has")
+                yield ValidationIssue(
+                    path, f"{message} server; check an address that it always has"
+                )
         for address in () if config.witness is None else config.witness.addresses:
             found = self._first.get((_packed(address), ""))
             if found is not None:
                 message = f"{address} is in the data of {found[0]}"
-                yield Misfit(("witness", "ping"), f"{message}: whoever has it always reaches it")
+                yield ValidationIssue(
+                    ("witness", "ping"), f"{message}: whoever has it always reaches it"
+                )
 
 
 def _packed(address: str) -> bytes:

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
-from flip.config.encoding import NoText, decode, plain
-from flip.config.locations import JsonPath, Misfit, is_text, place
+from flip.config.encoding import UndecodableFile, decode, plain
+from flip.config.locations import JsonPath, ValidationIssue, is_text, place
 from flip.config.values import Problem
 
 MAX_SIZE = 64 * 1024 * 1024  # bytes
@@ -21,7 +21,7 @@ TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} deep"
 HALF = "holds half of a surrogate pair, which is no text"
 
 
-class Unreadable(Exception):
+class UnparsableDocument(Exception):
     """There is no JSON value to check, for this one reason."""
 
     def __init__(self, problem: Problem) -> None:
@@ -37,7 +37,7 @@ class Document:
     """
 
     value: Any
-    faults: tuple[Misfit, ...]
+    faults: tuple[ValidationIssue, ...]
     mode: int
 
 
@@ -64,7 +64,7 @@ def read(path: str) -> Document:
     return Document(value, faults, mode)
 
 
-def parse(content: bytes) -> tuple[Any, tuple[Misfit, ...]]:
+def parse(content: bytes) -> tuple[Any, tuple[ValidationIssue, ...]]:
     """The JSON value that these bytes are, and what is wrong with it anywhere inside.
 
     It may have comments, and a comma after the last item of a list or an object.
@@ -73,7 +73,7 @@ def parse(content: bytes) -> tuple[Any, tuple[Misfit, ...]]:
     """
     try:
         text = decode(content)
-    except NoText as error:
+    except UndecodableFile as error:
         _fail(str(error))
     if not text.strip():
         _fail("empty; expected a JSON object")
@@ -87,7 +87,7 @@ def parse(content: bytes) -> tuple[Any, tuple[Misfit, ...]]:
         except json.JSONDecodeError as error:
             from flip.config.syntax import problem  # a file that is good has no need of it
 
-            raise Unreadable(problem(text, without, error)) from None
+            raise UnparsableDocument(problem(text, without, error)) from None
     return value, tuple(_inner_faults(value, repeated))
 
 
@@ -112,7 +112,7 @@ def _parse(text: str) -> tuple[Any, dict[int, list[str]]]:
 
 
 def _fail(message: str) -> NoReturn:
-    raise Unreadable(Problem("", message)) from None
+    raise UnparsableDocument(Problem("", message)) from None
 
 
 def _reason(error: OSError | ValueError) -> str:
@@ -134,25 +134,27 @@ def _integer(digits: str) -> int | float:
     return int(digits) if len(digits) <= 400 else math.inf
 
 
-def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[Misfit]:
+def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[ValidationIssue]:
     """What JSON's grammar allows and flip does not, at any depth."""
     waiting: list[tuple[JsonPath, Any]] = [((), root)]
     while waiting:
         path, value = waiting.pop()
         if len(path) > MAX_DEPTH:
-            raise Unreadable(Problem(f"{place(path[:4])}...", TOO_DEEP))
+            raise UnparsableDocument(Problem(f"{place(path[:4])}...", TOO_DEEP))
         for name in repeated.get(id(value), ()):
-            yield Misfit((*path, name), "there more than once; keep one of them", usable=True)
+            yield ValidationIssue(
+                (*path, name), "there more than once; keep one of them", usable=True
+            )
         for key, inner in _members(value):
             inside = (*path, key)
             if isinstance(key, str) and not is_text(key):
-                yield Misfit(inside, f"the name {HALF}")
+                yield ValidationIssue(inside, f"the name {HALF}")
             elif isinstance(inner, str):
                 if not is_text(inner):
-                    yield Misfit(inside, HALF)
+                    yield ValidationIssue(inside, HALF)
             elif isinstance(inner, float):
                 if not math.isfinite(inner):
-                    yield Misfit(inside, _not_finite(inner))
+                    yield ValidationIssue(inside, _not_finite(inner))
             elif isinstance(inner, dict | list):
                 waiting.append((inside, inner))
 

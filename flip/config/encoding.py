@@ -23,7 +23,7 @@ _CURE = "save it as UTF-8"
 TEXT = r'"(?:[^"\\\n]++|\\.)*+"?+'
 
 
-class NoText(Exception):
+class UndecodableFile(Exception):
     """The bytes cannot be read as text; the message says why, and what to do."""
 
 
@@ -34,9 +34,11 @@ def decode(content: bytes) -> str:
     """
     for start, what in _PACKED:
         if content.startswith(start):
-            raise NoText(what)
+            raise UndecodableFile(what)
     if content and not content.strip(b"\0"):
-        raise NoText("holds nothing but zeros, as a crash or a full disk leaves it; restore it")
+        raise UndecodableFile(
+            "holds nothing but zeros, as a crash or a full disk leaves it; restore it"
+        )
     encoding = json.detect_encoding(content)
     try:
         text = content.decode(encoding)
@@ -50,11 +52,15 @@ def _complain(content: bytes, encoding: str, error: UnicodeDecodeError) -> NoRet
         line = content.count(b"\n", 0, error.start) + 1
         column = error.start - content.rfind(b"\n", 0, error.start)
         where = f"line {line}, byte {column}"
-        raise NoText(f"not UTF-8: {where} is 0x{content[error.start]:02x}; {_CURE}") from None
+        raise UndecodableFile(
+            f"not UTF-8: {where} is 0x{content[error.start]:02x}; {_CURE}"
+        ) from None
     if encoding in ("utf-16", "utf-32"):  # its mark says so
         reason = f"{encoding.upper()} with an error at byte {error.start + 1}"
-        raise NoText(f"{reason}; {_CURE}") from None
-    raise NoText(f"no text: it has a zero at byte {content.index(0) + 1}; restore it") from None
+        raise UndecodableFile(f"{reason}; {_CURE}") from None
+    raise UndecodableFile(
+        f"no text: it has a zero at byte {content.index(0) + 1}; restore it"
+    ) from None
 
 
 # All that comes before one of them, and then that one.

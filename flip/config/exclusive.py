@@ -15,8 +15,8 @@ from flip.config.declarations import (
     ONE_OWNER,
     TYPES,
 )
-from flip.config.locations import Misfit, meant, shown
-from flip.config.partial import Parts, Section
+from flip.config.locations import ValidationIssue, meant, shown
+from flip.config.partial import PartialDocument, Section
 from flip.config.points import ids
 from flip.config.settings import ping_timeout
 
@@ -56,7 +56,7 @@ def voters(servers: Sequence[str], system: Section) -> tuple[str, ...]:
     return tuple(sorted(system.get("voters", servers)))
 
 
-def faults(parts: Parts) -> Iterator[Misfit]:
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Everything in which exclusive systems are not as they must be."""
     exclusive = []
     for name, system in parts.systems.items():
@@ -68,38 +68,46 @@ def faults(parts: Parts) -> Iterator[Misfit]:
             for setting in OWN:
                 if setting in system:
                     message = 'only exclusive systems have it: set "exclusive": true, or remove it'
-                    yield Misfit((*path, setting), message)
+                    yield ValidationIssue((*path, setting), message)
     yield from _quorum(parts, exclusive)
 
 
-def _faults(parts: Parts, path: tuple[str, str, str], system: Section) -> Iterator[Misfit]:
+def _faults(
+    parts: PartialDocument, path: tuple[str, str, str], system: Section
+) -> Iterator[ValidationIssue]:
     if TYPES.get(system.get("type", ""), "shard") not in ONE_OWNER:
         message = "an exclusive system has one owner for each data point: expected shard, sharded"
-        yield Misfit((*path, "type"), f"{message} or failover, not {shown(system['type'])}")
+        yield ValidationIssue(
+            (*path, "type"), f"{message} or failover, not {shown(system['type'])}"
+        )
     if system.get("on_isolation") == "hold":
         message = "an exclusive system cannot hold without its voters: expected release, not hold"
-        yield Misfit((*path, "on_isolation"), message)
+        yield ValidationIssue((*path, "on_isolation"), message)
     yield from _voters(parts, path, system)
     yield from _lease(parts, path, system)
     for at, id in ids(system):
         size = len(id.encode())
         if size > MAX_DATUM:
             message = f"takes {size} bytes; in an exclusive system at most {MAX_DATUM} fit a packet"
-            yield Misfit((*path, "data", at), message)
+            yield ValidationIssue((*path, "data", at), message)
 
 
-def _voters(parts: Parts, path: tuple[str, str, str], system: Section) -> Iterator[Misfit]:
+def _voters(
+    parts: PartialDocument, path: tuple[str, str, str], system: Section
+) -> Iterator[ValidationIssue]:
     known, lost = parts.servers, (*path, "voters") in parts.lost
     if "voters" not in system and not lost and len(known) > MAX_VOTERS:
         message = f"missing; with {len(known)} servers, name those that vote, at most {MAX_VOTERS}"
-        yield Misfit((*path, "voters"), message)
+        yield ValidationIssue((*path, "voters"), message)
     for at, id in enumerate(system.get("voters", ())):
         if known and id not in known:
             message = f"there is no such server: {shown(id)}{meant(id, known)}"
-            yield Misfit((*path, "voters", at), message)
+            yield ValidationIssue((*path, "voters", at), message)
 
 
-def _lease(parts: Parts, path: tuple[str, str, str], system: Section) -> Iterator[Misfit]:
+def _lease(
+    parts: PartialDocument, path: tuple[str, str, str], system: Section
+) -> Iterator[ValidationIssue]:
     timings = ((*path, "hook_timeout"), (*path, "lease"), ("ping_timeout",))
     if any(timing in parts.lost for timing in timings):
         return
@@ -110,14 +118,16 @@ def _lease(parts: Parts, path: tuple[str, str, str], system: Section) -> Iterato
         if "provider" in system:
             terms = f"{SHORTEST_EXCLUSIVE_LEASE}, or ping_timeout {ping:g} + {WHOLE_SECOND} of the"
             terms += f" kernel's seconds + {KERNEL_DELAY} of its delay"
-        yield Misfit((*path, "lease"), f"expected at least {least:g} ({terms}), not {given:g}")
+        yield ValidationIssue(
+            (*path, "lease"), f"expected at least {least:g} ({terms}), not {given:g}"
+        )
 
 
-def _quorum(parts: Parts, exclusive: list[str]) -> Iterator[Misfit]:
+def _quorum(parts: PartialDocument, exclusive: list[str]) -> Iterator[ValidationIssue]:
     quorum, count = parts.top.get("quorum"), len(parts.servers)
     if exclusive and quorum is not None and count and 2 * quorum <= count:
         message = f"{quorum} of {count} is no majority, which exclusive systems"
         least = count // 2 + 1
-        yield Misfit(
+        yield ValidationIssue(
             ("quorum",), f"{message} ({', '.join(exclusive)}) need: expected at least {least}"
         )

@@ -11,8 +11,8 @@ from pathlib import Path
 from flip.config.addresses import normal
 from flip.config.checks import PORTS, host_and_port
 from flip.config.declarations import PATH, Setting, value_of
-from flip.config.locations import Misfit, shown
-from flip.config.partial import Parts, Section
+from flip.config.locations import ValidationIssue, shown
+from flip.config.partial import PartialDocument, Section
 from flip.config.values import Http, Tls
 
 HTTP = (
@@ -87,19 +87,19 @@ def http(top: Section, id: str, base: Path) -> Http | None:
     return Http(normal(host), port, names, Tls(certificate, key or certificate, clients))
 
 
-def faults(parts: Parts) -> Iterator[Misfit]:
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Everything in which the place to listen is none, or not as safe as it is meant to be."""
     given = parts.top.get("http", {})
     for name in ("private_key", "clients"):
         if name in given and "certificate" not in given:
-            yield Misfit(("http", name), "it needs a `certificate` of this server, too")
+            yield ValidationIssue(("http", name), "it needs a `certificate` of this server, too")
     listen = given.get("listen")
     if listen is None:
         return
     path, (host, port) = ("http", "listen"), host_and_port(listen)
     if not 1 <= port <= PORTS:
-        yield Misfit(path, f"expected a port from 1 to {PORTS}, not {shown(listen)}")
+        yield ValidationIssue(path, f"expected a port from 1 to {PORTS}, not {shown(listen)}")
     try:
         ip_address(host)
     except ValueError:
-        yield Misfit(path, f"{shown(host)} is no address")
+        yield ValidationIssue(path, f"{shown(host)} is no address")

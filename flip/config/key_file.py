@@ -7,8 +7,8 @@ import stat
 from pathlib import Path
 
 from flip.config.document import Document
-from flip.config.encoding import NoText, decode
-from flip.config.locations import Misfit, is_text
+from flip.config.encoding import UndecodableFile, decode
+from flip.config.locations import ValidationIssue, is_text
 
 SETTING = "key_file"
 MAX_SIZE = 64 * 1024  # bytes
@@ -31,7 +31,7 @@ def with_key(document: Document, directory: Path) -> Document:
         keys, mode = _read(path)
     except OSError as error:
         return _failed(document, f"{path}: {error.strerror} (user {os.geteuid()})")
-    except (NoText, ValueError) as error:
+    except (UndecodableFile, ValueError) as error:
         return _failed(document, f"{path}: {error}")
     value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}
     return Document(value, document.faults, mode)
@@ -57,5 +57,5 @@ def _read(path: Path) -> tuple[list[str], int]:
 
 
 def _failed(document: Document, message: str) -> Document:
-    fault = Misfit((SETTING,), message, usable=True)
+    fault = ValidationIssue((SETTING,), message, usable=True)
     return Document(document.value, (*document.faults, fault), document.mode)

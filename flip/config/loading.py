@@ -25,9 +25,9 @@ from flip.config import (
     schema,
     witness,
 )
-from flip.config.document import Document, Unreadable, read
-from flip.config.locations import JsonPath, Misfit, is_text, meant, shown
-from flip.config.partial import Parts, usable
+from flip.config.document import Document, UnparsableDocument, read
+from flip.config.locations import JsonPath, ValidationIssue, is_text, meant, shown
+from flip.config.partial import PartialDocument, usable
 from flip.config.paths import Paths
 from flip.config.values import Config, Problem
 from flip.config.warnings import Host, warnings
@@ -124,8 +124,8 @@ def read_document(path: Path | str) -> Document:
             found = shown(document.value)
             if isinstance(document.value, str) and "{" in document.value:  # with the key in it
                 found = 'an object in a text; take away its quotes, and each \\ before a "'
-            raise Unreadable(Problem("", f"expected an object, {{...}}, not {found}"))
-    except Unreadable as error:
+            raise UnparsableDocument(Problem("", f"expected an object, {{...}}, not {found}"))
+    except UnparsableDocument as error:
         raise ConfigError(str(path), (error.problem,)) from None
     return key_file.with_key(document, Path(os.path.abspath(path)).parent)
 
@@ -195,7 +195,7 @@ def _mounts() -> dict[str, str]:
     return {place: kind for _, place, kind, *_ in map(str.split, lines)}
 
 
-def _problems(value: dict[str, Any], faults: Iterable[Misfit]) -> tuple[Problem, ...]:
+def _problems(value: dict[str, Any], faults: Iterable[ValidationIssue]) -> tuple[Problem, ...]:
     """All in the order of the file, but of a value that cannot be used only the first reason."""
     problems: dict[Problem, tuple[int, ...]] = {}
     refused: set[JsonPath] = set()
@@ -233,7 +233,10 @@ class _Order:
 
 
 def _own_id(
-    parts: Parts, id: str | None, environ: Mapping[str, str], faults: list[Misfit]
+    parts: PartialDocument,
+    id: str | None,
+    environ: Mapping[str, str],
+    faults: list[ValidationIssue],
 ) -> str | None:
     """This node's id, from where it is said first; None when it is no server's."""
     known = parts.servers
@@ -249,8 +252,8 @@ def _own_id(
         if known:
             hint = meant(candidate, known)
             message = f"{source} {shown(candidate)}, and there is no such server{hint}"
-            faults.append(Misfit(("id",), message))
+            faults.append(ValidationIssue(("id",), message))
         return None
     message = "missing; expected one of the servers, here, with --id or in FLIP_ID"
-    faults.append(Misfit(("id",), message))
+    faults.append(ValidationIssue(("id",), message))
     return None

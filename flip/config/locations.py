@@ -22,7 +22,7 @@ _PLAIN = re.compile(r"[\w-]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Misfit:
+class ValidationIssue:
     """Something that is wrong with the value at a path.
 
     :ivar usable: whether the value can be used to look for more faults.
@@ -109,7 +109,7 @@ def meant(name: str, known: Iterable[str]) -> str:
     return f"; there are {printable(', '.join(names[:MOST_NAMES])) or 'none'}{more}"
 
 
-class Guesses:
+class Suggestions:
     """What `meant` says of the names that are not known.
 
     Each takes time for every name that is known: so it is asked once for each, and only about

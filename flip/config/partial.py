@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from flip.config.locations import JsonPath, Misfit, is_text
+from flip.config.locations import JsonPath, ValidationIssue, is_text
 
 Section = Mapping[str, Any]
 
@@ -15,7 +15,7 @@ _GAP = object()
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class PartialDocument:
     """A file without the values that do not fit the schema.
 
     What is there has the right type, and anything may be missing.
@@ -65,11 +65,11 @@ def listed(server: Section) -> list[str]:
     return names
 
 
-def usable(value: dict[str, Any], faults: Iterable[Misfit]) -> Parts:
+def usable(value: dict[str, Any], faults: Iterable[ValidationIssue]) -> PartialDocument:
     """What is left without the values that cannot be used."""
     lost = {fault.path for fault in faults if not fault.usable}
     if not lost:
-        return Parts(value)
+        return PartialDocument(value)
     left: dict[str, Any] = copy.deepcopy(value)
     gaps: dict[int, list[Any]] = {}  # lists by their `id`
     # What is within comes before what holds it.
@@ -77,7 +77,7 @@ def usable(value: dict[str, Any], faults: Iterable[Misfit]) -> Parts:
         _take_out(left, path, gaps)
     for items in gaps.values():
         items[:] = [item for item in items if item is not _GAP]
-    return Parts(left, lost)
+    return PartialDocument(left, lost)
 
 
 def _take_out(value: Any, path: JsonPath, gaps: dict[int, list[Any]]) -> None:

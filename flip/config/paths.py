@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from flip.config.locations import Misfit, shown
+from flip.config.locations import ValidationIssue, shown
 
 LONGEST_SOCKET = 100  # bytes; Linux takes 107, macOS and the BSDs 103
 
@@ -36,7 +36,7 @@ class Paths:
         :param base: the directory of the configuration file.
         :param user: the numeric id of the user that runs the node.
         """
-        self.faults: list[Misfit] = []
+        self.faults: list[ValidationIssue] = []
         self._settings = settings
         self._id = id or "ID"
         self._base = base
@@ -56,7 +56,7 @@ class Paths:
         for placeholder in _PLACEHOLDER.findall(text):
             if placeholder != "{id}":
                 message = f"{shown(placeholder)} stands for nothing; only {{id}} does"
-                self.faults.append(Misfit((name,), message, usable=True))
+                self.faults.append(ValidationIssue((name,), message, usable=True))
         text = text.replace("{id}", self._id)
         if text == "~" or text.startswith("~/"):
             return self._home(name) / text[1:].lstrip("/")
@@ -81,7 +81,7 @@ class Paths:
             except UnicodeEncodeError as error:
                 message = f"{shown(str(path))} cannot be written in {error.encoding}, which this"
                 cure = "locale has for file names: set LC_ALL=C.UTF-8, or PYTHONUTF8=1"
-                self.faults.append(Misfit((name,), f"{message} {cure}"))
+                self.faults.append(ValidationIssue((name,), f"{message} {cure}"))
                 return False
         return True
 
@@ -90,7 +90,9 @@ class Paths:
         if length > LONGEST_SOCKET:
             cure = "give a shorter one" if "control" in self._settings else "set a shorter one"
             message = f"{shown(str(control))} has {length} bytes, and a UNIX socket's path has"
-            self.faults.append(Misfit(("control",), f"{message} at most {LONGEST_SOCKET}: {cure}"))
+            self.faults.append(
+                ValidationIssue(("control",), f"{message} at most {LONGEST_SOCKET}: {cure}")
+            )
 
     def _home(self, name: str) -> Path:
         home = _absolute(self._environ, "HOME")
@@ -100,7 +102,7 @@ class Paths:
             return Path(pwd.getpwuid(self._user).pw_dir)
         except KeyError:
             message = f"user {self._user} has no home directory: give an absolute path"
-            self.faults.append(Misfit((name,), message))
+            self.faults.append(ValidationIssue((name,), message))
             return self._base
 
 

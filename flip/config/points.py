@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from flip.config.declarations import TYPES
-from flip.config.locations import Guesses, JsonPath, Misfit, place, shown
-from flip.config.partial import Parts, Section, listed
+from flip.config.locations import JsonPath, Suggestions, ValidationIssue, place, shown
+from flip.config.partial import PartialDocument, Section, listed
 from flip.config.values import Point
 
 Written = str | list[str] | Section
@@ -62,9 +62,9 @@ def ids(system: Section) -> Iterator[tuple[int, str]]:
         yield at, id_of(written)
 
 
-def faults(parts: Parts) -> Iterator[Misfit]:
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Everything in which data points do not agree, with one another and with the servers."""
-    guesses = Guesses(parts.servers)
+    guesses = Suggestions(parts.servers)
     for name, system in parts.systems.items():
         if all(isinstance(written, str) for written in system.get("data", ())):
             continue  # the schema wants each once, and 100,000 of them are no more to look at
@@ -82,7 +82,7 @@ def written_points(system: Section) -> Iterator[tuple[int, Written]]:
             yield at, written
 
 
-def _members(data: Iterable[tuple[int, Written]], path: JsonPath) -> Iterator[Misfit]:
+def _members(data: Iterable[tuple[int, Written]], path: JsonPath) -> Iterator[ValidationIssue]:
     first: dict[str, JsonPath] = {}
     for at, written in data:
         for where, member in members_at(written):
@@ -90,7 +90,7 @@ def _members(data: Iterable[tuple[int, Written]], path: JsonPath) -> Iterator[Mi
             before = first.setdefault(member, here)
             # Texts that stand twice in one list are the schema's to find.
             if before is not here and before[:-1] != here[:-1]:
-                yield Misfit(here, f"{shown(member)} is in {place(before)} already")
+                yield ValidationIssue(here, f"{shown(member)} is in {place(before)} already")
 
 
 def members_at(written: Written) -> Iterator[tuple[JsonPath, str]]:
@@ -105,7 +105,7 @@ def members_at(written: Written) -> Iterator[tuple[JsonPath, str]]:
         yield ("id",), written["id"]
 
 
-def _ids(data: list[tuple[int, Written]], path: JsonPath) -> Iterator[Misfit]:
+def _ids(data: list[tuple[int, Written]], path: JsonPath) -> Iterator[ValidationIssue]:
     """An id names one data point and nothing else: it is what people type."""
     owners: dict[str, int] = {}
     for at, written in data:
@@ -117,25 +117,29 @@ def _ids(data: list[tuple[int, Written]], path: JsonPath) -> Iterator[Misfit]:
         id = written["id"]
         if owners.setdefault(id, at) != at:
             other = place((*path, owners[id]))
-            yield Misfit((*path, at, "id"), f"{shown(id)} is in {other} too: take another name")
+            yield ValidationIssue(
+                (*path, at, "id"), f"{shown(id)} is in {other} too: take another name"
+            )
 
 
 def _preferences(
-    parts: Parts,
+    parts: PartialDocument,
     name: str,
     data: Iterable[tuple[int, Written]],
     path: JsonPath,
-    guesses: Guesses,
-) -> Iterator[Misfit]:
+    guesses: Suggestions,
+) -> Iterator[ValidationIssue]:
     type = parts.systems[name].get("type")
     for at, written in data:
         if isinstance(written, str | list) or "prefer" not in written:
             continue
         id, here = written["prefer"], (*path, at, "prefer")
         if type is not None and TYPES[type] != "shard":
-            yield Misfit(here, f"only data that is divided has it: the system's type is {type}")
+            yield ValidationIssue(
+                here, f"only data that is divided has it: the system's type is {type}"
+            )
         elif parts.servers and id not in parts.servers:
-            yield Misfit(here, f"there is no such server: {shown(id)}{guesses[id]}")
+            yield ValidationIssue(here, f"there is no such server: {shown(id)}{guesses[id]}")
         elif parts.knows_lists and name not in listed(parts.servers.get(id, {})):
             message = f"{shown(id)} does not list the system {shown(name)}: add it to its systems"
-            yield Misfit(here, f"{message}, or prefer a server that does")
+            yield ValidationIssue(here, f"{message}, or prefer a server that does")

@@ -13,10 +13,10 @@ from itertools import chain
 from typing import Any
 
 from flip.config.address_settings import LONGEST_LABEL, PRIORITY
-from flip.config.locations import JsonPath, Misfit, meant, place, shown
+from flip.config.locations import JsonPath, ValidationIssue, meant, place, shown
 from flip.config.partial import Section
 from flip.config.points import members_at, written_points
-from flip.config.values import Companion
+from flip.config.values import RouteOrRule
 
 MAIN, HIGHEST = 254, 0xFFFFFFFF  # RT_TABLE_MAIN; of tables, metrics and priorities
 FIRST_METRIC = {4: 0, 6: 1}  # the one that comes before all others; for IPv6 0 means 1024
@@ -29,7 +29,7 @@ Words = dict[str, Any]
 Network = IPv4Network | IPv6Network
 
 
-def companions(system: Section, config: Mapping[str, Any]) -> tuple[Companion, ...]:
+def companions(system: Section, config: Mapping[str, Any]) -> tuple[RouteOrRule, ...]:
     """What moves with the addresses of a system that passed every rule.
 
     :param config: of the system, complete.
@@ -44,7 +44,7 @@ def companions(system: Section, config: Mapping[str, Any]) -> tuple[Companion, .
     )
 
 
-def former(config: str) -> Iterator[Companion]:
+def former(config: str) -> Iterator[RouteOrRule]:
     """What an earlier configuration had, as far as it can be read; it belongs to no address.
 
     :param config: of a data point, as JSON text.
@@ -56,7 +56,7 @@ def former(config: str) -> Iterator[Companion]:
                 yield _companion(setting, text, read, {})._replace(spots=frozenset())
 
 
-def outliving(entries: Sequence[Companion]) -> Iterator[int]:
+def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
     """Yield the index of each IPv4 route that is still used after its `src` has expired."""
     tables = {
         one.words["table"]
@@ -71,7 +71,7 @@ def outliving(entries: Sequence[Companion]) -> Iterator[int]:
 
 def faults(
     system: Section, config: Mapping[str, Any], places: Mapping[str, JsonPath]
-) -> Iterator[Misfit]:
+) -> Iterator[ValidationIssue]:
     """Everything that is wrong with them.
 
     :param config: of the system, complete, of which each setting has the right form.
@@ -86,17 +86,19 @@ def faults(
             try:
                 words = _companion(setting, text, config, spots).words
             except ValueError as error:
-                yield Misfit(path, f"{shown(text)}: {error}")
+                yield ValidationIssue(path, f"{shown(text)}: {error}")
                 continue
             source = words.get("src")
             if source is not None and source not in spots:
                 message = "is no address of this system: take one of its data, or leave src out"
-                yield Misfit(path, f"{shown(text)}: {source} {message}")
+                yield ValidationIssue(path, f"{shown(text)}: {source} {message}")
             if setting == "routes" and ":" in words["to"]:
                 before = first.setdefault((words["to"], words["table"], words["metric"]), path)
                 if before is not path:
                     message = f"IPv6 has one route of a metric, and {place(before)} is it"
-                    yield Misfit(path, f"{shown(text)}: {message}: add metric and another number")
+                    yield ValidationIssue(
+                        path, f"{shown(text)}: {message}: add metric and another number"
+                    )
 
 
 def _spots(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
@@ -114,7 +116,7 @@ def _spots(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
 
 def _companion(
     setting: str, text: str, config: Mapping[str, Any], spots: Mapping[str, str]
-) -> Companion:
+) -> RouteOrRule:
     words = READERS[setting](text)
     named = (words.get("src"),) if setting == "routes" else map(_single, _ends(words))
     owner = next((ip for ip in named if ip in spots), None)
@@ -124,7 +126,7 @@ def _companion(
         if not isinstance(interface, str):
             raise ValueError("its interface is missing: add dev and a name")
         words["dev"] = interface
-    return Companion(setting, words, frozenset((interface, ip) for ip, interface in belongs))
+    return RouteOrRule(setting, words, frozenset((interface, ip) for ip, interface in belongs))
 
 
 def _route(text: str) -> Words:

@@ -7,63 +7,63 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from flip.config.declarations import KEYS
-from flip.config.locations import Guesses, JsonPath, Misfit, shown
-from flip.config.partial import Parts, listed
+from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
+from flip.config.partial import PartialDocument, listed
 
 MAX_NAME = 64  # bytes; a packet of 512 bytes has to hold several
 MAX_ARGUMENT = 100_000  # bytes; Linux gives 131,072 to one argument of a program
 
-Rule = Callable[[Parts], Iterator[Misfit]]
+Rule = Callable[[PartialDocument], Iterator[ValidationIssue]]
 
 
-def faults(parts: Parts) -> Iterator[Misfit]:
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Everything in which the settings do not agree, addresses aside."""
     for rule in RULES:
         yield from rule(parts)
 
 
-def key_given(parts: Parts) -> Iterator[Misfit]:
+def key_given(parts: PartialDocument) -> Iterator[ValidationIssue]:
     if not any(name in parts.top or (name,) in parts.lost for name in ("key", "key_file")):
-        yield Misfit(("key",), f'missing; expected {KEYS["description"]}, or "key_file"')
+        yield ValidationIssue(("key",), f'missing; expected {KEYS["description"]}, or "key_file"')
 
 
-def quorum_in_range(parts: Parts) -> Iterator[Misfit]:
+def quorum_in_range(parts: PartialDocument) -> Iterator[ValidationIssue]:
     quorum, count = parts.top.get("quorum"), len(parts.servers)
     if quorum is not None and count and quorum > count:
         message = f"expected at most {count}, the number of servers, not {quorum}"
-        yield Misfit(("quorum",), message)
+        yield ValidationIssue(("quorum",), message)
 
 
-def names_fit_packets(parts: Parts) -> Iterator[Misfit]:
+def names_fit_packets(parts: PartialDocument) -> Iterator[ValidationIssue]:
     for above, names in (("servers",), parts.servers), (("cluster", "system"), parts.systems):
         for name in names:
             size = len(name.encode())
             if size > MAX_NAME >= len(name):
                 message = f"the name takes {size} bytes in UTF-8; at most {MAX_NAME} fit a packet"
-                yield Misfit((*above, name), message)
+                yield ValidationIssue((*above, name), message)
 
 
-def one_list_of_systems(parts: Parts) -> Iterator[Misfit]:
+def one_list_of_systems(parts: PartialDocument) -> Iterator[ValidationIssue]:
     for id, server in parts.servers.items():
         if "system" in server and "systems" in server:
             message = 'another spelling of "systems", which is there too; keep one of them'
-            yield Misfit(("servers", id, "system"), message)
+            yield ValidationIssue(("servers", id, "system"), message)
 
 
-def systems_known(parts: Parts) -> Iterator[Misfit]:
+def systems_known(parts: PartialDocument) -> Iterator[ValidationIssue]:
     known = parts.systems
     if not parts.knows_systems:
         return
-    guesses = Guesses(known)
+    guesses = Suggestions(known)
     for id, server in parts.servers.items():
         for key in ("systems", "system"):
             for at, name in enumerate(server.get(key, ())):
                 if name not in known:
                     message = f"there is no system {shown(name)}{guesses[name]}"
-                    yield Misfit(("servers", id, key, at), message)
+                    yield ValidationIssue(("servers", id, key, at), message)
 
 
-def systems_used(parts: Parts) -> Iterator[Misfit]:
+def systems_used(parts: PartialDocument) -> Iterator[ValidationIssue]:
     if not parts.knows_lists:
         return
     used: set[str] = set()
@@ -72,18 +72,18 @@ def systems_used(parts: Parts) -> Iterator[Misfit]:
     for name in parts.systems:
         if name not in used:
             message = 'no server lists it: name it in the "systems" of the servers that can hold it'
-            yield Misfit(("cluster", "system", name), message)
+            yield ValidationIssue(("cluster", "system", name), message)
 
 
-def systems_given(parts: Parts) -> Iterator[Misfit]:
+def systems_given(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Who only joins need not know what there is, and cannot say who has it."""
     if "cluster" in parts.top or ("cluster",) in parts.lost:
         return
     if len(parts.servers) < 2 or any(map(listed, parts.servers.values())):
-        yield Misfit(("cluster",), "missing; expected an object with the systems")
+        yield ValidationIssue(("cluster",), "missing; expected an object with the systems")
 
 
-def config_fits_argument(parts: Parts) -> Iterator[Misfit]:
+def config_fits_argument(parts: PartialDocument) -> Iterator[ValidationIssue]:
     common = parts.cluster.get("config", {})
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
@@ -95,14 +95,14 @@ def config_fits_argument(parts: Parts) -> Iterator[Misfit]:
                 yield from _fits(own, (*path, "data", at, "config"), "the system's")
 
 
-def _fits(config: Mapping[str, Any], path: JsonPath, base: str) -> Iterator[Misfit]:
+def _fits(config: Mapping[str, Any], path: JsonPath, base: str) -> Iterator[ValidationIssue]:
     size = len(json.dumps(config))
     if size > MAX_ARGUMENT:
         message = (
             f"takes {size} bytes as JSON, with {base}; at most {MAX_ARGUMENT} can be"
             " handed to a hook: put the rest into a file and its path here"
         )
-        yield Misfit(path, message)
+        yield ValidationIssue(path, message)
 
 
 RULES: tuple[Rule, ...] = (

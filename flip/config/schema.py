@@ -8,7 +8,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any
 
 from flip.config.checks import CHECK
-from flip.config.locations import JsonPath, Misfit, closest, meant, place, shown
+from flip.config.locations import JsonPath, ValidationIssue, closest, meant, place, shown
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
 
@@ -24,7 +24,7 @@ _HOMES = (
 )
 
 
-def faults(value: Any) -> Iterator[Misfit]:
+def faults(value: Any) -> Iterator[ValidationIssue]:
     """Everything in which a JSON value differs from the schema."""
     for error in _validator().iter_errors(value):
         yield from _faults(error)
@@ -75,24 +75,26 @@ def _unique(_validator: Any, _unique: bool, value: Any, _schema: Any) -> Iterato
             yield ValidationError("repeated items")
 
 
-def _faults(error: ValidationError) -> Iterator[Misfit]:
+def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
     path: JsonPath = tuple(error.absolute_path)
     value: Any = error.instance
     schema: Any = error.schema
     needed: Any = error.validator_value
     if "propertyNames" in error.absolute_schema_path:
-        yield Misfit((*path, value), f"a bad name; expected {schema['description']}")
+        yield ValidationIssue((*path, value), f"a bad name; expected {schema['description']}")
     elif error.validator == "additionalProperties":
         known = schema["properties"]
         for name in value:
             if name not in known:
-                yield Misfit((*path, name), f"there is no such setting{_hint(name, known)}")
+                yield ValidationIssue(
+                    (*path, name), f"there is no such setting{_hint(name, known)}"
+                )
     elif error.validator == "required":
         # jsonschema tells one missing name at a time, and in words only.
         for name in needed:
             if name not in value:
                 expected = schema["properties"][name]["description"]
-                yield Misfit((*path, name), f"missing; expected {expected}")
+                yield ValidationIssue((*path, name), f"missing; expected {expected}")
     elif error.validator == "anyOf" and (form := _form(value, schema)) is not None:
         for inner in error.context or ():
             if inner.schema_path[0] == form:
@@ -101,7 +103,7 @@ def _faults(error: ValidationError) -> Iterator[Misfit]:
         yield from _repeated(path, value)
     else:
         found = _found(path, value)
-        yield Misfit(path, f"expected {schema['description']}, not {found}")
+        yield ValidationIssue(path, f"expected {schema['description']}, not {found}")
 
 
 def _form(value: Any, schema: Any) -> int | None:
@@ -123,13 +125,13 @@ def _hint(name: str, known: Any) -> str:
     return meant(name, known)
 
 
-def _repeated(path: JsonPath, value: list[Any]) -> Iterator[Misfit]:
+def _repeated(path: JsonPath, value: list[Any]) -> Iterator[ValidationIssue]:
     """Texts that are in the list before; anything else has no business there anyway."""
     first: dict[str, int] = {}
     for at, item in enumerate(value):
         if isinstance(item, str) and first.setdefault(item, at) != at:
             before = place((*path, first[item]))
-            yield Misfit((*path, at), f"{_found(path, item)} is in {before} already")
+            yield ValidationIssue((*path, at), f"{_found(path, item)} is in {before} already")
 
 
 def _found(path: JsonPath, value: Any) -> str:

@@ -105,7 +105,7 @@ class Check:
     answer: bytes | None = None
 
 
-class Companion(NamedTuple):
+class RouteOrRule(NamedTuple):
     """A route or a rule that is there while one of some addresses is.
 
     :ivar setting: "routes" or "rules".
@@ -136,7 +136,7 @@ class Addressing:
     on_conflict: str
     announcements: tuple[float, ...]
     repeat: float
-    companions: tuple[Companion, ...] = ()
+    companions: tuple[RouteOrRule, ...] = ()
     shared_lease: bool = False
 
 

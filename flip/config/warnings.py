@@ -18,7 +18,7 @@ from flip.config import data_warnings
 from flip.config.address_settings import sweep
 from flip.config.declarations import ONE_OWNER
 from flip.config.insecure_keys import everybody_knows
-from flip.config.locations import JsonPath, Misfit, shown
+from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.redaction import redact_urls
 from flip.config.routes import outliving
 from flip.config.values import Config, Problem, System
@@ -56,65 +56,69 @@ class Host:
     promoting: Collection[str] = ()
 
 
-Doubt = Callable[[Config, Host], Iterator[Misfit]]
+Doubt = Callable[[Config, Host], Iterator[ValidationIssue]]
 
 
 def warnings(config: Config, host: Host) -> tuple[Problem, ...]:
     """Everything that an operator should think about once more, but not a million times."""
-    told: list[Misfit] = []
+    told: list[ValidationIssue] = []
     for doubt in DOUBTS:
         faults = doubt(config, host)
         told += islice(faults, MOST_TOLD)
         left = sum(1 for _ in faults)
         if left:
-            told.append(Misfit(told[-1].path[:-1], f"{left} more like these"))
+            told.append(ValidationIssue(told[-1].path[:-1], f"{left} more like these"))
     return tuple(fault.problem for fault in told)
 
 
-def quorum(config: Config, host: Host) -> Iterator[Misfit]:
+def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
     count, needed = len(config.servers), config.quorum
     if config.joining:
         return  # the others know how many there are
     if count == 1:
-        yield Misfit(("servers",), "there is one server only: when it is down, so is everything")
+        yield ValidationIssue(
+            ("servers",), "there is one server only: when it is down, so is everything"
+        )
     elif needed == count and config.witness is None:
         cure = "add an arbiter, a third server without systems, or a witness that both can ping"
         if count > 2:
             cure = f"lower the quorum to {count // 2 + 1}, a majority"
         message = f"{needed} of {count} can never be reached when one server is down, so nothing"
-        yield Misfit(("quorum",), f"{message} would be taken over: {cure}")
+        yield ValidationIssue(("quorum",), f"{message} would be taken over: {cure}")
     elif 2 * needed <= count:
         message = f"{needed} of {count} is no majority: the two halves of a partition would both"
-        yield Misfit(
+        yield ValidationIssue(
             ("quorum",), f"{message} take everything over (split brain); use {count // 2 + 1}"
         )
 
 
-def witness(config: Config, host: Host) -> Iterator[Misfit]:
+def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
     count, enough = len(config.servers), config.quorum - 1
     if config.witness is None or config.joining:
         return
     if count == 1:
-        yield Misfit(("witness",), "a single server agrees with itself: it needs no witness")
+        yield ValidationIssue(
+            ("witness",), "a single server agrees with itself: it needs no witness"
+        )
     elif count > 2 and 2 * enough <= count:
         message = f"with it {enough} of {count} are enough: if the cluster is cut in two, and both"
         cure = "remove it: an odd number needs none"
         if count % 2 == 0:
             cure = "an arbiter, one more server without systems, does better"
         message = f"{message} sides reach it, both take everything over (split brain); {cure}"
-        yield Misfit(("witness",), message)
+        yield ValidationIssue(("witness",), message)
 
 
-def voters(config: Config, host: Host) -> Iterator[Misfit]:
+def voters(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for name, system in config.systems.items():
         count = len(system.voters)
         if system.exclusive and count % 2 == 0:
             bears = "the loss of none" if count == 2 else f"no more losses than {count - 1}"
             message = f"an even number of voters, {count}, bears {bears}: make it {count + 1}"
-            yield Misfit(("cluster", "system", name, "voters"), message)
+            yield ValidationIssue(("cluster", "system", name, "voters"), message)
 
 
-def key(config: Config, host: Host) -> Iterator[Misfit]:
+def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
     weak = False
     for number, key in enumerate(config.keys):
         reason = everybody_knows(key)
@@ -125,13 +129,13 @@ def key(config: Config, host: Host) -> Iterator[Misfit]:
             message = f"a short key can be guessed: take one of {SHORT_KEY} characters or more,"
             message += " best from flip keygen"
         weak = True
-        yield Misfit(("key",) if len(config.keys) == 1 else ("key", number), message)
+        yield ValidationIssue(("key",) if len(config.keys) == 1 else ("key", number), message)
     if not weak and host.mode & stat.S_IROTH:
         message = f"every user of this host can read it: chmod o-r {config.key_file or config.path}"
-        yield Misfit(("key",), message)
+        yield ValidationIssue(("key",), message)
 
 
-def interfaces(config: Config, host: Host) -> Iterator[Misfit]:
+def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for name in config.me.systems:
         system = config.systems[name]
         path: JsonPath = ("cluster", "system", name)
@@ -149,10 +153,10 @@ def interfaces(config: Config, host: Host) -> Iterator[Misfit]:
                 message = _no_interface(interface, host)
                 if system.provider is not None:
                     message += ". Until it appears this node gets nothing of the system"
-                yield Misfit((*where, "config", "interface"), message)
+                yield ValidationIssue((*where, "config", "interface"), message)
 
 
-def routes(config: Config, host: Host) -> Iterator[Misfit]:
+def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Those that leave by another interface than that of their addresses."""
     for name in config.me.systems:
         addressing = config.systems[name].addressing
@@ -161,16 +165,16 @@ def routes(config: Config, host: Host) -> Iterator[Misfit]:
             known = (*host.interfaces, *(interface for interface, _ in one.spots))
             if dev is not None and dev not in known:
                 path: JsonPath = ("cluster", "system", name, "config", "routes", at)
-                yield Misfit(path, _no_interface(dev, host))
+                yield ValidationIssue(path, _no_interface(dev, host))
 
 
-def lasting_routes(config: Config, host: Host) -> Iterator[Misfit]:
+def lasting_routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of routes that outlive a lease and then give packets a source that has moved away."""
     for name, system in config.systems.items():
         addressing = system.addressing
         if addressing is not None and (addressing.kernel_lease or system.exclusive):
             for at in outliving(addressing.companions):
-                yield Misfit(
+                yield ValidationIssue(
                     ("cluster", "system", name, "config", "routes", at),
                     "Linux removes a route with its src address only from table main. If flip is"
                     " killed, this route outlives the lease and the host keeps sending from that"
@@ -183,32 +187,34 @@ def _no_interface(name: str, host: Host) -> str:
     return f"this host has no interface {shown(name)}; it has {known}"
 
 
-def loopback(config: Config, host: Host) -> Iterator[Misfit]:
+def loopback(config: Config, host: Host) -> Iterator[ValidationIssue]:
     inside = [id for id, server in config.servers.items() if ip_address(server.ip).is_loopback]
     if inside and len(inside) < len(config.servers):
         for id in inside:
             message = f"{config.servers[id].ip} is this host itself: servers elsewhere cannot"
-            yield Misfit(("servers", id, "ip"), f"{message} reach it")
+            yield ValidationIssue(("servers", id, "ip"), f"{message} reach it")
 
 
-def lone_servers(config: Config, host: Host) -> Iterator[Misfit]:
+def lone_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if not (config.systems or config.joining):
-        yield Misfit(("cluster", "system"), "there is no system: this cluster holds nothing")
+        yield ValidationIssue(
+            ("cluster", "system"), "there is no system: this cluster holds nothing"
+        )
     if len(config.servers) == 1:
         return
     for name, system in config.systems.items():
         servers = config.servers_of(name)
         if system.type in ONE_OWNER and len(servers) == 1:
             message = f"only {servers[0]} lists it: nobody takes over when that is down"
-            yield Misfit(("cluster", "system", name), message)
+            yield ValidationIssue(("cluster", "system", name), message)
 
 
-def groups(config: Config, host: Host) -> Iterator[Misfit]:
+def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for name, system in config.systems.items():
         place = ("cluster", "system", name, "data")
         if system.hook_timeout < SHORT_HOOK and system.provider is None:
             message = f"{system.hook_timeout * 1000:g} ms are over before most hooks have begun"
-            yield Misfit((*place[:-1], "hook_timeout"), f"{message}: raise that")
+            yield ValidationIssue((*place[:-1], "hook_timeout"), f"{message}: raise that")
             continue
         for at, id in enumerate(system.data if system.special else ()):
             point = system.special.get(id)
@@ -216,10 +222,10 @@ def groups(config: Config, host: Host) -> Iterator[Misfit]:
             each = system.hook_timeout / count
             if count > 1 and each < SHORT_HOOK and system.provider is None:
                 message = f"each of the {count} hooks of {id} has {each * 1000:.0f} ms"
-                yield Misfit((*place, at), f"{message} of hook_timeout: raise that")
+                yield ValidationIssue((*place, at), f"{message} of hook_timeout: raise that")
 
 
-def preferences(config: Config, host: Host) -> Iterator[Misfit]:
+def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for name, system in config.systems.items():
         found = Counter(point.prefer for point in system.special.values() if point.prefer)
         weights = {id: config.servers[id].weight for id in config.servers_of(name)}
@@ -228,10 +234,10 @@ def preferences(config: Config, host: Host) -> Iterator[Misfit]:
             if count > share:
                 message = f"{count} data points prefer {id}, whose fair share of"
                 message += f" {len(system.data)} is {share}: it has {count} of them"
-                yield Misfit(("cluster", "system", name, "data"), message)
+                yield ValidationIssue(("cluster", "system", name, "data"), message)
 
 
-def checks(config: Config, host: Host) -> Iterator[Misfit]:
+def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Checks that see less than they seem to, or whose result is known beforehand."""
     for name, system in config.systems.items():
         check, path = system.check, ("cluster", "system", name, "check")
@@ -239,17 +245,17 @@ def checks(config: Config, host: Host) -> Iterator[Misfit]:
             continue
         if check.kind == "http" and (check.expect < FIRST_FINAL or check.expect == NOT_MODIFIED):
             message = f"no GET ends with the status {check.expect}, so this check always fails"
-            yield Misfit((*path, "expect"), f"{message}; 200 says that all is well")
+            yield ValidationIssue((*path, "expect"), f"{message}; 200 says that all is well")
         elif check.kind == "tcp" and check.answer is None:
             message = "a service that hangs passes, since the kernel accepts connections for it:"
             message += ' add "expect": "" (any answer will do) or what it says, or ask it by http'
-            yield Misfit((*path, "tcp"), message)
+            yield ValidationIssue((*path, "tcp"), message)
         elif check.send and not check.send.endswith((b"\n", b"\0")) and check.send.isascii():
             message = "most services answer only when a line has ended: does it lack"
-            yield Misfit((*path, "send"), rf"{message} \r\n?")
+            yield ValidationIssue((*path, "send"), rf"{message} \r\n?")
 
 
-def paths(config: Config, host: Host) -> Iterator[Misfit]:
+def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """What a shell or systemd would replace."""
     own = ("hook_dir", "state_dir", "control")
     given: list[tuple[JsonPath, str]] = [
@@ -268,10 +274,10 @@ def paths(config: Config, host: Host) -> Iterator[Misfit]:
             cure = "write the whole path"
             if path[0] in own:
                 cure += ", or begin it with ~/"
-            yield Misfit(path, f"{shown(found['what'])} is taken as it stands; {cure}")
+            yield ValidationIssue(path, f"{shown(found['what'])} is taken as it stands; {cure}")
 
 
-def encoding(config: Config, host: Host) -> Iterator[Misfit]:
+def encoding(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if host.encoding == "utf-8":
         return
     for name in config.me.systems:
@@ -280,18 +286,18 @@ def encoding(config: Config, host: Host) -> Iterator[Misfit]:
             if not id.isascii():
                 message = f"hooks get {shown(id)} in {host.encoding} from this process, in UTF-8"
                 cure = "from others: set LC_ALL=C.UTF-8, or PYTHONUTF8=1"
-                yield Misfit(("cluster", "system", name, "data", at), f"{message} {cure}")
+                yield ValidationIssue(("cluster", "system", name, "data", at), f"{message} {cure}")
                 return
 
 
-def timing(config: Config, host: Host) -> Iterator[Misfit]:
+def timing(config: Config, host: Host) -> Iterator[ValidationIssue]:
     each = config.ping_timeout / 6
     if each < SHORT_PING:
         message = f"each of the six pings of a probe has {each * 1000:.1f} ms"
-        yield Misfit(("ping_timeout",), f"{message}: a busy host is easily late")
+        yield ValidationIssue(("ping_timeout",), f"{message}: a busy host is easily late")
 
 
-def leases(config: Config, host: Host) -> Iterator[Misfit]:
+def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """The kernel looks for each address that it renews among all of its interface."""
     for name in config.me.systems:
         system = config.systems[name]
@@ -303,19 +309,23 @@ def leases(config: Config, host: Host) -> Iterator[Misfit]:
         count, shared = len(system.data), system.addressing.shared_lease
         if shared and (hindrance := _against_sharing(system, host)):
             message = f"each address has a lifetime of its own here, for {hindrance}"
-            yield Misfit(("cluster", "system", name, "config", "shared_lease"), message)
+            yield ValidationIssue(("cluster", "system", name, "config", "shared_lease"), message)
         elif shared:
             count = sum(":" in datum for datum in system.data)
         taken, removing = SEARCH * count**2, sweep(len(system.data))
         if system.exclusive and removing > SWEEPING * lease:
             message = f"to remove {len(system.data)} addresses takes the kernel {removing:.1f} s"
             least = math.ceil(removing / SWEEPING)
-            yield Misfit(place, f"{message}, which is taken off: take {1000 * least} or more")
+            yield ValidationIssue(
+                place, f"{message}, which is taken off: take {1000 * least} or more"
+            )
         if lease and RENEWALS * taken > BUSY * lease:
             least = math.ceil(RENEWALS * taken / BUSY)
             message = f"to renew {count} addresses takes the kernel {taken:.1f} s each"
             cure = f"time, and they may end while this node lives: take {1000 * least} or more"
-            yield Misfit(place, f"{message} {cure}" + ("" if shared else ", or set shared_lease"))
+            yield ValidationIssue(
+                place, f"{message} {cure}" + ("" if shared else ", or set shared_lease")
+            )
 
 
 def _against_sharing(system: System, host: Host) -> str | None:
@@ -327,7 +337,7 @@ def _against_sharing(system: System, host: Host) -> str | None:
     return None
 
 
-def heads(config: Config, host: Host) -> Iterator[Misfit]:
+def heads(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """A member's record must fit a datagram also when it can take nothing of any system."""
     id = max(len(id.encode()) for id in config.servers)
     names = max(
@@ -336,17 +346,19 @@ def heads(config: Config, host: Host) -> Iterator[Misfit]:
     needed = RECORD_SIZE + 5 * id + names
     if needed > config.max_packet:
         message = f"the names of a server's systems need up to {needed} bytes of a packet; set it"
-        yield Misfit(("max_packet",), f"{message} so high, or news of failed hooks comes late")
+        yield ValidationIssue(
+            ("max_packet",), f"{message} so high, or news of failed hooks comes late"
+        )
 
 
-def memory(config: Config, host: Host) -> Iterator[Misfit]:
+def memory(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """What all servers agree on, and who has what, must outlive a power cut."""
     state = Path(os.path.realpath(config.state_dir))
     around = [one for one in host.mounts if state.is_relative_to(one)]
     if around and host.mounts[max(around, key=len)] in IN_MEMORY:
         message = f"{config.state_dir} is in memory, and lost when this host restarts. If that"
         cure = "happens to all servers at once they go back to their files, whatever 'flip apply'"
-        yield Misfit(("state_dir",), f"{message} {cure} has changed since")
+        yield ValidationIssue(("state_dir",), f"{message} {cure} has changed since")
 
 
 DOUBTS: tuple[Doubt, ...] = (

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from ipaddress import IPv6Address, ip_address
 
 from flip.config.addresses import normal
-from flip.config.locations import JsonPath, Misfit, place, shown
-from flip.config.partial import Parts, Section
+from flip.config.locations import JsonPath, ValidationIssue, place, shown
+from flip.config.partial import PartialDocument, Section
 from flip.config.settings import ping_timeout
 from flip.config.values import Witness
 
@@ -36,7 +36,7 @@ def _timeout(top: Section, given: Section) -> float:
     return float(given.get("timeout", usual))
 
 
-def faults(parts: Parts) -> Iterator[Misfit]:
+def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Everything in which the witness is not as it must be."""
     given = parts.top.get("witness")
     if given is None:
@@ -47,7 +47,7 @@ def faults(parts: Parts) -> Iterator[Misfit]:
             f"not with exclusive systems ({', '.join(exclusive)}): both sides of a cut can reach"
             " it; take an arbiter, a third server without systems"
         )
-        yield Misfit(("witness",), message)
+        yield ValidationIssue(("witness",), message)
     for at, address in enumerate(given.get("ping", ())):
         yield from _address(parts, ("witness", "ping", at), address)
     lost = (("witness", "interval"), ("witness", "timeout"), ("ping_timeout",))
@@ -55,21 +55,23 @@ def faults(parts: Parts) -> Iterator[Misfit]:
         interval, timeout = _interval(parts.top, given), _timeout(parts.top, given)
         if timeout < LEAST_INTERVALS * interval:
             message = f"expected at least {LEAST_INTERVALS} times the interval, {interval:g}"
-            yield Misfit(("witness", "timeout"), f"{message}, not {timeout:g}")
+            yield ValidationIssue(("witness", "timeout"), f"{message}, not {timeout:g}")
 
 
-def _address(parts: Parts, path: JsonPath, address: str) -> Iterator[Misfit]:
+def _address(parts: PartialDocument, path: JsonPath, address: str) -> Iterator[ValidationIssue]:
     parsed = ip_address(address)
     if parsed.is_multicast or parsed.is_unspecified or address == "255.255.255.255":
-        yield Misfit(path, f"{shown(address)} is no address of one host")
+        yield ValidationIssue(path, f"{shown(address)} is no address of one host")
     elif parsed.is_loopback:
-        yield Misfit(path, f"{shown(address)} is this host itself, which always answers")
+        yield ValidationIssue(path, f"{shown(address)} is this host itself, which always answers")
     elif isinstance(parsed, IPv6Address) and parsed.is_link_local and not parsed.scope_id:
-        yield Misfit(path, f'{shown(address)} needs its link: write "{address}%eth0"')
+        yield ValidationIssue(path, f'{shown(address)} needs its link: write "{address}%eth0"')
     elif isinstance(parsed, IPv6Address) and parsed.ipv4_mapped is not None:
-        yield Misfit(path, f'{shown(address)} is IPv4 inside IPv6; write "{parsed.ipv4_mapped}"')
+        yield ValidationIssue(
+            path, f'{shown(address)} is IPv4 inside IPv6; write "{parsed.ipv4_mapped}"'
+        )
     for id, server in parts.servers.items():
         if "ip" in server and normal(server["ip"]) == normal(address):
             where = place(("servers", id, "ip"))
             message = f"{address} is {where}: a member is asked anyway, and is no witness"
-            yield Misfit(path, message)
+            yield ValidationIssue(path, message)

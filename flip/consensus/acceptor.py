@@ -10,10 +10,10 @@ from collections.abc import Callable
 
 from twisted.python.failure import Failure
 
-from flip.consensus.acceptor_store import NO_BALLOT, Ledger, LedgerPage
+from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
 from flip.consensus.revision import digest
 from flip.log import Logger
-from flip.wire.messages import Ballot, CouncilAnswer, CouncilQuestion, Matter
+from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
 
 _log = Logger()
 
@@ -23,23 +23,23 @@ class Acceptor:
 
     :param learnt: called with the number and bytes of each newly committed revision.
     :param step: whether the second of two revisions has the same file as the first.
-    :param base: returns the `LedgerPage.base` to store together with a new revision.
+    :param base: returns the `AcceptorState.base` to store together with a new revision.
     """
 
     def __init__(
         self,
-        ledger: Ledger,
+        ledger: AcceptorStore,
         learnt: Callable[[int, bytes], None],
         step: Callable[[bytes, bytes], bool],
-        base: Callable[[LedgerPage, bytes], bytes],
+        base: Callable[[AcceptorState, bytes], bytes],
     ) -> None:
         self._ledger = ledger
         self._learnt = learnt
         self._step = step
         self._base = base
 
-    def told(self, question: CouncilQuestion) -> CouncilAnswer:
-        """Answer `Matter.TELL`: adopt the sender's revision, or return a later one.
+    def told(self, question: ConsensusRequest) -> ConsensusResponse:
+        """Answer `RequestType.TELL`: adopt the sender's revision, or return a later one.
 
         Two different revisions have the same number only after both sides of a cluster were
         forced to continue alone. The greater digest then wins on every node.
@@ -52,8 +52,8 @@ class Acceptor:
             self.adopt(number, document)
         return self._committed(question)
 
-    async def vote(self, question: CouncilQuestion) -> CouncilAnswer:
-        """Answer `Matter.PREPARE` or `Matter.ACCEPT`.
+    async def vote(self, question: ConsensusRequest) -> ConsensusResponse:
+        """Answer `RequestType.PREPARE` or `RequestType.ACCEPT`.
 
         :raises OSError: the vote cannot be made durable.
         """
@@ -62,7 +62,7 @@ class Acceptor:
             return self._committed(question)
         if ballot < page.promised:
             return self.reply(question, promised=page.promised)
-        if question.matter is Matter.ACCEPT:
+        if question.matter is RequestType.ACCEPT:
             await self._ledger.write(promised=ballot, accepted=ballot, proposal=question.document)
             return self.reply(question, promised=ballot)
         if ballot != NO_BALLOT:  # that one is a read, and promises nothing
@@ -71,7 +71,7 @@ class Acceptor:
             return self.reply(question, document=self._ledger.page.document)
         return self.reply(question, promised=ballot, accepted=page.accepted, document=page.proposal)
 
-    def _committed(self, question: CouncilQuestion) -> CouncilAnswer:
+    def _committed(self, question: ConsensusRequest) -> ConsensusResponse:
         """Reply with the committed revision if the sender lacks it."""
         page = self._ledger.page
         behind = question.number < page.number + (not question.document)
@@ -79,20 +79,20 @@ class Acceptor:
 
     def reply(
         self,
-        question: CouncilQuestion,
+        question: ConsensusRequest,
         *,
         promised: Ballot = NO_BALLOT,
         accepted: Ballot | None = None,
         document: bytes = b"",
         complaints: tuple[str, ...] = (),
-    ) -> CouncilAnswer:
+    ) -> ConsensusResponse:
         """Build an answer from this acceptor's current state."""
         page = self._ledger.page
-        return CouncilAnswer(
+        return ConsensusResponse(
             0, question.nonce, page.disk, page.number, promised, accepted, document, complaints
         )
 
-    def learn(self, answer: CouncilAnswer) -> None:
+    def learn(self, answer: ConsensusResponse) -> None:
         """Adopt a peer's committed revision if it is later than this node's."""
         if answer.in_force > self._ledger.page.number and answer.document:
             self.adopt(answer.in_force, answer.document)

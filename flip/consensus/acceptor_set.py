@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from flip.consensus.acceptor_store import Ledger
+from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.proposer import Members
 from flip.consensus.revision import Revision, decode, encode
 from flip.consensus.successors import anew
 from flip.membership.roster import Roster
 
 
-class Attendance:
+class AcceptorSet:
     """What one node knows of that.
 
     :ivar runs: the number of the revision that this node itself goes by.
     :ivar disks: by which each server asked last, since the revision in force was decided.
     """
 
-    def __init__(self, me: str, ledger: Ledger, roster: Roster) -> None:
+    def __init__(self, me: str, ledger: AcceptorStore, roster: Roster) -> None:
         self.me = me
         self.runs = ledger.page.number
         self.disks: dict[str, str] = {}

@@ -9,7 +9,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from flip.consensus.revision import file_digest
-from flip.journal.grant_store import Commits, Elsewhere
+from flip.journal.grant_store import Elsewhere, GroupCommit
 from flip.log import Logger
 from flip.wire.messages import Ballot
 
@@ -20,7 +20,7 @@ NO_BALLOT = Ballot(0, 0, "")
 _log = Logger()
 
 
-class LedgerPage(msgspec.Struct, frozen=True):
+class AcceptorState(msgspec.Struct, frozen=True):
     """All of it.
 
     :ivar disk: names this disk; a node that has lost its own is another one to the others.
@@ -43,7 +43,7 @@ class LedgerPage(msgspec.Struct, frozen=True):
     base: bytes = b""
 
 
-class Ledger:
+class AcceptorStore:
     """One node's page.
 
     :param save: replaces what is on disk, and waits until that would survive a power cut.
@@ -54,7 +54,7 @@ class Ledger:
 
     def __init__(
         self,
-        page: LedgerPage,
+        page: AcceptorState,
         save: Callable[[bytes], None],
         elsewhere: Elsewhere,
         now: Callable[[], float],
@@ -64,7 +64,7 @@ class Ledger:
         self.keep = keep
         self.elsewhere = elsewhere
         self._save = save
-        self._commits = Commits(self._prepare, elsewhere, now)
+        self._commits = GroupCommit(self._prepare, elsewhere, now)
 
     def write(self, **changes: object) -> Deferred[None]:
         """Change the page at once; fires when that is durable, and fails if it never will be."""
@@ -76,22 +76,22 @@ class Ledger:
         return lambda: self._save(serialized(page))
 
 
-def serialized(page: LedgerPage) -> bytes:
+def serialized(page: AcceptorState) -> bytes:
     """Return the content of the file, with a checksum over all fields."""
     fields = msgspec.to_builtins(page)
     return msgspec.json.encode(fields | {CHECKSUM: file_digest(fields)})
 
 
-def read(content: bytes | None, fresh: Callable[[], str]) -> LedgerPage:
+def read(content: bytes | None, fresh: Callable[[], str]) -> AcceptorState:
     """What is on disk, or the first page of a new disk.
 
     :param fresh: makes its name.
     :raises ValueError: it is damaged: whatever was promised there nobody knows.
     """
     if content is None:
-        return LedgerPage(fresh())
+        return AcceptorState(fresh())
     fields = msgspec.json.decode(content, type=dict[str, Any])
     checksum = fields.pop(CHECKSUM, None)  # earlier versions wrote none
     if checksum is not None and checksum != file_digest(fields):
         raise ValueError("its checksum does not match")
-    return msgspec.convert(fields, LedgerPage)
+    return msgspec.convert(fields, AcceptorState)

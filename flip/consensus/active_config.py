@@ -16,7 +16,7 @@ from flip.config.canonical import equivalent
 from flip.config.document import Document
 from flip.config.loading import OWNERS_ONLY, locate
 from flip.consensus import acceptor_store
-from flip.consensus.acceptor_store import AGREEMENT, LedgerPage
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.renumbering import WHERE, renumbered
 from flip.consensus.revision import OWN, Revision, Values, decode, local, shared, verified
@@ -25,7 +25,7 @@ from flip.programs.hooks import Hook
 from flip.wire.seal import stretch
 
 
-class Loaded(NamedTuple):
+class ActiveConfig(NamedTuple):
     """A configuration, resolved for this host.
 
     :ivar file: the node's own file; only the node-local settings if the rest is invalid.
@@ -71,16 +71,18 @@ def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Co
     return agreed(config, revision.number, revision.homes, revision.fenced)
 
 
-def resolve(host: HostAccess, config: Config, file: Values, running: Values) -> Loaded:
+def resolve(host: HostAccess, config: Config, file: Values, running: Values) -> ActiveConfig:
     """Find the programs and derive the keys of a configuration.
 
     :raises ConfigError: a program cannot be run.
     """
     hooks, notified = host.programs(config)
-    return Loaded(config, hooks, tuple(map(stretch, config.keys)), file, shared(running), notified)
+    return ActiveConfig(
+        config, hooks, tuple(map(stretch, config.keys)), file, shared(running), notified
+    )
 
 
-def build(host: HostAccess, id: str, file: Values, revision: Revision) -> Loaded:
+def build(host: HostAccess, id: str, file: Values, revision: Revision) -> ActiveConfig:
     """Combine a revision with the node-local settings in `file`; may block.
 
     :raises ConfigError: with every problem.
@@ -111,7 +113,7 @@ def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> V
     }
 
 
-def read(path: str, id: str | None, revision: Revision | None = None) -> Loaded:
+def read(path: str, id: str | None, revision: Revision | None = None) -> ActiveConfig:
     """Read a file, and combine it with a revision if one is given; may block.
 
     :raises ConfigError: with every problem.
@@ -124,7 +126,9 @@ def read(path: str, id: str | None, revision: Revision | None = None) -> Loaded:
     return resolve(host, config, document.value, document.value)
 
 
-def start(path: str, id: str | None, fresh: Callable[[], str]) -> tuple[Loaded, LedgerPage]:
+def start(
+    path: str, id: str | None, fresh: Callable[[], str]
+) -> tuple[ActiveConfig, AcceptorState]:
     """Return the configuration and the consensus state with which a node starts.
 
     :param fresh: returns the identity of new storage.
@@ -142,7 +146,7 @@ def start(path: str, id: str | None, fresh: Callable[[], str]) -> tuple[Loaded, 
     return starting(host, document, id, page), page
 
 
-def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> LedgerPage:
+def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> AcceptorState:
     """Read and verify the consensus state of the node that the file at `path` configures.
 
     :raises ConfigError: it is unreadable or damaged.
@@ -163,7 +167,7 @@ def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> LedgerPage:
     return page
 
 
-def starting(host: HostAccess, document: Document, id: str, page: LedgerPage) -> Loaded:
+def starting(host: HostAccess, document: Document, id: str, page: AcceptorState) -> ActiveConfig:
     """Choose the configuration for a start, which never applies a cluster-wide edit on its own.
 
     :raises ConfigError: with every problem.
@@ -184,7 +188,7 @@ def starting(host: HostAccess, document: Document, id: str, page: LedgerPage) ->
     return build(host, id, file, revision)
 
 
-def _holding_back(host: HostAccess, loaded: Loaded, base: bytes) -> Loaded:
+def _holding_back(host: HostAccess, loaded: ActiveConfig, base: bytes) -> ActiveConfig:
     """Before the first revision, start with the previous file if the current one was edited.
 
     `flip.reconfiguration.edits` applies the edit unless peers still run the previous file.

@@ -8,19 +8,19 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred, DeferredLock
 
 from flip.alarms import Alarm, AlarmCode
-from flip.consensus.acceptor_set import Attendance
-from flip.consensus.acceptor_store import NO_BALLOT, Ledger
+from flip.consensus.acceptor_set import AcceptorSet
+from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
 from flip.consensus.revision import Revision, decode
 from flip.errors import FlipError
 from flip.log import Logger
 from flip.membership.service import Membership
-from flip.wire.messages import CouncilAnswer, CouncilQuestion, Matter, Unservable
+from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType, Unservable
 from flip.wire.seal import stretch
 
 OUT = Alarm(AlarmCode.NODE_REMOVED, "this server was taken out of the cluster")
 RECOGNIZED = 7  # latest revoked keys that are recognized, besides the first, which files still have
 
-AskEach = Callable[[list[str], CouncilQuestion], Awaitable[dict[str, CouncilAnswer]]]
+AskEach = Callable[[list[str], ConsensusRequest], Awaitable[dict[str, ConsensusResponse]]]
 
 _log = Logger()
 
@@ -32,7 +32,7 @@ class Configurable(Protocol):
     def shared(self) -> Mapping[str, Any]:
         """The cluster-wide settings that the node runs."""
 
-    def annotate(self, answer: CouncilAnswer) -> CouncilAnswer:
+    def annotate(self, answer: ConsensusResponse) -> ConsensusResponse:
         """Fill in the fields of an answer that describe this node."""
 
     async def examine(self, revision: Revision) -> tuple[str, ...]:
@@ -57,7 +57,7 @@ class Configurable(Protocol):
         """Announce everything that the node holds again, as after a split brain."""
 
 
-class Following:
+class RevisionApplier:
     """Keeps one node on the committed revision.
 
     :param ask_each: sends a question to several nodes; returns the answers of those that replied.
@@ -67,10 +67,10 @@ class Following:
 
     def __init__(
         self,
-        ledger: Ledger,
+        ledger: AcceptorStore,
         membership: Membership,
         host: Configurable,
-        attendance: Attendance,
+        attendance: AcceptorSet,
         ask_each: AskEach,
     ) -> None:
         self.alarm: Alarm | None = None
@@ -165,7 +165,7 @@ class Following:
         :returns: whether it is still the latest, and a majority has it, so this node may stop.
         """
         page, members = self._ledger.page, revision.members
-        question = CouncilQuestion(0, 0, Matter.TELL, page.number, NO_BALLOT, page.document)
+        question = ConsensusRequest(0, 0, RequestType.TELL, page.number, NO_BALLOT, page.document)
         answers = await self._ask_each([*members], question)
         informed = sum(one.in_force >= page.number for one in answers.values())
         latest = decode(self._ledger.page.document)

@@ -5,17 +5,17 @@ from __future__ import annotations
 import msgspec
 
 from flip.config.canonical import equivalent
-from flip.consensus.acceptor_store import LedgerPage
+from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.divergence import has_diverged
 from flip.consensus.revision import Values, decode, file_digest
 
 
-def base_of(page: LedgerPage) -> Values | None:
+def base_of(page: AcceptorState) -> Values | None:
     """Return the stored base, or None if it is unknown."""
     return msgspec.json.decode(page.base, type=dict) if page.base else None
 
 
-def carried_over(page: LedgerPage, document: bytes) -> bytes:
+def carried_over(page: AcceptorState, document: bytes) -> bytes:
     """Return the base that remains valid when `document` replaces the committed revision.
 
     A base stands for edits that the cluster has committed. That does not hold for the file with
@@ -32,7 +32,7 @@ def carried_over(page: LedgerPage, document: bytes) -> bytes:
     return page.base if founded else b""
 
 
-def legacy_base(page: LedgerPage, file: Values) -> Values | None:
+def legacy_base(page: AcceptorState, file: Values) -> Values | None:
     """Return the base of an earlier version, which stored only its digest, if it is at hand."""
     stored = (decode(document).file for document in (page.document, page.former) if document)
     return next((one for one in (file, *stored) if file_digest(one) == page.own_file), None)

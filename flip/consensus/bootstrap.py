@@ -6,14 +6,14 @@ from collections.abc import Mapping
 
 from flip.config.build import layout
 from flip.consensus.acceptor_store import NO_BALLOT
-from flip.consensus.paxos import Council
+from flip.consensus.paxos import Paxos
 from flip.consensus.revision import Revision, Values, encode, first
 from flip.errors import NoFirstRevision
 from flip.membership.service import Membership
-from flip.wire.messages import CouncilQuestion, Matter
+from flip.wire.messages import ConsensusRequest, RequestType
 
 
-async def first_revision(council: Council, membership: Membership, file: Values) -> Revision | None:
+async def first_revision(council: Paxos, membership: Membership, file: Values) -> Revision | None:
     """Return a first revision that every node would accept; None if a peer already has one.
 
     :raises NoFirstRevision: with the nodes that prevent it, and the reason.
@@ -33,7 +33,7 @@ async def first_revision(council: Council, membership: Membership, file: Values)
     if missing:
         raise NoFirstRevision(_absence(missing, firewalled(membership, missing)))
     revision = first(file, {id: answer.disk for id, answer in answers.items()})
-    question = CouncilQuestion(0, 0, Matter.EXAMINE, 1, NO_BALLOT, encode(revision))
+    question = ConsensusRequest(0, 0, RequestType.EXAMINE, 1, NO_BALLOT, encode(revision))
     answers = await council.ask_each([*answers], question)
     if council.in_force:
         return None

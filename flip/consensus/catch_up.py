@@ -8,20 +8,20 @@ from collections.abc import Callable, Sequence
 from twisted.python.failure import Failure
 
 from flip.alarms import Alarm, AlarmCode
-from flip.consensus.acceptor_set import Attendance
-from flip.consensus.acceptor_store import NO_BALLOT, Ledger
-from flip.consensus.applier import Following
+from flip.consensus.acceptor_set import AcceptorSet
+from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
+from flip.consensus.applier import RevisionApplier
 from flip.consensus.proposer import silent
 from flip.consensus.revision import Revision
 from flip.errors import OwnKeyRevoked, SyncFailed
 from flip.membership.service import Membership
-from flip.wire.messages import CouncilAnswer, CouncilQuestion, Matter
+from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
 
 SELDOM = 16  # beats between two attempts to reach a server that is probably gone
 REJECTIONS = 2  # closed connections that raise an alarm
 
 
-class Outreach:
+class RevisionCatchUp:
     """Sends at most a few questions per beat, whatever the size of the cluster.
 
     :param learn: adopts the revision in an answer if it is a later one.
@@ -31,11 +31,11 @@ class Outreach:
     def __init__(
         self,
         rng: random.Random,
-        ledger: Ledger,
+        ledger: AcceptorStore,
         membership: Membership,
-        attendance: Attendance,
-        following: Following,
-        learn: Callable[[CouncilAnswer], None],
+        attendance: AcceptorSet,
+        following: RevisionApplier,
+        learn: Callable[[ConsensusResponse], None],
         met: Callable[[str], None],
     ) -> None:
         self._rng = rng
@@ -84,13 +84,13 @@ class Outreach:
         """Exchange committed revisions with one of these servers."""
         if ids:
             page, peer = self._ledger.page, self._rng.choice(ids)
-            question = CouncilQuestion(
-                0, 0, Matter.TELL, page.number, NO_BALLOT, page.document, disk=page.disk
+            question = ConsensusRequest(
+                0, 0, RequestType.TELL, page.number, NO_BALLOT, page.document, disk=page.disk
             )
             asked = self._membership.sync.ask(peer, question)
             asked.addCallback(self._answered, peer).addErrback(self._failed, peer)
 
-    def _answered(self, answer: CouncilAnswer, peer: str) -> None:
+    def _answered(self, answer: ConsensusResponse, peer: str) -> None:
         self._resume(peer)
         self._learn(answer)
         self._met(peer)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 
 from flip.allocation.default_owners import rehome
-from flip.allocation.preferences import Wishes
+from flip.allocation.preferences import PlacementPreferences
 from flip.config.build import Layout, layout
 from flip.consensus.revision import Revision
 
@@ -40,5 +40,5 @@ def _homes(
         return {}
     system = cluster.systems[name]
     prefer = {id: one.prefer for id, one in system.special.items() if one.prefer in weights}
-    wishes = Wishes(weights if len({*weights.values()}) > 1 else {}, prefer)
+    wishes = PlacementPreferences(weights if len({*weights.values()}) > 1 else {}, prefer)
     return rehome(system.data, [*weights], wishes, old)

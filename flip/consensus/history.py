@@ -23,7 +23,7 @@ ROOM = 64 * 1024 * 1024  # bytes that they may take
 _log = Logger()
 
 
-class History:
+class RevisionHistory:
     """A file for each revision, whose time is when it was learnt.
 
     :param directory: made when there is something to keep.

@@ -10,16 +10,16 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 
 from flip.consensus.acceptor import Acceptor, unwritten
-from flip.consensus.acceptor_store import NO_BALLOT, Ledger, LedgerPage
-from flip.consensus.proposer import Ask, Decision, Members, Proposer, Ruling, silent
-from flip.wire.messages import CouncilAnswer, CouncilQuestion, Matter
+from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
+from flip.consensus.proposer import Ask, Decision, Members, Outcome, Proposer, silent
+from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
 
-__all__ = ["Council", "Decision", "Members", "Ruling", "silent", "unwritten"]
+__all__ = ["Decision", "Members", "Outcome", "Paxos", "silent", "unwritten"]
 
-Annotate = Callable[[CouncilQuestion, CouncilAnswer], Awaitable[CouncilAnswer]]
+Annotate = Callable[[ConsensusRequest, ConsensusResponse], Awaitable[ConsensusResponse]]
 
 
-class Council:
+class Paxos:
     """Connects an `Acceptor` and a `Proposer`, which describe most parameters, to the peers.
 
     :param ask: sends a question to another node; fails if there is no answer.
@@ -33,7 +33,7 @@ class Council:
         boot: int,
         clock: IReactorTime,
         rng: random.Random,
-        ledger: Ledger,
+        ledger: AcceptorStore,
         ask: Ask,
         members: Callable[[bytes], Members],
         number: Callable[[bytes], int],
@@ -42,7 +42,7 @@ class Council:
         examine: Callable[[bytes], Awaitable[tuple[str, ...]]],
         step: Callable[[bytes, bytes], bool] = lambda before, now: False,
         annotate: Annotate | None = None,
-        base: Callable[[LedgerPage, bytes], bytes] = lambda page, document: page.base,
+        base: Callable[[AcceptorState, bytes], bytes] = lambda page, document: page.base,
     ) -> None:
         self._me = me
         self._ledger = ledger
@@ -61,14 +61,14 @@ class Council:
         """The number of the committed revision; 0 before the first one."""
         return self._ledger.page.number
 
-    async def answer(self, sender: str, question: CouncilQuestion) -> CouncilAnswer:
+    async def answer(self, sender: str, question: ConsensusRequest) -> ConsensusResponse:
         """Return this node's answer to a question."""
-        carries_revision = question.matter is Matter.TELL and question.document
+        carries_revision = question.matter is RequestType.TELL and question.document
         if question.number > self.in_force + 1 and not carries_revision:
             await Deferred.fromCoroutine(self.fetch(sender)).addErrback(silent)
-        if question.matter is Matter.TELL:
+        if question.matter is RequestType.TELL:
             answer = self._acceptor.told(question)
-        elif question.matter is Matter.EXAMINE:
+        elif question.matter is RequestType.EXAMINE:
             complaints = await self._examine(question.document)
             answer = self._acceptor.reply(question, complaints=complaints)
         else:
@@ -83,16 +83,18 @@ class Council:
         """Adopt a peer's committed revision if it is later than this node's."""
         self.learn(await self._ask(member, self._poll()))
 
-    async def poll(self, ids: Iterable[str]) -> dict[str, CouncilAnswer]:
+    async def poll(self, ids: Iterable[str]) -> dict[str, ConsensusResponse]:
         """Ask nodes for their state; see `ask_each`."""
         return await self.ask_each([*ids], self._poll())
 
-    def _poll(self) -> CouncilQuestion:
-        return CouncilQuestion(0, 0, Matter.TELL, self.in_force + 1, NO_BALLOT)
+    def _poll(self) -> ConsensusRequest:
+        return ConsensusRequest(0, 0, RequestType.TELL, self.in_force + 1, NO_BALLOT)
 
-    async def ask_each(self, ids: list[str], question: CouncilQuestion) -> dict[str, CouncilAnswer]:
+    async def ask_each(
+        self, ids: list[str], question: ConsensusRequest
+    ) -> dict[str, ConsensusResponse]:
         """Send a question to several nodes; return the answers of those that replied."""
-        answers: dict[str, CouncilAnswer] = {}
+        answers: dict[str, ConsensusResponse] = {}
 
         def ask(id: str) -> Deferred[Any]:
             asked = self._ask_any(id, question)
@@ -103,7 +105,7 @@ class Council:
             self.learn(answer)
         return {id: answers[id] for id in ids if id in answers}
 
-    def _ask_any(self, id: str, question: CouncilQuestion) -> Deferred[CouncilAnswer]:
+    def _ask_any(self, id: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
         if id == self._me:
             return Deferred.fromCoroutine(self.answer(self._me, question))
         return self._ask(id, question)

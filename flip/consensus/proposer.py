@@ -15,22 +15,22 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from flip.consensus.acceptor import Acceptor
-from flip.consensus.acceptor_store import NO_BALLOT, Ledger
+from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
 from flip.errors import FlipError
 from flip.log import Logger
-from flip.wire.messages import Ballot, CouncilAnswer, CouncilQuestion, Matter
+from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
 
 LIMIT = 15.0  # seconds after which no further round starts
 PAUSE = 0.05  # seconds; the backoff between rounds doubles from here
 LONGEST_PAUSE = 2.0
 
-Ask = Callable[[str, CouncilQuestion], Deferred[CouncilAnswer]]
-Answers = Mapping[str, CouncilAnswer]
+Ask = Callable[[str, ConsensusRequest], Deferred[ConsensusResponse]]
+Answers = Mapping[str, ConsensusResponse]
 
 _log = Logger()
 
 
-class Ruling(enum.Enum):
+class Outcome(enum.Enum):
     """The outcome of a proposal."""
 
     DECIDED = "decided"
@@ -59,7 +59,7 @@ class Decision:
     :ivar complaints: by node ID, why a missing acceptor could not vote, if that is known.
     """
 
-    outcome: Ruling
+    outcome: Outcome
     missing: tuple[str, ...] = ()
     complaints: Mapping[str, str] = field(default_factory=dict)
 
@@ -79,7 +79,7 @@ class Proposer:
         boot: int,
         clock: IReactorTime,
         rng: random.Random,
-        ledger: Ledger,
+        ledger: AcceptorStore,
         acceptor: Acceptor,
         ask: Ask,
         members: Callable[[bytes], Members],
@@ -104,9 +104,9 @@ class Proposer:
         page = self._ledger.page
         members = self._members(page.document)
         # A quorum that has promised nothing shows, without a write, that nothing later is chosen.
-        answers = await self._put(members, Matter.PREPARE, NO_BALLOT, b"")
+        answers = await self._put(members, RequestType.PREPARE, NO_BALLOT, b"")
         if _is_quorum(answers, NO_BALLOT, members) and self._ledger.page.number == page.number:
-            return Decision(Ruling.DECIDED)
+            return Decision(Outcome.DECIDED)
         return await self.decide(lambda _: None)
 
     async def decide(self, amend: Callable[[bytes], bytes | None]) -> Decision:
@@ -115,28 +115,28 @@ class Proposer:
         :param amend: returns None if there is nothing to change. It may be called again with a
             later revision. Its exceptions propagate.
         """
-        decision, mine = Decision(Ruling.UNCHANGED), None
+        decision, mine = Decision(Outcome.UNCHANGED), None
         began, attempt = self._clock.seconds(), 0
         while True:
             page = self._ledger.page
             if mine is not None and page.number >= mine[0]:
                 if page.document == mine[1] or self._follows(page.document, mine[1]):
-                    return Decision(Ruling.DECIDED)
-                decision, mine = Decision(Ruling.UNCHANGED), None  # a different one was chosen
+                    return Decision(Outcome.DECIDED)
+                decision, mine = Decision(Outcome.UNCHANGED), None  # a different one was chosen
             if self._clock.seconds() - began >= LIMIT:
                 return decision
             attempt += 1
             members, ballot = self._members(page.document), self._next_ballot()
-            promises = await self._put(members, Matter.PREPARE, ballot, b"")
+            promises = await self._put(members, RequestType.PREPARE, ballot, b"")
             self._note_missing(decision, members, promises)
             if _is_quorum(promises, ballot, members) and self._is_at(page.document):
                 value = _highest_accepted(promises)
                 if value is None:
                     value = amend(members.base)
                     if value is None:
-                        return Decision(Ruling.DECIDED)
-                    decision.outcome, mine = Ruling.UNKNOWN, (page.number + 1, value)
-                answers = await self._put(members, Matter.ACCEPT, ballot, value)
+                        return Decision(Outcome.DECIDED)
+                    decision.outcome, mine = Outcome.UNKNOWN, (page.number + 1, value)
+                answers = await self._put(members, RequestType.ACCEPT, ballot, value)
                 self._note_missing(decision, members, answers)
                 if _is_quorum(answers, ballot, members) and self._is_at(page.document):
                     self._acceptor.adopt(self._number(value), value)
@@ -152,14 +152,14 @@ class Proposer:
         decision.complaints = {id: unable[id] for id in decision.missing if id in unable}
 
     def _put(
-        self, members: Members, matter: Matter, ballot: Ballot, document: bytes
-    ) -> Deferred[dict[str, CouncilAnswer]]:
+        self, members: Members, matter: RequestType, ballot: Ballot, document: bytes
+    ) -> Deferred[dict[str, ConsensusResponse]]:
         """Ask all acceptors; fire with the valid answers after a quorum, or after the last one."""
-        number, answers = self._ledger.page.number + 1, dict[str, CouncilAnswer]()
-        question = CouncilQuestion(0, 0, matter, number, ballot, document)
-        waiting, done = {*members.disks}, Deferred[dict[str, CouncilAnswer]]()
+        number, answers = self._ledger.page.number + 1, dict[str, ConsensusResponse]()
+        question = ConsensusRequest(0, 0, matter, number, ballot, document)
+        waiting, done = {*members.disks}, Deferred[dict[str, ConsensusResponse]]()
 
-        def heard(answer: CouncilAnswer, id: str) -> None:
+        def heard(answer: ConsensusResponse, id: str) -> None:
             self._highest = max(self._highest, answer.promised.number)
             self._acceptor.learn(answer)
             self._unable.pop(id, None)

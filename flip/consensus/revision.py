@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from flip.config.canonical import canonical
-from flip.config.partial import Parts, listed
+from flip.config.partial import PartialDocument, listed
 from flip.config.points import Written
 from flip.errors import CannotAgree
 
@@ -121,12 +121,12 @@ class Revision(msgspec.Struct, frozen=True):
         servers |= self.leaving
         settings["servers"] = servers
         if servers.keys() != wanted.keys():
-            settings["cluster"] = _restricted(Parts(self.file), servers)
+            settings["cluster"] = _restricted(PartialDocument(self.file), servers)
             settings.pop("quorum", None)  # it is meant for the complete cluster
         return settings
 
 
-def _restricted(parts: Parts, servers: Values) -> dict[str, Any]:
+def _restricted(parts: PartialDocument, servers: Values) -> dict[str, Any]:
     """Return the `cluster` setting without references to servers other than these."""
     used = {name for server in servers.values() for name in listed(server)}
     systems = {}

@@ -20,14 +20,14 @@ from twisted.internet.task import LoopingCall, deferLater
 from flip.alarms import Alarm
 from flip.consensus import divergence
 from flip.consensus.acceptor import unwritten
-from flip.consensus.acceptor_set import Attendance
-from flip.consensus.acceptor_store import NO_BALLOT, Ledger, LedgerPage
-from flip.consensus.applier import Configurable, Following
+from flip.consensus.acceptor_set import AcceptorSet
+from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
+from flip.consensus.applier import Configurable, RevisionApplier
 from flip.consensus.base import base_of, carried_over
 from flip.consensus.bootstrap import firewalled, first_revision
-from flip.consensus.catch_up import Outreach
-from flip.consensus.paxos import Council
-from flip.consensus.proposer import Decision, Members, Ruling, silent
+from flip.consensus.catch_up import RevisionCatchUp
+from flip.consensus.paxos import Paxos
+from flip.consensus.proposer import Decision, Members, Outcome, silent
 from flip.consensus.revision import (
     Revision,
     Values,
@@ -44,7 +44,7 @@ from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change
 from flip.membership.service import Membership
-from flip.wire.messages import Ballot, CouncilAnswer, CouncilQuestion, Matter
+from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
 
 BEAT = 1.0  # seconds between two looks at what is left to do
 HASTE = 0.1  # seconds; the longest random delay before fetching a later revision
@@ -56,7 +56,7 @@ Amend = Callable[[Revision, bytes], Revision | None]
 _log = Logger()
 
 
-class Agreement:
+class ConsensusService:
     """The revisions of one node.
 
     :param warn: logs a warning and records it as an event of the given kind.
@@ -71,7 +71,7 @@ class Agreement:
         boot: int,
         clock: IReactorTime,
         rng: random.Random,
-        ledger: Ledger,
+        ledger: AcceptorStore,
         membership: Membership,
         host: Configurable,
         warn: Callable[[str, str], None] = lambda kind, text: None,
@@ -85,13 +85,13 @@ class Agreement:
         self._warn = warn
         self._founders: Mapping[str, str] = {}
         self._document = ledger.page.document
-        self.attendance = attendance = Attendance(me, ledger, membership.roster)
+        self.attendance = attendance = AcceptorSet(me, ledger, membership.roster)
         self.discarded: str | None = None
         self.file_note: str | None = None
         self._accepted: Ballot | None = None  # at the last beat, and not committed
         self._returned: set[str] = set()  # the lost nodes that were heard again
         self._fetching = self._stepping = False
-        self._council = council = Council(
+        self._council = council = Paxos(
             me,
             boot,
             clock,
@@ -108,10 +108,10 @@ class Agreement:
             carried_over,
         )
         self.poll = council.poll
-        self._following = following = Following(
+        self._following = following = RevisionApplier(
             ledger, membership, host, attendance, council.ask_each
         )
-        self._outreach = Outreach(
+        self._outreach = RevisionCatchUp(
             rng, ledger, membership, attendance, following, council.learn, self._met
         )
         self._fences = FenceWatch(attendance, clock.seconds, council.poll)
@@ -182,7 +182,7 @@ class Agreement:
         return bool(self._ledger.page.base)
 
     @property
-    def page(self) -> LedgerPage:
+    def page(self) -> AcceptorState:
         """A snapshot of the node's consensus state."""
         return self._ledger.page
 
@@ -215,13 +215,13 @@ class Agreement:
         :raises NoFirstRevision: there is no revision, and not all nodes run this node's file.
         """
         if not self.number and await first_revision(self._council, self._membership, self.shared):
-            return Decision(Ruling.DECIDED)
+            return Decision(Outcome.DECIDED)
         return self._explained(await self._council.confirm())
 
-    async def examine(self, revision: Revision) -> dict[str, CouncilAnswer]:
+    async def examine(self, revision: Revision) -> dict[str, ConsensusResponse]:
         """Ask every present member what a revision would mean on its host."""
         number = self.number + 1
-        question = CouncilQuestion(0, 0, Matter.EXAMINE, number, NO_BALLOT, encode(revision))
+        question = ConsensusRequest(0, 0, RequestType.EXAMINE, number, NO_BALLOT, encode(revision))
         present = filter(self.attendance.present, revision.members)
         return await self._council.ask_each([*present], question)
 
@@ -239,7 +239,7 @@ class Agreement:
             base = self.predecessor
             wanted = await self._ledger.elsewhere(partial(_amended, amend, base))
             if wanted is None:
-                return Decision(Ruling.DECIDED)
+                return Decision(Outcome.DECIDED)
             check_size(encode(wanted))
             if hindrances := await self._following.untimely(wanted):
                 raise CannotAgree("\n".join(("Not yet:", *hindrances)))
@@ -278,7 +278,7 @@ class Agreement:
                 f"{id}: {decision.complaints.get(id, 'no answer')}" for id in decision.missing
             )
             # A first revision that may still be chosen would override a local reload.
-            error = NoFirstRevision if decision.outcome is Ruling.UNCHANGED else CannotAgree
+            error = NoFirstRevision if decision.outcome is Outcome.UNCHANGED else CannotAgree
             raise error("; ".join(reasons) or "Other nodes are changing it, too; try again.")
 
     def _members(self, document: bytes) -> Members:
@@ -286,7 +286,7 @@ class Agreement:
             return Members(self._founders, len(self._founders), document)
         return self.attendance.deciding(document)
 
-    def _answer(self, sender: str, question: CouncilQuestion) -> Deferred[CouncilAnswer]:
+    def _answer(self, sender: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
         if question.disk:
             self.attendance.disks[sender] = question.disk
             self._met(sender)
@@ -304,8 +304,10 @@ class Agreement:
         if self._loop.running:
             self._host.reannounce()
 
-    async def _annotate(self, question: CouncilQuestion, answer: CouncilAnswer) -> CouncilAnswer:
-        if question.matter is Matter.EXAMINE and not answer.complaints:
+    async def _annotate(
+        self, question: ConsensusRequest, answer: ConsensusResponse
+    ) -> ConsensusResponse:
+        if question.matter is RequestType.EXAMINE and not answer.complaints:
             unservable = await self._host.unservable(decode(question.document))
             answer = replace(answer, unservable=unservable)
         return self._host.annotate(answer)
@@ -393,6 +395,6 @@ def _amended(amend: Amend, base: bytes) -> Revision | None:
     return amend(decode(base), base)
 
 
-def complaints(answers: Mapping[str, CouncilAnswer]) -> list[str]:
+def complaints(answers: Mapping[str, ConsensusResponse]) -> list[str]:
     """Return the complaints in some answers, each with the name of its node."""
     return [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 
-from flip.consensus.acceptor_set import Attendance
+from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.revision import Fence, Revision
 from flip.consensus.successors import after, with_member, with_new_seal, with_shares, without
 from flip.exclusive.lease import kept, majority
-from flip.wire.messages import CouncilAnswer
+from flip.wire.messages import ConsensusResponse
 
 Step = Callable[[], Revision]  # takes long where there is much data
 
 
-def next_step(now: Revision, document: bytes, attendance: Attendance) -> Step | None:
+def next_step(now: Revision, document: bytes, attendance: AcceptorSet) -> Step | None:
     """What brings the members nearer to what is wanted; None: nothing that this node should do.
 
     :param document: the bytes of `now`.
@@ -34,7 +34,7 @@ def next_step(now: Revision, document: bytes, attendance: Attendance) -> Step | 
     return None if empty is None else partial(without, now, document, empty)
 
 
-def _succeeded(now: Revision, attendance: Attendance) -> bool:
+def _succeeded(now: Revision, attendance: AcceptorSet) -> bool:
     """Whether most of those that are wanted have come in, and go by this.
 
     Before that nobody leaves: of a file with wrong names one server would be left to decide.
@@ -51,9 +51,9 @@ class FenceWatch:
 
     def __init__(
         self,
-        attendance: Attendance,
+        attendance: AcceptorSet,
         now: Callable[[], float],
-        poll: Callable[[Iterable[str]], Awaitable[Mapping[str, CouncilAnswer]]],
+        poll: Callable[[Iterable[str]], Awaitable[Mapping[str, ConsensusResponse]]],
     ) -> None:
         self._attendance = attendance
         self._now = now

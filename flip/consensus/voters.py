@@ -11,14 +11,14 @@ from collections.abc import Iterator
 
 from flip.config import Config
 from flip.config.change_rules import split_voters
-from flip.config.locations import Misfit
+from flip.config.locations import ValidationIssue
 from flip.exclusive.lease import kept, majority
 from flip.membership.roster import Roster
 
 
 def untimely(
     before: Config, after: Config, roster: Roster, *, since: float, now: float
-) -> Iterator[Misfit]:
+) -> Iterator[ValidationIssue]:
     """What stands against it now.
 
     :param since: when all that are there began to go by `before`; infinite while one does not.
@@ -36,11 +36,13 @@ def untimely(
         ]
         if len(former.voters) - len(missing) < majority(len(former.voters)):
             message = f"most of the voters before have to be there ({', '.join(missing)} missing)"
-            yield Misfit(path, message)
+            yield ValidationIssue(path, message)
         left = since + kept(max(system.lease, former.lease)) - now
         if left > 0:
             when = "when all go by the last change" if left == math.inf else f"in {left:.0f} s"
-            yield Misfit(path, f"grants by an earlier list may be in force: try again {when}")
+            yield ValidationIssue(
+                path, f"grants by an earlier list may be in force: try again {when}"
+            )
 
 
 def follows(id: str, config: Config, roster: Roster) -> bool:

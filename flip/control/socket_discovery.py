@@ -22,7 +22,7 @@ VARIABLE = "FLIP_RUNTIME_DIR"  # another directory; empty: none
 SOCKET, LINK = ".sock", ".link"
 
 
-class Whereabouts(NamedTuple):
+class DiscoveredSockets(NamedTuple):
     """The control sockets that were found.
 
     :ivar answering: somebody listens.
@@ -70,9 +70,9 @@ def _link(directory: Path, control: Path) -> Path:
     return directory / f"{sha256(os.fsencode(control)).hexdigest()[:16]}{LINK}"
 
 
-def look(places: Iterable[Path], user: int) -> Whereabouts:
+def look(places: Iterable[Path], user: int) -> DiscoveredSockets:
     """Find the control sockets in these directories, unless they are a stranger's."""
-    found = Whereabouts([], [])
+    found = DiscoveredSockets([], [])
     for directory in places:
         with suppress(OSError):  # it is not there, or not for this user
             if not _trusted(directory, user):
@@ -91,7 +91,7 @@ def _trusted(directory: Path, user: int) -> bool:
     return owned or not directory.parent.stat().st_mode & stat.S_IWOTH
 
 
-def _try(control: Path, found: Whereabouts) -> None:
+def _try(control: Path, found: DiscoveredSockets) -> None:
     if control in found.answering or control in found.silent:
         return
     try:

@@ -25,7 +25,7 @@ from flip.control.client import request
 from flip.control.socket_discovery import VARIABLE
 from flip.demo.relay import HOST, Relay
 from flip.demo.scenario import IDS, Observation
-from flip.demo.workspace import Workplace
+from flip.demo.workspace import Workspace
 from flip.errors import CannotListen, ControlUnavailable, DemoFailed
 
 START_LIMIT = 60.0  # seconds from the start of a process to its first answer, on a busy machine
@@ -77,7 +77,7 @@ class Cluster:
     :ivar deaths: when nodes were killed, in nanoseconds of the wall clock.
     """
 
-    def __init__(self, reactor: Any, workplace: Workplace) -> None:
+    def __init__(self, reactor: Any, workplace: Workspace) -> None:
         self.workplace = workplace
         self.deaths: dict[str, list[int]] = {id: [] for id in IDS}
         self.links = {(a, b): Relay(reactor) for a in IDS for b in IDS if a != b}

@@ -10,7 +10,7 @@ from flip.demo.scenario import Observation, Row
 
 
 @dataclass(frozen=True)
-class Moment:
+class DemoEvent:
     """Something that a node did or found out; `after` in seconds since the step began."""
 
     after: float
@@ -18,7 +18,7 @@ class Moment:
     text: str
 
 
-class Audience(Protocol):
+class DemoReporter(Protocol):
     """To whom the story is told."""
 
     def step(self, title: str, text: str) -> None:
@@ -27,7 +27,7 @@ class Audience(Protocol):
     def waiting(self, text: str, seconds: float) -> None:
         """Nothing to tell yet; called often while `seconds` go by."""
 
-    def moments(self, moments: list[Moment]) -> None:
+    def moments(self, moments: list[DemoEvent]) -> None:
         """How it came about."""
 
     def row(self, row: Row, seen: Observation) -> None:

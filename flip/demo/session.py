@@ -13,16 +13,16 @@ from twisted.internet.error import CannotListenError
 from twisted.python.failure import Failure
 
 from flip.demo.cluster import Cluster
-from flip.demo.reporting import Audience, Result
+from flip.demo.reporting import DemoReporter, Result
 from flip.demo.scenario import IDS
-from flip.demo.steps import Walk
-from flip.demo.workspace import Workplace
+from flip.demo.steps import ScenarioRunner
+from flip.demo.workspace import Workspace
 from flip.errors import DemoFailed
 
 STOPPED_BY = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-class Theatre(Audience, Protocol):
+class DemoDisplay(DemoReporter, Protocol):
     """An audience that also sees the beginning."""
 
     def opening(self, root: str) -> None:
@@ -30,7 +30,7 @@ class Theatre(Audience, Protocol):
 
 
 @dataclass
-class Ending:
+class DemoOutcome:
     """How it ended.
 
     :ivar status: the exit status: 0, 1, or 128 and the number of the signal that stopped it.
@@ -58,7 +58,7 @@ class Ending:
         }
 
 
-def perform(theatre: Theatre, *, keep: bool) -> Ending:
+def perform(theatre: DemoDisplay, *, keep: bool) -> DemoOutcome:
     """Run the demo; returns when no process and, unless kept, no file of it is left.
 
     This runs the reactor, which a process can do only once.
@@ -69,19 +69,19 @@ def perform(theatre: Theatre, *, keep: bool) -> Ending:
 
 
 class _Performance:
-    def __init__(self, reactor: Any, theatre: Theatre, keep: bool) -> None:
+    def __init__(self, reactor: Any, theatre: DemoDisplay, keep: bool) -> None:
         self._reactor = reactor
         self._theatre = theatre
         self._keep = keep
-        self._outcome = Ending()
+        self._outcome = DemoOutcome()
         self._failure: Failure | None = None
         self._story: Deferred[None] | None = None
         self._is_over = self._is_shutting_down = False
 
-    def run(self) -> Ending:
+    def run(self) -> DemoOutcome:
         began = time.monotonic()
         os.umask(0o077)  # whatever it was: what is made here must be ours to use
-        workplace = Workplace.make()
+        workplace = Workspace.make()
         try:
             # A step of the wall clock must not move the timers.
             self._reactor.seconds = time.monotonic
@@ -96,7 +96,7 @@ class _Performance:
         self._outcome.seconds = time.monotonic() - began
         return self._outcome
 
-    def _begin(self, workplace: Workplace) -> None:
+    def _begin(self, workplace: Workspace) -> None:
         for number in STOPPED_BY:
             if signal.getsignal(number) is not signal.SIG_IGN:
                 signal.signal(number, self._interrupted)
@@ -129,9 +129,9 @@ class _Performance:
     def _failed(self, failure: Failure) -> None:
         self._failure = failure
 
-    async def _tell(self, workplace: Workplace) -> None:
+    async def _tell(self, workplace: Workspace) -> None:
         cluster = Cluster(self._reactor, workplace)
-        walk = Walk(self._reactor, cluster, self._theatre)
+        walk = ScenarioRunner(self._reactor, cluster, self._theatre)
         self._outcome.result = walk.result
         try:
             try:
@@ -146,7 +146,7 @@ class _Performance:
             if workplace.has_traceback(id):
                 raise DemoFailed(f"{id} met an error in flip itself: see its log.")
 
-    def _conclude(self, workplace: Workplace) -> None:
+    def _conclude(self, workplace: Workspace) -> None:
         failure, outcome = self._failure, self._outcome
         if failure is None or (outcome.status and isinstance(failure.value, CancelledError)):
             return

@@ -8,7 +8,7 @@ from twisted.internet.task import deferLater
 from flip.demo import scenario
 from flip.demo.cluster import Cluster
 from flip.demo.records import HookRun, handoffs, overlaps
-from flip.demo.reporting import Audience, Moment, Result
+from flip.demo.reporting import DemoEvent, DemoReporter, Result
 from flip.demo.scenario import IDS, Observation, Row, words
 from flip.errors import DemoFailed
 
@@ -20,10 +20,10 @@ POLL = 0.1  # seconds between two looks
 NANOSECOND = 1e-9
 
 
-class Walk:
+class ScenarioRunner:
     """Walks the cluster through all rows, in order."""
 
-    def __init__(self, clock: IReactorTime, cluster: Cluster, audience: Audience) -> None:
+    def __init__(self, clock: IReactorTime, cluster: Cluster, audience: DemoReporter) -> None:
         self.result = Result()
         self._clock = clock
         self._cluster = cluster
@@ -191,7 +191,7 @@ class Walk:
             self._audience.waiting(row.name, waited)
             await deferLater(self._clock, POLL)
         moments = [
-            Moment((run.ended - began) * NANOSECOND, run.node, self._deed(run)) for run in runs
+            DemoEvent((run.ended - began) * NANOSECOND, run.node, self._deed(run)) for run in runs
         ]
         if events:
             moments += _votes(seen, began)
@@ -285,7 +285,7 @@ class Walk:
             raise DemoFailed("Two nodes held the same data point:\n" + "\n".join(found))
 
 
-def _votes(seen: Observation, since: int) -> list[Moment]:
+def _votes(seen: Observation, since: int) -> list[DemoEvent]:
     """What the nodes say in their own words about who is down; what two of them say, once."""
     began = since * NANOSECOND
     moments = sorted(
@@ -295,9 +295,9 @@ def _votes(seen: Observation, since: int) -> list[Moment]:
         for event in status["events"]
         if event["kind"] in ("probably-down", "down") and event["time"] > began
     )
-    first: dict[str, Moment] = {}
+    first: dict[str, DemoEvent] = {}
     for after, id, text in moments:
-        first.setdefault(text, Moment(after, id, text))
+        first.setdefault(text, DemoEvent(after, id, text))
     return list(first.values())
 
 

@@ -59,7 +59,7 @@ HOOKS = {
 }
 
 
-class Workplace:
+class Workspace:
     """A directory of our own.
 
     :ivar root: where it is.
@@ -69,7 +69,7 @@ class Workplace:
         self.root = root
 
     @classmethod
-    def make(cls) -> Workplace:
+    def make(cls) -> Workspace:
         """Make the directory where sockets and executable hooks can be, and write the hooks.
 
         :raises DemoFailed: there is no such place.

@@ -12,7 +12,7 @@ from flip.wire.messages import INCARNATIONS, ClaimNumber
 LEAP = 2**16
 
 
-class Numbers:
+class ClaimNumberSource:
     """The numbers of one life of this node.
 
     :param birth: the incarnation that this life started with.

@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from itertools import chain, islice
 from typing import NamedTuple
 
-from flip.exclusive.claim_numbers import Numbers
-from flip.exclusive.lease import NOTICE, Terms
-from flip.exclusive.renewal_batches import NEVER, Claims, Lot, Lots
+from flip.exclusive.claim_numbers import ClaimNumberSource
+from flip.exclusive.lease import NOTICE, LeaseTerms
+from flip.exclusive.renewal_batches import NEVER, Claims, RenewalBatch, RenewalBatches
 from flip.wire.messages import ClaimNumber, Numbered
 
 FEWEST_TRIES = 6  # questions to a silent voter within `patience`
@@ -29,7 +29,7 @@ class _Question:
     claims: Claims
 
 
-class Gain(NamedTuple):
+class LeaseExtension(NamedTuple):
     """What a yes has brought.
 
     :ivar permitted: the data points that are so now, and were not before.
@@ -50,9 +50,9 @@ class Claimant:
 
     def __init__(
         self,
-        terms: Terms,
+        terms: LeaseTerms,
         data: Iterable[str],
-        numbers: Numbers,
+        numbers: ClaimNumberSource,
         rng: random.Random,
         *,
         patience: float,
@@ -61,7 +61,7 @@ class Claimant:
         self._numbers = numbers
         self._rng = rng
         self._patience = patience
-        self._lots = Lots()
+        self._lots = RenewalBatches()
         self._begun: set[str] = set()  # `alive` was started: only `down` ends these claims
         self._rivals: dict[str, float] = {}  # when it showed last that another member wants them
         self._paused: dict[str, float] = {}  # wanted, but not before then
@@ -72,7 +72,7 @@ class Claimant:
         self._fresh: dict[str, None] = {}  # of which nobody has been asked yet
         self._unanswered: dict[str, float] = {}  # by voter, since when it owes an answer
 
-    def switch(self, terms: Terms, data: Iterable[str], patience: float) -> None:
+    def switch(self, terms: LeaseTerms, data: Iterable[str], patience: float) -> None:
         """Go by another configuration.
 
         What the voters before have permitted stays permitted until its deadline; answers of
@@ -191,14 +191,16 @@ class Claimant:
         lots = [] if question is None else self._lots.apart(question.claims)
         return self._most_urgent(voter, lots, most, now)
 
-    def _due(self, voter: str, now: float) -> list[Lot]:
+    def _due(self, voter: str, now: float) -> list[RenewalBatch]:
         """With the first that is due go all that would be soon: so they stay together."""
         if all(lot.due.get(voter, now) > now for lot in self._lots):
             return []
         soon = now + self.terms.renewal * EARLIER
         return [lot for lot in self._lots if lot.due.get(voter, now) <= soon]
 
-    def _most_urgent(self, voter: str, lots: list[Lot], most: int, now: float) -> list[Numbered]:
+    def _most_urgent(
+        self, voter: str, lots: list[RenewalBatch], most: int, now: float
+    ) -> list[Numbered]:
         """Of too many: what a voter granted longest ago, or was asked for least."""
         if sum(len(lot.claims) for lot in lots) > most:
             recent = now - self.terms.renewal * (1 - 2 * EARLIER)
@@ -236,12 +238,16 @@ class Claimant:
 
     def answered(
         self, voter: str, nonce: int, granted: Iterable[Numbered] | None, now: float
-    ) -> Gain:
+    ) -> LeaseExtension:
         """A voter says yes.
 
         :param granted: None: all that it was asked for.
         """
-        question, gain, quorum = self._question(voter, nonce), Gain([], []), self.terms.quorum
+        question, gain, quorum = (
+            self._question(voter, nonce),
+            LeaseExtension([], []),
+            self.terms.quorum,
+        )
         if question is None:
             return gain
         claims, sent = question.claims, question.sent
@@ -357,9 +363,9 @@ class Claimant:
             del self._questions[nonce]
 
 
-def _permits(lot: Lot, now: float) -> bool:
+def _permits(lot: RenewalBatch, now: float) -> bool:
     return now < lot.deadline - NOTICE
 
 
-def _first(lots: Iterable[Lot], count: int | None) -> list[Numbered]:
+def _first(lots: Iterable[RenewalBatch], count: int | None) -> list[Numbered]:
     return list(islice(chain.from_iterable(lot.claims.items() for lot in lots), count))

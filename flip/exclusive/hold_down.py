@@ -20,7 +20,7 @@ TOLERANCE = 0.5  # seconds; time servers correct a clock in smaller steps
 _log = Logger()
 
 
-class Silence:
+class VoterHoldDown:
     """From the start of a node until it may vote.
 
     Its journal says that it has all grants that this node ever gave: on the disk of
@@ -110,7 +110,7 @@ def _name(config: Config) -> str:
     return f"{config.id}\n{config.era}" if config.era else config.id
 
 
-class Steps:
+class ClockJumpDetector:
     """Compares the wall clock with the monotonic one.
 
     A virtual machine that was paused may go on with a monotonic clock that knows of

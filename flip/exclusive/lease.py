@@ -45,7 +45,7 @@ def claims_hash(claims: Mapping[Datum, ClaimNumber]) -> bytes:
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class LeaseTerms:
     """What the grants of one exclusive system are about; times in seconds.
 
     :ivar margin: before the end of the lease, for `down` to end in: a hook's time
@@ -58,7 +58,7 @@ class Terms:
     margin: float
 
     @classmethod
-    def of(cls, system: System) -> Terms:
+    def of(cls, system: System) -> LeaseTerms:
         """The terms that a system's configuration sets."""
         if system.provider is not None:
             return cls(system.voters, system.lease, KERNEL_DELAY / 1000)

@@ -12,16 +12,16 @@ from collections.abc import Callable, Mapping, Sequence
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
-from flip.exclusive.claim_numbers import Numbers
-from flip.exclusive.claimant import FEWEST_TRIES, Claimant, Gain
-from flip.exclusive.hold_down import Steps
-from flip.exclusive.lease import Terms, claims_hash, voters_hash
-from flip.exclusive.lease_permit import Right
+from flip.exclusive.claim_numbers import ClaimNumberSource
+from flip.exclusive.claimant import FEWEST_TRIES, Claimant, LeaseExtension
+from flip.exclusive.hold_down import ClockJumpDetector
+from flip.exclusive.lease import LeaseTerms, claims_hash, voters_hash
+from flip.exclusive.lease_permit import LeasePermit
 from flip.exclusive.renewal_batches import Claims
 from flip.exclusive.timers import Timers
-from flip.exclusive.transport import Post
-from flip.guard.interface import Guard, LetGo, Stage
-from flip.journal.journal import About
+from flip.exclusive.transport import LeaseTransport
+from flip.guard.interface import ForcedRelease, Guard, ReleaseStage
+from flip.journal.journal import EventDetails
 from flip.wire.messages import (
     AllGranted,
     ClaimNumber,
@@ -37,7 +37,7 @@ BURST, SAMPLE = 1500, 50
 SLICE = 150  # of them in one turn
 
 
-class Asking:
+class LeaseClient:
     """The rights of this server's exclusive systems.
 
     :param guards: by system, what runs its hooks and lets go in time.
@@ -51,14 +51,14 @@ class Asking:
         config: Config,
         clock: IReactorTime,
         rng: random.Random,
-        post: Post,
-        numbers: Numbers,
+        post: LeaseTransport,
+        numbers: ClaimNumberSource,
         guards: Mapping[str, Guard],
         *,
         wall: Callable[[], float],
-        note: Callable[[str, str, About], None],
+        note: Callable[[str, str, EventDetails], None],
     ) -> None:
-        self.rights: dict[str, Right] = {}
+        self.rights: dict[str, LeasePermit] = {}
         self._clock = clock
         self._rng = rng
         self._post = post
@@ -69,7 +69,7 @@ class Asking:
         self._sums: dict[str, tuple[Claims, bytes]] = {}  # renewed last
         self._unasked: dict[tuple[str, str], dict[str, ClaimNumber]] = {}  # by system and voter
         self._timers = Timers(clock)
-        self._steps = Steps(clock.seconds, wall)
+        self._steps = ClockJumpDetector(clock.seconds, wall)
         self._guards: list[Guard] = []  # whose word is heard
         self._era = config.era
         self.switch(config, guards)
@@ -80,7 +80,7 @@ class Asking:
     def switch(self, config: Config, guards: Mapping[str, Guard]) -> None:
         """Go by another configuration; what is permitted stays so until its deadline.
 
-        :param guards: see `Asking`. A system has the guard that it began with.
+        :param guards: see `LeaseClient`. A system has the guard that it began with.
         """
         self._patience = config.ping_timeout
         if config.era != self._era:
@@ -90,7 +90,7 @@ class Asking:
         for system in (config.systems[name] for name in config.me.systems):
             if not system.exclusive:
                 continue
-            terms = Terms.of(system)
+            terms = LeaseTerms.of(system)
             self._hashes[system.name] = voters_hash(terms.voters)
             right = self.rights.get(system.name)
             if right is not None:
@@ -100,7 +100,7 @@ class Asking:
                 terms, system.data, self._numbers, self._rng, patience=self._patience
             )
             guard = guards[system.name]
-            self.rights[system.name] = Right(
+            self.rights[system.name] = LeasePermit(
                 system.name,
                 claimant,
                 guard,
@@ -215,7 +215,7 @@ class Asking:
         if right.over:
             self._act_soon()
 
-    def _gained(self, name: str, gain: Gain) -> None:
+    def _gained(self, name: str, gain: LeaseExtension) -> None:
         for data in gain.prolonged:
             self.rights[name].arm(data)
         self._changed(name, gain.permitted)
@@ -227,16 +227,16 @@ class Asking:
             right.claimant.contested(query.points, self._now())
             self._post.release(sender, query.system, right.claimant.over(query.points))
 
-    def _let_go(self, step: LetGo) -> None:
+    def _let_go(self, step: ForcedRelease) -> None:
         """The guard acts by itself: whatever was granted, a data point is not served any more."""
         system, datum = step.point
         right = self.rights.get(system)
         if right is None:
             return
-        if step.stage is Stage.BEGAN:
+        if step.stage is ReleaseStage.BEGAN:
             right.claimant.forfeit((datum,))
             text = f"{system}: the guard lets go of {datum}: {step.details}"
-            self._note("guarded", text, About(system, (datum,)))
+            self._note("guarded", text, EventDetails(system, (datum,)))
         self._changed(system, (datum,))
 
     def _now(self) -> float:
@@ -248,7 +248,7 @@ class Asking:
                 "clock",
                 f"the wall clock ran {step:+.1f} s ahead of the monotonic one: this host may have"
                 " stood still, so it lets go of everything exclusive and asks for it again",
-                About(),
+                EventDetails(),
             )
             self._timers.at("lapse", self._clock.seconds(), self._look_for_lapses)
         return self._clock.seconds()
@@ -275,7 +275,7 @@ class Asking:
         for name, right in self.rights.items():
             lapsed, lines = right.lapses()
             for line in lines:
-                self._note("lapsed", f"{name}: {line}", About(name))
+                self._note("lapsed", f"{name}: {line}", EventDetails(name))
             self._changed(name, lapsed)
         self._wait()
 

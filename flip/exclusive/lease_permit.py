@@ -13,7 +13,7 @@ from flip.programs.call import HookCall
 from flip.wire.messages import ClaimNumber
 
 
-class Right:
+class LeasePermit:
     """Implements `flip.exclusive.permit.Permit`.
 
     :param seconds: the clock that daemon and guard share.

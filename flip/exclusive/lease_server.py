@@ -9,8 +9,8 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.exclusive.lease import Point
 from flip.exclusive.timers import Timers
-from flip.exclusive.transport import Post
-from flip.exclusive.voter import Award, Voter
+from flip.exclusive.transport import LeaseTransport
+from flip.exclusive.voter import PendingGrant, Voter
 from flip.journal.grant_store import Grant
 from flip.log import Logger
 from flip.wire.messages import (
@@ -27,7 +27,7 @@ COMPLAINT_PAUSE = 60.0  # seconds between two log lines about one member's confi
 _log = Logger()
 
 
-class Granting:
+class LeaseServer:
     """Answers what claimants ask, among them this node itself.
 
     :param keep: keeps new grants; fires with whether that is durable.
@@ -36,7 +36,7 @@ class Granting:
     def __init__(
         self,
         clock: IReactorTime,
-        post: Post,
+        post: LeaseTransport,
         voter: Voter,
         keep: Callable[[Mapping[Point, Grant]], Deferred[bool]],
     ) -> None:
@@ -93,13 +93,13 @@ class Granting:
         if expiry is not None:
             self._timers.at("expiry", expiry, self._expire)
 
-    def _award(self, awards: Sequence[Award]) -> None:
+    def _award(self, awards: Sequence[PendingGrant]) -> None:
         if awards:
             self._keep({award.point: award.grant for award in awards}).addCallback(
                 self._kept, awards
             )
 
-    def _kept(self, durable: bool, awards: Sequence[Award]) -> None:
+    def _kept(self, durable: bool, awards: Sequence[PendingGrant]) -> None:
         wanted = self.voter.settle(awards, self._clock.seconds())
         answers: dict[tuple[str, int, str], list[Numbered]] = {}
         for (system, datum), grant, nonce in wanted if durable else ():

@@ -29,7 +29,7 @@ class Permit(Protocol):
         """Nothing of it is here any more: others may have the right."""
 
 
-class Free:
+class UnrestrictedPermit:
     """The permit of ordinary systems: nobody has to be asked."""
 
     def permitted(self, datum: str) -> bool:

@@ -17,7 +17,7 @@ Claims = Mapping[str, ClaimNumber]  # by data point
 
 
 @dataclass(slots=True, eq=False)
-class Lot:
+class RenewalBatch:
     """Claims, and what the voters have said to each of them.
 
     :ivar granted: by voter, when the newest question that it answered with yes was sent.
@@ -38,18 +38,18 @@ class Lot:
         return not (self.granted or self.due) and (self.deadline, self.split) == (NEVER, None)
 
 
-class Lots:
+class RenewalBatches:
     """The claims to the data points of one system.
 
     :ivar of: by data point, the lot of its claim.
     """
 
     def __init__(self) -> None:
-        self.of: dict[str, Lot] = {}
-        self._lots: dict[Lot, None] = {}  # oldest first; none is empty
+        self.of: dict[str, RenewalBatch] = {}
+        self._lots: dict[RenewalBatch, None] = {}  # oldest first; none is empty
         self._all: Claims | None = None  # until a claim comes or goes
 
-    def __iter__(self) -> Iterator[Lot]:
+    def __iter__(self) -> Iterator[RenewalBatch]:
         return iter(self._lots)
 
     def __len__(self) -> int:
@@ -60,7 +60,7 @@ class Lots:
         self.remove(datum)
         lot = next(reversed(self._lots), None)
         if lot is None or not lot.blank:
-            lot = Lot()
+            lot = RenewalBatch()
             self._lots[lot] = None
         lot.claims[datum], self.of[datum], self._all = number, lot, None
 
@@ -74,7 +74,7 @@ class Lots:
             del self._lots[lot]
         return lot.claims.pop(datum)
 
-    def claims(self, lots: list[Lot]) -> Claims:
+    def claims(self, lots: list[RenewalBatch]) -> Claims:
         """Those of some lots, as they are now. Of all it is the same object until they change."""
         if len(lots) < len(self._lots):
             return _united(lots)
@@ -82,18 +82,18 @@ class Lots:
             self._all = _united(lots)
         return self._all
 
-    def apart(self, claims: Claims) -> list[Lot]:
+    def apart(self, claims: Claims) -> list[RenewalBatch]:
         """Lots that consist of just these claims, as far as they are not over."""
         if claims is self._all:
             return list(self._lots)
-        parts: defaultdict[Lot, dict[str, ClaimNumber]] = defaultdict(dict)
+        parts: defaultdict[RenewalBatch, dict[str, ClaimNumber]] = defaultdict(dict)
         for datum, number in claims.items():
             lot = self.of.get(datum)
             if lot is not None and lot.claims[datum] == number:
                 parts[lot][datum] = number
         return [self._cut(lot, part) for lot, part in parts.items()]
 
-    def _cut(self, lot: Lot, claims: dict[str, ClaimNumber]) -> Lot:
+    def _cut(self, lot: RenewalBatch, claims: dict[str, ClaimNumber]) -> RenewalBatch:
         if len(claims) == len(lot.claims):
             return lot
         part = replace(lot, claims=claims, granted=dict(lot.granted), due=dict(lot.due))
@@ -110,7 +110,7 @@ class Lots:
 
         :param oldest: answers to what was asked until then count no more.
         """
-        alike: defaultdict[Hashable, list[Lot]] = defaultdict(list)
+        alike: defaultdict[Hashable, list[RenewalBatch]] = defaultdict(list)
         for lot in self._lots if len(self._lots) > 1 else ():
             if lot.deadline > now:
                 counting = frozenset(one for one in lot.granted.items() if one[1] > oldest)
@@ -125,7 +125,7 @@ class Lots:
                 del self._lots[lot]
 
 
-def _united(lots: list[Lot]) -> Claims:
+def _united(lots: list[RenewalBatch]) -> Claims:
     claims: dict[str, ClaimNumber] = {}
     for lot in lots:
         claims.update(lot.claims)

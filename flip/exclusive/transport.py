@@ -21,7 +21,7 @@ LARGEST_NUMBER = ClaimNumber(INCARNATIONS - 1, INCARNATIONS - 1)
 HEADERS = 40  # bytes: what a message's own numbers and lengths take more than zeros do
 
 
-class Post:
+class LeaseTransport:
     """Sends messages, and brings those that arrive to who registered for their kind.
 
     :param room: bytes that a message may have.

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
 from flip.config import Config
-from flip.exclusive.lease import Point, Terms, claims_hash, kept, voters_hash
+from flip.exclusive.lease import LeaseTerms, Point, claims_hash, kept, voters_hash
 from flip.journal.grant_store import Grant
 from flip.wire.messages import ClaimNumber, GrantRenewal, GrantRequest, Numbered
 
@@ -43,10 +43,10 @@ class Reply:
     granted: list[tuple[str, ClaimNumber]] = field(default_factory=list)
     refused: list[tuple[str, ClaimNumber]] = field(default_factory=list)
     queries: dict[str, list[tuple[str, ClaimNumber]]] = field(default_factory=dict)
-    awards: list[Award] = field(default_factory=list)
+    awards: list[PendingGrant] = field(default_factory=list)
 
 
-class Award(NamedTuple):
+class PendingGrant(NamedTuple):
     """A new grant, as the answer to a question: nobody may hear of it before it is on disk (E1)."""
 
     point: Point
@@ -110,7 +110,7 @@ class Voter:
         self._answered = dict.fromkeys(store.grants(), now)
         self._histories: dict[tuple[Point, str], _History] = {}
         self._waiting: dict[Point, dict[str, _Waiting]] = {}
-        self._awarded: dict[Point, Award] = {}  # not on disk yet
+        self._awarded: dict[Point, PendingGrant] = {}  # not on disk yet
 
     def switch(self, config: Config, patience: float, silent_until: float) -> None:
         """Go by another configuration; what is granted stays so until it is over."""
@@ -126,7 +126,7 @@ class Voter:
                 self._claimants[name] = frozenset(config.servers_of(name))
                 self._data[name] = frozenset(system.data) - system.fenced
                 self._hashes[name] = voters_hash(system.voters)
-                self._leases[name] = Terms.of(system).asked_for()
+                self._leases[name] = LeaseTerms.of(system).asked_for()
 
     @property
     def systems(self) -> Iterable[str]:
@@ -173,7 +173,7 @@ class Voter:
                 continue
             history = self._heard(point, sender, number)
             grant = self._store.grants().get(point)
-            award = Award(point, Grant(sender, number, request.lease), request.nonce)
+            award = PendingGrant(point, Grant(sender, number, request.lease), request.nonce)
             if number < history.seen or number <= history.over:
                 reply.refused.append((datum, history.seen))
             elif grant is not None and (grant.node, grant.number) == (sender, number):
@@ -239,7 +239,7 @@ class Voter:
 
     def release(
         self, sender: str, system: str, points: Iterable[Numbered], now: float
-    ) -> list[Award]:
+    ) -> list[PendingGrant]:
         """These claims of the sender, and all before them, are over; who waited gets them."""
         freed = []
         for datum, number in points:
@@ -256,7 +256,7 @@ class Voter:
             self._store.revoke(freed)
         return self._serve_waiting(freed, now)
 
-    def expire(self, now: float) -> list[Award]:
+    def expire(self, now: float) -> list[PendingGrant]:
         """Grants may have run out: who waited for them gets them."""
         return self._serve_waiting(list(self._waiting), now)
 
@@ -267,7 +267,7 @@ class Voter:
         awaited = (one for one in wanted if one in grants and one not in self._awarded)
         return min((self._until(point, grants[point]) for point in awaited), default=None)
 
-    def settle(self, awards: Iterable[Award], now: float) -> list[Award]:
+    def settle(self, awards: Iterable[PendingGrant], now: float) -> list[PendingGrant]:
         """The disk has answered about these; returns those that are still wanted.
 
         Their leases begin now, also of what is not sure to be there: it may be.
@@ -282,11 +282,11 @@ class Voter:
                 wanted.append(latest)
         return wanted
 
-    def _award(self, awards: Iterable[Award]) -> None:
+    def _award(self, awards: Iterable[PendingGrant]) -> None:
         self._forget_sums()
         self._awarded.update((award.point, award) for award in awards)
 
-    def _serve_waiting(self, points: Iterable[Point], now: float) -> list[Award]:
+    def _serve_waiting(self, points: Iterable[Point], now: float) -> list[PendingGrant]:
         if self._is_silent(now):
             return []
         awards = []
@@ -301,7 +301,9 @@ class Voter:
                     del waiting[node]
                     history = self._histories[point, node]
                     if one.number >= history.seen and one.number > history.over:
-                        awards.append(Award(point, Grant(node, one.number, one.lease), one.nonce))
+                        awards.append(
+                            PendingGrant(point, Grant(node, one.number, one.lease), one.nonce)
+                        )
                         break
             if not waiting:
                 self._waiting.pop(point, None)

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import assert_never
 
-from flip.guard.interface import LetGo, Point, Stage
+from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.messages import (
     Arm,
     Begin,
@@ -26,15 +26,15 @@ from flip.guard.messages import (
     Run,
     Started,
 )
-from flip.guard.running import PASSED, GuardedPoint, HookStarter, Running, extended
-from flip.guard.takeover import PlaceInLine
+from flip.guard.running import PASSED, GuardedPoint, HookStarter, RunningCall, extended
+from flip.guard.takeover import LockWaiter
 from flip.programs.call import HookCall, failed, no_executable, not_started, pause
 
 BATCH = 8  # hooks that are started before orders are read again: a `GuardPing` must not wait long
 LOST = "the daemon is gone"
 
 
-class Sentry:
+class GuardCore:
     """Keeps watch over the data points of one node.
 
     The loop around it calls `receive`, `lost` and `ended` with what has happened, then
@@ -49,7 +49,7 @@ class Sentry:
         self,
         clock: Callable[[], float],
         hooks: HookStarter,
-        watch: PlaceInLine,
+        watch: LockWaiter,
         tell: Callable[[Report], None],
     ) -> None:
         self._clock = clock
@@ -57,7 +57,7 @@ class Sentry:
         self._watch = watch
         self._tell = tell
         self._posts: dict[Point, GuardedPoint] = {}
-        self._running: dict[int, Running] = {}
+        self._running: dict[int, RunningCall] = {}
         self._open: dict[Point, None] = {}  # where something may have to be started, in order
         self._later: dict[Point, float] = {}  # when they will be open
         # How many runs in a row did not end in time, of each data point's `alive` and `down`.
@@ -213,7 +213,7 @@ class Sentry:
 
     def _leave(self, point: Point, post: GuardedPoint, why: str) -> None:
         post.at, post.leaving, post.failures = None, why, 0
-        self._tell(LetGo(point, Stage.BEGAN, why))
+        self._tell(ForcedRelease(point, ReleaseStage.BEGAN, why))
         self._refuse(post, why)
         self._end_alive(post, why)
         self._open[point] = None
@@ -230,7 +230,7 @@ class Sentry:
         for order in post.take_orders("alive"):
             self._tell(Ended(order.number, f"{order.call.hook.name}: {why}", 0.0))
 
-    def _press(self, running: Running) -> None:
+    def _press(self, running: RunningCall) -> None:
         signal, step = running.press(self._clock()), running.step
         if signal is not None:
             self._hooks.signal(running.number, signal)
@@ -280,12 +280,12 @@ class Sentry:
         self._count += 1
         timeout = extended(call.timeout, self._late.get((point, call.event), 0))
         call = call._replace(timeout=timeout)
-        running = Running(self._count, call, self._clock(), orders)
+        running = RunningCall(self._count, call, self._clock(), orders)
         post.running = self._running[running.number] = running
         self._later.pop(point, None)
         self._proceed(running)
 
-    def _proceed(self, running: Running) -> None:
+    def _proceed(self, running: RunningCall) -> None:
         """Start the next program of a call, or end it."""
         point = running.call.system, running.call.datum
         while (step := running.proceed(self._clock())) is not None:
@@ -299,7 +299,7 @@ class Sentry:
             running.group_call.ended(failure)
         self._finish(running, running.group_call.failure)
 
-    def _begin(self, running: Running, step: HookCall) -> str | None:
+    def _begin(self, running: RunningCall, step: HookCall) -> str | None:
         """Start the program of a step, and tell who ordered it; returns why it did not start."""
         if not step.hook.argv:
             return no_executable(step)
@@ -317,7 +317,7 @@ class Sentry:
             self._tell(Started(order.number, pid))
         return None
 
-    def _finish(self, running: Running, reason: str | None) -> None:
+    def _finish(self, running: RunningCall, reason: str | None) -> None:
         call, now = running.call, self._clock()
         point = call.system, call.datum
         post = self._posts[point]
@@ -343,7 +343,7 @@ class Sentry:
         post.at = None
         if post.leaving is not None:
             post.leaving = None
-            self._tell(LetGo(point, Stage.ENDED, "", duration))
+            self._tell(ForcedRelease(point, ReleaseStage.ENDED, "", duration))
             if not self._lost:
                 post.gone = duration
 
@@ -353,7 +353,7 @@ class Sentry:
         if post.leaving is not None:
             post.failures += 1
             self._later[point] = now + pause(post.failures)
-            self._tell(LetGo(point, Stage.FAILED, reason))
+            self._tell(ForcedRelease(point, ReleaseStage.FAILED, reason))
 
     def _needs_turn(self) -> bool:
         # When it is lost it has no need of it between two tries: a successor may take over.

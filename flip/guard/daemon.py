@@ -11,12 +11,12 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import Config
 from flip.errors import HookFailed
-from flip.guard.fallback import StandIn
-from flip.guard.handle import GuardLink, Shift
-from flip.guard.interface import PATIENCE, Condition, Deadline, LetGo, Point, Stage
+from flip.guard.fallback import FallbackGuard
+from flip.guard.handle import GuardHandle, GuardLink
+from flip.guard.interface import PATIENCE, Deadline, ForcedRelease, GuardHealth, Point, ReleaseStage
 from flip.guard.messages import Begin, Ended, GuardPong, Kill, Note, Report, Run, Said, Started
 from flip.guard.running import PASSED
-from flip.guard.takeover import Turn
+from flip.guard.takeover import TakeoverLock
 from flip.log import Logger
 from flip.programs.call import HookCall, HookResult
 from flip.programs.runner import Runner
@@ -72,14 +72,19 @@ class RemoteGuard:
     """
 
     def __init__(
-        self, clock: IReactorTime, connect: Connect, runner: Runner, turn: Turn, longest: float
+        self,
+        clock: IReactorTime,
+        connect: Connect,
+        runner: Runner,
+        turn: TakeoverLock,
+        longest: float,
     ) -> None:
         self._clock = clock
         self._connect = connect
         self._longest = longest
-        self._stand_in = StandIn(clock, runner, turn, longest, self._let_go_here)
-        self._post: Shift | None = None  # the guard that has the orders
-        self._next: Shift | None = None  # one beside it, should it never answer again
+        self._stand_in = FallbackGuard(clock, runner, turn, longest, self._let_go_here)
+        self._post: GuardHandle | None = None  # the guard that has the orders
+        self._next: GuardHandle | None = None  # one beside it, should it never answer again
         self._patient_until = 0.0  # no other one is started beside it before
         self._stopped = False
         self._armed: dict[Point, Deadline] = {}
@@ -93,7 +98,7 @@ class RemoteGuard:
         self._missing = 0.0  # the seconds without a guard that answers, while this process ran
         self._missed = 0.0  # when that was looked at last
         self._absence_observers: list[Callable[[bool], None]] = []
-        self._let_go_observers: list[Callable[[LetGo], None]] = []
+        self._let_go_observers: list[Callable[[ForcedRelease], None]] = []
         self._trouble_observers: list[Callable[[str | None], None]] = []
 
     def switch(self, longest: float) -> None:
@@ -148,7 +153,7 @@ class RemoteGuard:
             self._post.send(Kill(point))
             self._look_soon()
 
-    def on_let_go(self, observer: Callable[[LetGo], None]) -> None:
+    def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
         """Tell `observer` when the guard acts by itself."""
         self._let_go_observers.append(observer)
 
@@ -161,11 +166,11 @@ class RemoteGuard:
         self._absence_observers.append(observer)
 
     @property
-    def condition(self) -> Condition:
+    def condition(self) -> GuardHealth:
         """How it is; see `Guard.condition`."""
         post = self._post
         pid, ready = (None, False) if post is None else (post.link.pid, post.ready)
-        return Condition(pid, ready, len(self._armed), self._restarts, self._trouble)
+        return GuardHealth(pid, ready, len(self._armed), self._restarts, self._trouble)
 
     def start(self) -> None:
         """Start a guard; see `Guard.start`."""
@@ -184,7 +189,7 @@ class RemoteGuard:
         self._dismiss_next()
         return succeed(None) if post is None else post.link.close()
 
-    def _shifts(self) -> list[Shift]:
+    def _shifts(self) -> list[GuardHandle]:
         return [shift for shift in (self._post, self._next) if shift is not None]
 
     def _start(self) -> None:
@@ -193,9 +198,9 @@ class RemoteGuard:
         self._post = self._hire()
         self._give_orders()
 
-    def _hire(self) -> Shift | None:
+    def _hire(self) -> GuardHandle | None:
         """A guard that knows the deadlines; None: it cannot be started, and is tried again."""
-        hired: list[Shift] = []
+        hired: list[GuardHandle] = []
         try:
             link = self._connect(
                 lambda report: self._received(hired[0], report), lambda: self._lost(hired[0])
@@ -204,7 +209,7 @@ class RemoteGuard:
             self._has_trouble(f"it cannot be started: {error.strerror or error}")
             self._start_later()
             return None
-        shift = Shift(self._clock, link, self._longest)
+        shift = GuardHandle(self._clock, link, self._longest)
         hired.append(shift)
         shift.arm(self._armed)
         shift.ask()
@@ -279,7 +284,7 @@ class RemoteGuard:
             for observer in self._absence_observers:
                 observer(False)
 
-    def _lacks_next(self, post: Shift, now: float) -> bool:
+    def _lacks_next(self, post: GuardHandle, now: float) -> bool:
         """Whether it may never answer again: stopped by a signal, say. A slow one soon does."""
         if not post.ready or post.silence < SILENCE or now < self._patient_until:
             return False
@@ -303,7 +308,7 @@ class RemoteGuard:
                 self._post.send(Run(number, ordered.call))
         self._look_soon()
 
-    def _lost(self, shift: Shift) -> None:
+    def _lost(self, shift: GuardHandle) -> None:
         """A guard has died: the kernel says so."""
         if shift is self._next:
             self._next = None
@@ -330,7 +335,7 @@ class RemoteGuard:
             self._start_later()
             self._look_soon()
 
-    def _received(self, shift: Shift, report: Report) -> None:
+    def _received(self, shift: GuardHandle, report: Report) -> None:
         if isinstance(report, GuardPong):
             if shift in self._shifts():
                 shift.answered(report.number)
@@ -338,7 +343,7 @@ class RemoteGuard:
         elif shift is self._post:  # another one's news are not this one's
             self._heard(report)
 
-    def _answered(self, shift: Shift) -> None:
+    def _answered(self, shift: GuardHandle) -> None:
         if shift is self._next:
             if self._post is not None and self._post.silence >= PATIENCE:
                 self._post.dismiss()  # its end brings the other one to its post
@@ -357,7 +362,7 @@ class RemoteGuard:
         if self._trouble is not None:
             self._has_trouble(None)
 
-    def _heard(self, report: Started | Said | Ended | LetGo | Note) -> None:
+    def _heard(self, report: Started | Said | Ended | ForcedRelease | Note) -> None:
         match report:
             case Started(number, pid):
                 if number in self._ordered:
@@ -368,8 +373,8 @@ class RemoteGuard:
                 say("{system}: {event} {datum} says: {line}", **names, line=line)
             case Ended():
                 self._ended(report)
-            case LetGo():
-                if report.stage is Stage.ENDED:
+            case ForcedRelease():
+                if report.stage is ReleaseStage.ENDED:
                     self._gone.add(report.point)
                 self._let_go(report)
             case Note(text):
@@ -389,11 +394,11 @@ class RemoteGuard:
     def _fail(self, number: int, why: str) -> None:
         self._ended(Ended(number, f"{self._ordered[number].call.hook.name}: {why}", 0.0))
 
-    def _let_go_here(self, step: LetGo) -> None:
+    def _let_go_here(self, step: ForcedRelease) -> None:
         """This process lets go in a guard's place: what was ordered of the data point is over."""
-        if step.stage is Stage.BEGAN and self._post is not None:
+        if step.stage is ReleaseStage.BEGAN and self._post is not None:
             self._post.send(Kill(step.point))  # should it wake up by now
-        elif step.stage is Stage.ENDED:
+        elif step.stage is ReleaseStage.ENDED:
             self._left[step.point] = step.duration
             for shift in self._shifts():
                 shift.disarm((step.point,))
@@ -402,12 +407,12 @@ class RemoteGuard:
                 continue
             if ordered.call.event == "alive":
                 self._fail(number, PASSED)
-            elif step.stage is Stage.ENDED:
+            elif step.stage is ReleaseStage.ENDED:
                 self._ended(Ended(number, None, step.duration))
         self._let_go(step)
 
-    def _let_go(self, step: LetGo) -> None:
-        if step.stage is Stage.FAILED:
+    def _let_go(self, step: ForcedRelease) -> None:
+        if step.stage is ReleaseStage.FAILED:
             system, datum = step.point
             _log.error(
                 "{system}: the guard's down {datum} failed: {reason}; it tries again",
@@ -415,7 +420,7 @@ class RemoteGuard:
                 datum=datum,
                 reason=step.details,
             )
-        elif step.stage is Stage.ENDED:
+        elif step.stage is ReleaseStage.ENDED:
             self._armed.pop(step.point, None)
         for observer in self._let_go_observers:
             observer(step)

@@ -2,7 +2,7 @@
 
 A guard may be dead, or still starting, or get no processor, when a deadline passes. The
 daemon that notices runs, so it can run `down`. It takes its turn like any guard
-(`PlaceInLine`): not before the last one has died, nor while something is left of its hooks.
+(`LockWaiter`): not before the last one has died, nor while something is left of its hooks.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
-from flip.guard.interface import LetGo, Point, Stage
+from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.running import SLACK, extended, grace
-from flip.guard.takeover import POLL, PlaceInLine, Turn
+from flip.guard.takeover import POLL, LockWaiter, TakeoverLock
 from flip.programs.call import HookCall, HookResult, pause
 from flip.programs.runner import Runner
 
@@ -22,7 +22,7 @@ NOBODY = "no guard was there in time"
 BATCH = 8  # hooks that are started before anything else gets its turn
 
 
-class StandIn:
+class FallbackGuard:
     """Runs `down` where no guard does.
 
     :param longest: seconds that a hook may take, over all exclusive systems.
@@ -33,14 +33,14 @@ class StandIn:
         self,
         clock: IReactorTime,
         runner: Runner,
-        turn: Turn,
+        turn: TakeoverLock,
         longest: float,
-        tell: Callable[[LetGo], None],
+        tell: Callable[[ForcedRelease], None],
     ) -> None:
         self._clock = clock
         self._runner = runner
         self._tell = tell
-        self._watch = PlaceInLine(turn)
+        self._watch = LockWaiter(turn)
         self.switch(longest)
         self._waiting: dict[Point, HookCall] = {}
         self._running: set[Point] = set()
@@ -96,19 +96,19 @@ class StandIn:
         # The runner terminates a hook at its time limit and kills it later, a guard before.
         call = down._replace(timeout=timeout - grace(timeout))
         done = self._runner.run(call)
-        self._tell(LetGo(point, Stage.BEGAN, NOBODY))
+        self._tell(ForcedRelease(point, ReleaseStage.BEGAN, NOBODY))
         done.addCallbacks(self._ended, self._failed, (point,), {}, (point,), {})
 
     def _ended(self, result: HookResult, point: Point) -> None:
         self._failures.pop(point, None)
-        self._over(point, LetGo(point, Stage.ENDED, "", result.duration))
+        self._over(point, ForcedRelease(point, ReleaseStage.ENDED, "", result.duration))
 
     def _failed(self, failure: Failure, point: Point) -> None:
         failures = self._failures.get(point, (0, 0.0))[0] + 1
         self._failures[point] = failures, self._clock.seconds() + pause(failures)
-        self._over(point, LetGo(point, Stage.FAILED, failure.getErrorMessage()))
+        self._over(point, ForcedRelease(point, ReleaseStage.FAILED, failure.getErrorMessage()))
 
-    def _over(self, point: Point, step: LetGo) -> None:
+    def _over(self, point: Point, step: ForcedRelease) -> None:
         self._running.discard(point)
         self._watch.over(point)
         self._tell(step)  # before a guard has its turn, which may have the same order

@@ -31,7 +31,7 @@ class GuardLink(Protocol):
         """SIGKILL what is left of a hook of a guard that died."""
 
 
-class Shift:
+class GuardHandle:
     """One guard, from its start to its end.
 
     :param longest: seconds that a hook may take, over all exclusive systems.

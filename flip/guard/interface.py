@@ -55,7 +55,7 @@ class CommonDeadline(Mapping[Point, Deadline]):
         return len(self.downs)
 
 
-class Stage(enum.Enum):
+class ReleaseStage(enum.Enum):
     """How far the guard has got with letting go of a data point."""
 
     BEGAN = "began"
@@ -63,7 +63,7 @@ class Stage(enum.Enum):
     ENDED = "ended"
 
 
-class LetGo(NamedTuple):
+class ForcedRelease(NamedTuple):
     """The guard runs `down` by itself.
 
     FAILED is followed by another BEGAN, by itself, until one ENDED: then nothing is
@@ -74,12 +74,12 @@ class LetGo(NamedTuple):
     """
 
     point: Point
-    stage: Stage
+    stage: ReleaseStage
     details: str
     duration: float = 0.0
 
 
-class Condition(NamedTuple):
+class GuardHealth(NamedTuple):
     """How the guard is, for status.
 
     :ivar pid: None while there is none.
@@ -120,7 +120,7 @@ class Guard(Protocol):
         """Set the deadlines of some data points, in one message; others keep theirs.
 
         A deadline in the past means now. What the guard is letting go of, or let go
-        of without the keeper knowing, stays so: a `LetGo` is on its way.
+        of without the keeper knowing, stays so: a `ForcedRelease` is on its way.
         """
 
     def disarm(self, points: Iterable[Point]) -> None:
@@ -133,7 +133,7 @@ class Guard(Protocol):
     def kill(self, point: Point) -> None:
         """Kill a running or waiting `alive` at once, with its group; its `run` fails."""
 
-    def on_let_go(self, observer: Callable[[LetGo], None]) -> None:
+    def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
         """Tell `observer` of each step when the guard lets go by itself."""
 
     def on_trouble(self, observer: Callable[[str | None], None]) -> None:
@@ -143,7 +143,7 @@ class Guard(Protocol):
         """Tell `observer` when no guard has been there for long, and when there is one again."""
 
     @property
-    def condition(self) -> Condition:
+    def condition(self) -> GuardHealth:
         """How it is."""
 
     def start(self) -> None:

@@ -10,14 +10,14 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from flip.guard.interface import Point
-from flip.guard.takeover import Left
+from flip.guard.takeover import OrphanedHook
 
 LARGEST = 1 << 24  # bytes of the list that are read
 MOST_LINES = 1000  # of hooks that have ended, before the list is written anew
 
 
-class FileTurn:
-    """A lock that the kernel drops when its owner dies; see `flip.guard.takeover.Turn`.
+class GuardLock:
+    """A lock that the kernel drops when its owner dies; see `flip.guard.takeover.TakeoverLock`.
 
     The file holds the owner's process id and, line by line, the hooks that may
     survive it. Where it cannot be written (a full disk), letting go comes first: the
@@ -35,11 +35,11 @@ class FileTurn:
         self._note = note
         self._fd = -1
         self._lines = 0
-        self._running: dict[Point, Left] = {}
+        self._running: dict[Point, OrphanedHook] = {}
         self._complained = False
 
-    def take(self) -> dict[Point, Left] | None:
-        """Take the lock, or say None; see `Turn.take`."""
+    def take(self) -> dict[Point, OrphanedHook] | None:
+        """Take the lock, or say None; see `TakeoverLock.take`."""
         if self._is_succeeded():
             return None
         try:
@@ -79,27 +79,27 @@ class FileTurn:
         return False
 
     def give_up(self) -> None:
-        """Let the next one have it; see `Turn.give_up`."""
+        """Let the next one have it; see `TakeoverLock.give_up`."""
         if self._fd >= 0:
             self._clear("")
             os.close(self._fd)
             self._fd = -1
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
-        """Write down what runs; see `Turn.extend`."""
+        """Write down what runs; see `TakeoverLock.extend`."""
         if self._fd < 0:
             return
         if until:
-            self._running[point] = Left(until, pid)
+            self._running[point] = OrphanedHook(until, pid)
         else:
             self._running.pop(point, None)
         if self._lines > MOST_LINES + 2 * len(self._running):
             self._rewrite()
         else:
-            self._append(_line(point, Left(until, pid)))
+            self._append(_line(point, OrphanedHook(until, pid)))
 
     def remains(self, pid: int) -> bool:
-        """Look for a hook's group; see `Turn.remains`."""
+        """Look for a hook's group; see `TakeoverLock.remains`."""
         try:
             os.killpg(pid, 0)
         except ProcessLookupError:
@@ -109,7 +109,7 @@ class FileTurn:
         return True
 
     def evict(self) -> None:
-        """Kill the owner; see `Turn.evict`.
+        """Kill the owner; see `TakeoverLock.evict`.
 
         The lock is held, so its owner lives and wrote its number there.
         """
@@ -147,16 +147,16 @@ class FileTurn:
             self._note(f"{self._path} cannot be used ({error.strerror}): goes on without it")
 
 
-def _line(point: Point, left: Left) -> str:
+def _line(point: Point, left: OrphanedHook) -> str:
     until, pid = left
     return json.dumps([until, *point] if pid is None else [until, *point, pid]) + "\n"
 
 
-def _read(content: bytes) -> dict[Point, Left]:
+def _read(content: bytes) -> dict[Point, OrphanedHook]:
     """Which hooks may run: of each data point the last that was written."""
-    left: dict[Point, Left] = {}
+    left: dict[Point, OrphanedHook] = {}
     for line in content.splitlines()[1:]:
         with suppress(ValueError, TypeError):  # torn: the disk was full
             until, system, datum, *pid = json.loads(line)
-            left[system, datum] = Left(float(until), int(pid[0]) if pid else None)
+            left[system, datum] = OrphanedHook(float(until), int(pid[0]) if pid else None)
     return {point: one for point, one in left.items() if one.until}

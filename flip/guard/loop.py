@@ -9,12 +9,12 @@ import socket
 from collections.abc import Callable, Mapping
 
 from flip.guard.channel import Channel
-from flip.guard.core import Sentry
+from flip.guard.core import GuardCore
 from flip.guard.forked import ForkedHooks
-from flip.guard.interface import LetGo, Stage
-from flip.guard.lock import FileTurn
+from flip.guard.interface import ForcedRelease, ReleaseStage
+from flip.guard.lock import GuardLock
 from flip.guard.messages import Ended, GuardPong, Note, Report, Said, Started, decode_order
-from flip.guard.takeover import PlaceInLine
+from flip.guard.takeover import LockWaiter
 
 # Timers of the kernel stand still while the host is suspended, deadlines do not.
 LONGEST_SLEEP = 0.25  # seconds
@@ -46,8 +46,8 @@ class Loop:
         self._say = say
         self._selector = selectors.DefaultSelector()
         self._hooks = ForkedHooks(clock, self._selector, environ, self._tell, prepare)
-        turn = FileTurn(lock, lambda text: self._tell(Note(text)), os.getppid())
-        self._sentry = Sentry(clock, self._hooks, PlaceInLine(turn), self._tell)
+        turn = GuardLock(lock, lambda text: self._tell(Note(text)), os.getppid())
+        self._sentry = GuardCore(clock, self._hooks, LockWaiter(turn), self._tell)
         self._channel = Channel(connection, self._selector, self._received, self._sentry.lost)
         self._asked_to_end = False
         self._listen_to_signals()
@@ -110,13 +110,13 @@ class Loop:
 def _text(report: Report) -> str:
     """A report as a line of a log; the daemon that would write it is gone."""
     match report:
-        case LetGo((system, datum), stage, details, duration):
+        case ForcedRelease((system, datum), stage, details, duration):
             match stage:
-                case Stage.BEGAN:
+                case ReleaseStage.BEGAN:
                     return f"{system}: lets go of {datum}, for {details}"
-                case Stage.FAILED:
+                case ReleaseStage.FAILED:
                     return f"{system}: down {datum} failed: {details}"
-                case Stage.ENDED:
+                case ReleaseStage.ENDED:
                     return f"{system}: down {datum} done in {duration * 1000:.0f} ms"
         case Said(system, event, datum, _, line):
             return f"{system}: {event} {datum} says: {line}"

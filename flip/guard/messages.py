@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import Any, NamedTuple
 
-from flip.guard.interface import LetGo, Point, Stage
+from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.programs.call import Hook, HookCall
 
 
@@ -99,12 +99,15 @@ class Note(NamedTuple):
 
 
 Order = Begin | Arm | Disarm | Run | Kill | GuardPing
-Report = Started | Said | Ended | LetGo | GuardPong | Note
+Report = Started | Said | Ended | ForcedRelease | GuardPong | Note
+
+# After an upgrade, a daemon of an earlier version may start this version's guard.
+WIRE_NAMES: dict[type, str] = {GuardPing: "Ping", GuardPong: "Pong", ForcedRelease: "LetGo"}
 
 
 def encode(message: Order | Report) -> bytes:
     """A message as one line, its newline left out."""
-    kind = type(message).__name__.removeprefix("Guard")  # as 0.1 calls them
+    kind = WIRE_NAMES.get(type(message), type(message).__name__)
     return json.dumps([kind, *map(_plain, message)]).encode()
 
 
@@ -139,7 +142,7 @@ def decode_report(line: bytes) -> Report:
         case "Ended", [number, failure, duration]:
             return Ended(number, failure, duration)
         case "LetGo", [point, stage, details, duration]:
-            return LetGo(_point(point), Stage(stage), details, duration)
+            return ForcedRelease(_point(point), ReleaseStage(stage), details, duration)
         case "Pong", [number]:
             return GuardPong(number)
         case "Note", [text]:
@@ -148,7 +151,7 @@ def decode_report(line: bytes) -> Report:
 
 
 def _plain(value: Any) -> Any:
-    if isinstance(value, Stage):
+    if isinstance(value, ReleaseStage):
         return value.value
     if isinstance(value, tuple):
         return [_plain(part) for part in value]

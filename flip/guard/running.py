@@ -17,7 +17,7 @@ SLACK = 0.1  # seconds after its timeout in which KILL has surely come, if the g
 
 
 class HookStarter(Protocol):
-    """Starts hooks; the end of each comes back as `Sentry.ended`."""
+    """Starts hooks; the end of each comes back as `GuardCore.ended`."""
 
     def start(self, number: int, call: HookCall, limit: float) -> int:
         """Start a hook and return its pid.
@@ -48,7 +48,7 @@ def grace(timeout: float) -> float:
     return min(GRACE, timeout / PART)
 
 
-class Running:
+class RunningCall:
     """One run of a call, and of the program in it whose turn it is.
 
     :ivar call: all of it.
@@ -118,7 +118,7 @@ class GuardedPoint:
         self.leaving: str | None = None
         self.gone: float | None = None
         self.failures = 0
-        self.running: Running | None = None
+        self.running: RunningCall | None = None
         self.orders: list[Run] = []
 
     @property

@@ -20,7 +20,7 @@ EVICTION = 1.0  # seconds beyond the longest hook_timeout that an earlier guard 
 DENIED = 0.1  # seconds that a process may take to become a hook, which closes the lock
 
 
-class Left(NamedTuple):
+class OrphanedHook(NamedTuple):
     """A hook that ran when its guard died.
 
     :ivar until: when it has ended at the latest; seconds of the node's clock.
@@ -31,10 +31,10 @@ class Left(NamedTuple):
     pid: int | None
 
 
-class Turn(Protocol):
+class TakeoverLock(Protocol):
     """A lock that its owner's death opens, and a list beside it."""
 
-    def take(self) -> Mapping[Point, Left] | None:
+    def take(self) -> Mapping[Point, OrphanedHook] | None:
         """Take the lock; None: another guard has it.
 
         :returns: what the last guard left running if it did not end in order.
@@ -53,17 +53,17 @@ class Turn(Protocol):
         """Kill the guard that has it."""
 
 
-class PlaceInLine:
+class LockWaiter:
     """One guard's place in the line.
 
     :ivar longest: seconds that a hook may take, over all systems.
     """
 
-    def __init__(self, turn: Turn) -> None:
+    def __init__(self, turn: TakeoverLock) -> None:
         self.longest = 0.0
         self.ours = False
         self._turn = turn
-        self._haunted: dict[Point, Left] = {}
+        self._haunted: dict[Point, OrphanedHook] = {}
         self._waits: float | None = None
         self._next_look = 0.0
 

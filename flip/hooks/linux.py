@@ -15,9 +15,15 @@ from flip.hooks.reannounce import announce_again
 from flip.kernel.announcement import Gateways, announcement
 from flip.kernel.blocking import BlockingRequests, table_of
 from flip.kernel.capabilities import CAPABILITIES, refusal
-from flip.kernel.interface import Address, Notice, Put, Remove, room_for_label
+from flip.kernel.interface import (
+    AddAddress,
+    Address,
+    AnnouncementKind,
+    RemoveAddress,
+    room_for_label,
+)
 from flip.kernel.plans import plan
-from flip.kernel.rtnetlink import RUNNING, UP, LinkNews, RequestResult, one_link, read_new_link
+from flip.kernel.rtnetlink import RUNNING, UP, LinkMessage, RequestResult, one_link, read_new_link
 from flip.kernel.scope import answers_for_host
 from flip.kernel.sockets import FrameSockets, HostSockets
 from flip.kernel.table import Table
@@ -45,7 +51,7 @@ def up(asked: request.Address, interface: str) -> list[str]:
         # A /32 comes first in the list: without a label of its own, programs that ask for "the"
         # address of the interface would get it.
         label = "flip"[: room_for_label(address.interface)] if address.prefix == 32 else ""
-        ended = _make(kernel, Put(address, label=label or None, marked=False), table)
+        ended = _make(kernel, AddAddress(address, label=label or None, marked=False), table)
         if ended.errno:
             raise refusal(address, ended)
     return _announced(address, table) + _others(address, table)
@@ -63,7 +69,7 @@ def down(asked: request.Address, interface: str) -> list[str]:
             # Whatever went away with its interface is down.
             return [f"there is no interface {interface} here, so {asked.ip} is not on it"]
         address = _placed(asked, link)
-        ended = _make(kernel, Remove(address), table_of([link], []))
+        ended = _make(kernel, RemoveAddress(address), table_of([link], []))
         table = kernel.around(link, address.ip)
         if address in table.addresses:
             if ended.errno:
@@ -84,7 +90,7 @@ def _kernel() -> Iterator[BlockingRequests]:
         raise HookError(error.details, status) from None
 
 
-def _link(kernel: BlockingRequests, interface: str) -> LinkNews | None:
+def _link(kernel: BlockingRequests, interface: str) -> LinkMessage | None:
     """An interface, by any of its names."""
     try:
         return kernel.listing(one_link(interface), read_new_link)[0]
@@ -94,7 +100,7 @@ def _link(kernel: BlockingRequests, interface: str) -> LinkNews | None:
         raise
 
 
-def _serving(kernel: BlockingRequests, interface: str) -> LinkNews:
+def _serving(kernel: BlockingRequests, interface: str) -> LinkMessage:
     """An interface that can serve an address.
 
     :raises HookError: it does not exist, is down or has no carrier.
@@ -111,11 +117,13 @@ def _serving(kernel: BlockingRequests, interface: str) -> LinkNews:
     return link
 
 
-def _placed(asked: request.Address, link: LinkNews) -> Address:
+def _placed(asked: request.Address, link: LinkMessage) -> Address:
     return Address(link.name or "", str(asked.ip), asked.network.prefixlen)
 
 
-def _make(kernel: BlockingRequests, change: Put | Remove, table: Table) -> RequestResult:
+def _make(
+    kernel: BlockingRequests, change: AddAddress | RemoveAddress, table: Table
+) -> RequestResult:
     planned = plan(change, table, answers_for_host)
     return planned.ended(kernel.carry_out(planned.requests))
 
@@ -146,7 +154,7 @@ def _announce(address: Address, table: Table) -> bool:
 
     :raises OSError: CAP_NET_RAW is missing, or the interface is gone or down.
     """
-    frames = list(announcement([address], table.links, Notice, Gateways(time.monotonic)))
+    frames = list(announcement([address], table.links, AnnouncementKind, Gateways(time.monotonic)))
     if frames:
         host = HostSockets()
         sock = host.packets()

@@ -50,7 +50,7 @@ class _File(msgspec.Struct):
     grants: list[tuple[str, str, Grant]] = []  # of a system and a datum
 
 
-class Register:
+class GrantStore:
     """The few facts of a node that are durable before anybody hears of them.
 
     :param now: seconds of the wall clock.
@@ -80,7 +80,7 @@ class Register:
         self._now = now
         self._report = report
         self._complain = complain
-        self._commits = Commits(self._prepare, elsewhere, now)
+        self._commits = GroupCommit(self._prepare, elsewhere, now)
         self._opened = self._behind = False
 
     def open(self, drained: Collection[str] = ()) -> None:
@@ -231,7 +231,7 @@ def _checked(content: bytes) -> bytes:
     return content
 
 
-class Commits(Generic[T]):
+class GroupCommit(Generic[T]):
     """Makes writes durable, many by one wait: the group commit of databases.
 
     On a busy disk a wait takes seconds. A node that spent them in its only thread would

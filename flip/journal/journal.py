@@ -9,21 +9,21 @@ from functools import partial
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.journal.disk import Disk
-from flip.journal.grant_store import Elsewhere, Grant, Point, Register
+from flip.journal.grant_store import Elsewhere, Grant, GrantStore, Point
 from flip.journal.store import (
     DOWNS_KEPT,
     NOTHING,
-    About,
     Contents,
     Event,
+    EventDetails,
     Held,
+    QuarantineRecord,
     ReleaseDuty,
     Store,
-    Trust,
 )
 from flip.journal.writer import Writer
 
-__all__ = ["About", "Event", "Held", "Journal", "Trust"]
+__all__ = ["Event", "EventDetails", "Held", "Journal", "QuarantineRecord"]
 
 
 class Journal:
@@ -49,7 +49,9 @@ class Journal:
         self._disk = disk
         self._now = now
         self._writer = Writer(disk, now)
-        self._register = Register(disk, now, elsewhere, self._writer.report, self._writer.complain)
+        self._register = GrantStore(
+            disk, now, elsewhere, self._writer.report, self._writer.complain
+        )
 
     def open(self) -> None:
         """Read what the last life of this node wrote.
@@ -83,7 +85,7 @@ class Journal:
 
     @property
     def trouble(self) -> str | None:
-        """What is wrong with the little that must survive a power cut; see `Register.trouble`."""
+        """What is wrong with the little that must survive a power cut; see `GrantStore.trouble`."""
         return self._register.trouble
 
     @property
@@ -155,7 +157,7 @@ class Journal:
         return self._register.doubtful
 
     def grant(self, grants: Mapping[Point, Grant]) -> Deferred[bool]:
-        """Grant these; see `Register.grant`."""
+        """Grant these; see `GrantStore.grant`."""
         return self._register.grant(grants)
 
     def revoke(self, points: Iterable[Point]) -> None:
@@ -192,16 +194,16 @@ class Journal:
         now = self._now()
         return sum(abs(now - time) <= seconds for time in self._contents.downs)
 
-    def trust(self, system: str) -> Trust:
+    def trust(self, system: str) -> QuarantineRecord:
         """How far this node is trusted to hold what a system gives it."""
-        return self._contents.trust.get(system, Trust(0, 0))
+        return self._contents.trust.get(system, QuarantineRecord(0, 0))
 
-    def remember_trust(self, system: str, trust: Trust) -> None:
+    def remember_trust(self, system: str, trust: QuarantineRecord) -> None:
         """Another level of that."""
         self._contents.trust[system] = trust
         self._writer.write(partial(Store.remember_trust, system=system, trust=trust))
 
-    def note_event(self, kind: str, text: str, about: About = NOTHING) -> None:
+    def note_event(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         """Something an operator may ask about later. The last 10,000 are kept."""
         self._writer.note_event(kind, text.encode(errors="backslashreplace").decode(), about)
 

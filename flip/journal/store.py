@@ -54,7 +54,7 @@ class ReleaseDuty(NamedTuple):
     program: tuple[str, ...]
 
 
-class About(msgspec.Struct, frozen=True, omit_defaults=True):
+class EventDetails(msgspec.Struct, frozen=True, omit_defaults=True):
     """What an event is about, for programs; its text says the same to people.
 
     :ivar system: whose `data` it is about, if not about all of it.
@@ -78,7 +78,7 @@ class About(msgspec.Struct, frozen=True, omit_defaults=True):
     members: tuple[str, ...] = ()
 
 
-NOTHING = About()
+NOTHING = EventDetails()
 
 
 class Event(NamedTuple):
@@ -94,10 +94,10 @@ class Event(NamedTuple):
     kind: str
     text: str
     id: int = 0
-    about: About = NOTHING
+    about: EventDetails = NOTHING
 
 
-class Trust(NamedTuple):
+class QuarantineRecord(NamedTuple):
     """How far a node is trusted to hold what a system gives it; see `flip.reconciler.quarantine`.
 
     :ivar level: less after each failure.
@@ -122,7 +122,7 @@ class Contents:
     complete: bool = False
     downs: list[float] = field(default_factory=list)
     drained: tuple[str, ...] = ()
-    trust: dict[str, Trust] = field(default_factory=dict)
+    trust: dict[str, QuarantineRecord] = field(default_factory=dict)
     release_duties: tuple[ReleaseDuty, ...] = ()
 
 
@@ -205,7 +205,9 @@ class Store:
         for name, level in facts.items():
             if name.startswith(LEVEL):
                 system = name.removeprefix(LEVEL)
-                contents.trust[system] = Trust(int(level), int(facts.get(VERSION + system, 0)))
+                contents.trust[system] = QuarantineRecord(
+                    int(level), int(facts.get(VERSION + system, 0))
+                )
         rows = self._database.execute("SELECT time FROM downs ORDER BY rowid")
         contents.downs = [time for (time,) in rows if isinstance(time, float)]  # or damaged
         return contents
@@ -242,7 +244,7 @@ class Store:
     def remember(self, name: str, value: int) -> None:
         self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
 
-    def remember_trust(self, system: str, trust: Trust) -> None:
+    def remember_trust(self, system: str, trust: QuarantineRecord) -> None:
         self.remember(LEVEL + system, trust.level)
         self.remember(VERSION + system, trust.version)
 
@@ -333,9 +335,9 @@ def _text(stored: bytes | None) -> str:
     return (stored or b"").decode("utf-8", "backslashreplace")
 
 
-def _about(stored: bytes | None) -> About:
+def _about(stored: bytes | None) -> EventDetails:
     try:
-        return msgspec.json.decode(stored, type=About) if stored else NOTHING
+        return msgspec.json.decode(stored, type=EventDetails) if stored else NOTHING
     except msgspec.DecodeError:  # it is damaged, or a later version's
         return NOTHING
 

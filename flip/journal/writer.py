@@ -11,7 +11,16 @@ from functools import partial
 
 from flip.errors import JournalUnreadable, StateDirectoryInUse
 from flip.journal.disk import Disk
-from flip.journal.store import EVENTS_KEPT, NOTHING, About, Change, Contents, Event, Held, Store
+from flip.journal.store import (
+    EVENTS_KEPT,
+    NOTHING,
+    Change,
+    Contents,
+    Event,
+    EventDetails,
+    Held,
+    Store,
+)
 from flip.log import Logger
 
 RETRY = 5.0  # seconds between attempts to write again
@@ -127,12 +136,12 @@ class Writer:
             self.error = None
             _log.info("journal {path}: is written again, nothing is missing", path=self._disk.name)
 
-    def note_event(self, kind: str, text: str, about: About = NOTHING) -> None:
+    def note_event(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         """Write an event."""
         self._note(kind, text, about)
         self.write()
 
-    def _note(self, kind: str, text: str, about: About = NOTHING) -> None:
+    def _note(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         now = self._now()
         # Most ids are the time in milliseconds: so they grow even if the last ones were lost.
         self.newest = max(self.newest + 1, int(now * 1000))

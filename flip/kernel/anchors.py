@@ -13,7 +13,7 @@ Anchors = tuple[str | None, ...]  # None: it has a lifetime of its own
 UNTIED: Anchors = (None,)
 
 
-class Ties:
+class AnchorIndex:
     """The anchors of addresses, by the number of their interface and their IP address.
 
     :ivar broken: anchors that an address has outlived, or came before: it would not go along.

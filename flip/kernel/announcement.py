@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice, repeat
 
 from flip.kernel import frames
-from flip.kernel.interface import Address, Link, Notice
+from flip.kernel.interface import Address, AnnouncementKind, Link
 from flip.kernel.rtnetlink import pack
 
 MOMENT = 5.0  # seconds; who is announced is announced again after that
@@ -52,7 +52,7 @@ class Gateways:
 def announcement(
     addresses: Iterable[Address],
     links: Mapping[str, Link],
-    notices: Iterable[Notice],
+    notices: Iterable[AnnouncementKind],
     known: Gateways,
 ) -> Iterator[Frame]:
     """Everything to send, for the addresses that have neighbours, one kind after another.
@@ -71,7 +71,7 @@ def announcement(
 
 
 def _frames(
-    notice: Notice,
+    notice: AnnouncementKind,
     version: int,
     packed: Sequence[bytes],
     link: Link,
@@ -79,14 +79,16 @@ def _frames(
     routing: bool,
 ) -> Iterable[bytes]:
     mac, everybody = link.mac, link.broadcast
-    if notice is Notice.QUESTION:
+    if notice is AnnouncementKind.QUESTION:
         ask = frames.request_to if version == 4 else frames.solicitation_to
         return (ask(mac, own, gateway, everybody) for own in packed for gateway in gateways)
     if version == 6:
-        if notice is Notice.REPLY:
+        if notice is AnnouncementKind.REPLY:
             return ()
         return (frames.unsolicited_advertisement(mac, own, routing, everybody) for own in packed)
-    tell = frames.gratuitous_request if notice is Notice.REQUEST else frames.gratuitous_reply
+    tell = (
+        frames.gratuitous_request if notice is AnnouncementKind.REQUEST else frames.gratuitous_reply
+    )
     return frames.for_each(tell(mac, packed[0], everybody), mac, packed)
 
 

@@ -8,10 +8,10 @@ from types import TracebackType
 from typing import TypeVar
 
 from flip.errors import AddressError, MalformedMessage
-from flip.kernel.queries import Batch, Listing, Question
+from flip.kernel.queries import Batch, Listing, NetlinkQuery
 from flip.kernel.rtnetlink import (
-    AddressNews,
-    LinkNews,
+    AddressMessage,
+    LinkMessage,
     Message,
     Request,
     RequestResult,
@@ -81,7 +81,7 @@ class BlockingRequests:
         self._finish(batch, b"".join(data))
         return [ended[at] for at in range(len(requests))]
 
-    def around(self, link: LinkNews, ip: str) -> Table:
+    def around(self, link: LinkMessage, ip: str) -> Table:
         """An interface, and where an address is: quick, however many others there are."""
         packed = pack(ip)
         addresses = self.listing(
@@ -93,7 +93,7 @@ class BlockingRequests:
             self.listing(all_links(), read_new_link) if elsewhere else [link], addresses
         )
 
-    def _finish(self, question: Question, data: bytes) -> None:
+    def _finish(self, question: NetlinkQuery, data: bytes) -> None:
         try:
             if data:
                 self._sock.send(data)
@@ -118,7 +118,7 @@ def listed() -> Table:
         return table_of(links, kernel.listing(all_addresses(), read_new_address))
 
 
-def table_of(links: Iterable[LinkNews], addresses: Iterable[AddressNews]) -> Table:
+def table_of(links: Iterable[LinkMessage], addresses: Iterable[AddressMessage]) -> Table:
     """What was listed, for whoever is not told what changes."""
     table = Table(lambda: 0.0, lambda what: None)
     table.replace(links, addresses)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from flip.kernel.interface import Address, Put, Remove
+from flip.kernel.interface import AddAddress, Address, RemoveAddress
 from flip.kernel.plans import Plan
 from flip.kernel.rtnetlink import ADDRESS_HEADER, ATTRIBUTE, HEADER, Request, pack, repeated
 from flip.kernel.table import Table
@@ -27,7 +27,7 @@ class Bulk(NamedTuple):
     messages: list[bytes]
 
 
-def alike(changes: Sequence[Put | Remove]) -> int:
+def alike(changes: Sequence[AddAddress | RemoveAddress]) -> int:
     """How many of these, from the first on, differ in nothing but their IPv4 address.
 
     One with a shorter prefix is like no other: its change may concern the rest of its subnet.
@@ -41,7 +41,9 @@ def alike(changes: Sequence[Put | Remove]) -> int:
 
 
 def bulk(
-    changes: Sequence[Put | Remove], table: Table, planned: Callable[[Put | Remove], Plan]
+    changes: Sequence[AddAddress | RemoveAddress],
+    table: Table,
+    planned: Callable[[AddAddress | RemoveAddress], Plan],
 ) -> Bulk | None:
     """Pack changes that are `alike`; None: by what is there, one of them needs a plan of its own.
 
@@ -50,9 +52,9 @@ def bulk(
     addresses, first = [change[0] for change in changes], planned(changes[0])
     if len(first.requests) != 1 or not table.treats_alike(first.number, addresses):
         return None
-    if isinstance(first.change, Remove) and addresses[0] not in table.addresses:
+    if isinstance(first.change, RemoveAddress) and addresses[0] not in table.addresses:
         return None  # the kernel would refuse each
-    if isinstance(first.change, Put) and any(
+    if isinstance(first.change, AddAddress) and any(
         table.order.is_misplaced(first.number, address.ip, first.scope) for address in addresses
     ):
         return None

@@ -14,12 +14,12 @@ from twisted.internet.defer import Deferred
 from flip.errors import AddressError
 from flip.kernel.bulk import FEWEST, Bulk, alike, bulk
 from flip.kernel.capabilities import refusal, too_late
-from flip.kernel.connection_reset import Farewell
+from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.exchange import KernelRequests
-from flip.kernel.interface import Address, Assigned, Put, Remove, Renewal
+from flip.kernel.interface import AddAddress, Address, Assigned, RemoveAddress, Renewal
 from flip.kernel.plans import Plan, planner
-from flip.kernel.readers import Turns
-from flip.kernel.renewing import TOLD_WITHIN, Renewing
+from flip.kernel.readers import TimeSlicer
+from flip.kernel.renewing import TOLD_WITHIN, BulkRenewer
 from flip.kernel.rtnetlink import Request, RequestResult
 from flip.kernel.table import Table
 from flip.kernel.watch import KernelWatch
@@ -43,22 +43,24 @@ class Changes:
     def __init__(
         self,
         now: Callable[[], float],
-        pace: Turns,
+        pace: TimeSlicer,
         table: Table,
         watch: KernelWatch,
         exchange: KernelRequests,
-        farewell: Farewell,
+        farewell: ConnectionResetter,
     ) -> None:
         self._now = now
         self._table = table
         self._watch = watch
         self._exchange = exchange
         self._farewell = farewell
-        self._renewing = Renewing(now, pace, table, watch, exchange)
-        self._waiting: deque[tuple[Sequence[Put | Remove], Deferred[_Results]]] = deque()
+        self._renewing = BulkRenewer(now, pace, table, watch, exchange)
+        self._waiting: deque[tuple[Sequence[AddAddress | RemoveAddress], Deferred[_Results]]] = (
+            deque()
+        )
         self._working = False
 
-    def make(self, changes: Sequence[Put | Remove]) -> Deferred[_Results]:
+    def make(self, changes: Sequence[AddAddress | RemoveAddress]) -> Deferred[_Results]:
         """Make changes after all that were asked for before; why each was refused, or None."""
         done: Deferred[_Results] = Deferred()
         self._waiting.append((changes, done))
@@ -87,7 +89,7 @@ class Changes:
         finally:
             self._working = False
 
-    async def _next(self, changes: Sequence[Put | Remove], at: int) -> _Results:
+    async def _next(self, changes: Sequence[AddAddress | RemoveAddress], at: int) -> _Results:
         """Make some of them, from this one on."""
         some = changes[at : at + max(FEWEST, self._exchange.repetition)]
         count = alike(some)
@@ -100,7 +102,7 @@ class Changes:
             results += await self._attempt(some[len(results) : count][: self._exchange.batch])
         return results
 
-    async def _in_bulk(self, changes: Sequence[Put | Remove]) -> _Results:
+    async def _in_bulk(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         """Make changes that are alike; no results: they have to be made one by one, maybe again."""
         made: Bulk | None = None
         heard = 0
@@ -114,7 +116,7 @@ class Changes:
         well = await self._exchange.repeat(ask)
         if made is None:
             return []
-        if well and isinstance(made.plan.change, Put):
+        if well and isinstance(made.plan.change, AddAddress):
             plan = made.plan
             primaries = [plan.anchor] if plan.anchor else [one.ip for one in made.addresses]
             self._watch.change(
@@ -128,13 +130,13 @@ class Changes:
                 self._table.ties.note(made.plan.number, address.ip, (made.plan.anchor,))
         return []
 
-    async def _attempt(self, changes: Sequence[Put | Remove]) -> _Results:
+    async def _attempt(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         try:
             return await self._make(changes)
         except AddressError as error:  # the kernel cannot be asked
             return [error] * len(changes)
 
-    async def _make(self, changes: Sequence[Put | Remove]) -> _Results:
+    async def _make(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         plans: list[Plan | AddressError] = []
         anchorings: dict[tuple[int, str | None], Request] = {}
 
@@ -166,14 +168,14 @@ class Changes:
         self._watch.drain()
         return results
 
-    def _planner(self) -> Callable[[Put | Remove], Plan]:
+    def _planner(self) -> Callable[[AddAddress | RemoveAddress], Plan]:
         """What plans the changes that are sent now."""
         self._watch.drain()  # the numbers of interfaces may have changed
         now, planned = self._now(), planner(self._table)
         return lambda change: planned(_in_time(change, now))
 
     def _result(self, plan: Plan, verdict: RequestResult) -> AddressError | None:
-        address, removes = plan.change.address, isinstance(plan.change, Remove)
+        address, removes = plan.change.address, isinstance(plan.change, RemoveAddress)
         place = plan.number, address.ip, address.prefix
         if verdict.errno == 0 or (removes and self._is_gone(place, verdict)):
             return self._made(plan, [address])[0]
@@ -184,7 +186,7 @@ class Changes:
     def _made(self, plan: Plan, addresses: Sequence[Address]) -> _Results:
         """The kernel has carried out a plan for these: have the table show it."""
         change, table = plan.change, self._table
-        if isinstance(change, Remove):
+        if isinstance(change, RemoveAddress):
             self._watch.change(partial(table.remove_all, plan.number, addresses))
             return [None] * len(addresses)
         until = None if change.valid is None else self._now() + change.valid
@@ -196,19 +198,21 @@ class Changes:
             return [*map(too_late, addresses)]
         return [None] * len(addresses)
 
-    async def _take_back(self, changes: Sequence[Put | Remove], results: _Results) -> None:
+    async def _take_back(
+        self, changes: Sequence[AddAddress | RemoveAddress], results: _Results
+    ) -> None:
         """Remove what could outlive its time because of an anchor.
 
         One that was told too late keeps others, too; an address without its anchor has no end.
         """
-        undone: dict[Remove, None] = {}
+        undone: dict[RemoveAddress, None] = {}
         for change, error in zip(changes, results, strict=True):
-            if error is None or isinstance(change, Remove) or change.anchor is None:
+            if error is None or isinstance(change, RemoveAddress) or change.anchor is None:
                 continue
             if error.errno == errno.ETIME and change.address in self._table.addresses:
-                undone[Remove(change.address._replace(ip=change.anchor, prefix=32))] = None
+                undone[RemoveAddress(change.address._replace(ip=change.anchor, prefix=32))] = None
             elif change.anchor in self._table.ties.broken:
-                undone[Remove(change.address)] = None
+                undone[RemoveAddress(change.address)] = None
         for change in undone:
             await self._attempt([change])
 
@@ -225,7 +229,7 @@ class Changes:
                 and self._watch.sure
                 and not table.ties.tied_to(number, {anchor})
             ):
-                await self._attempt([Remove(Address(name, anchor, 32))])
+                await self._attempt([RemoveAddress(Address(name, anchor, 32))])
                 table.revision += 1
 
     def _is_gone(self, place: tuple[int, str, int], verdict: RequestResult) -> bool:
@@ -240,9 +244,9 @@ class Changes:
         return self._watch.sure and not self._table.has(*place)
 
 
-def _in_time(change: Put | Remove, now: float) -> Put | Remove:
+def _in_time(change: AddAddress | RemoveAddress, now: float) -> AddAddress | RemoveAddress:
     """A change whose lifetime ends in time; 0: it cannot."""
-    if isinstance(change, Remove) or change.by is None:
+    if isinstance(change, RemoveAddress) or change.by is None:
         return change
     left = max(0, math.floor(change.by - now))
     return change._replace(valid=left if change.valid is None else min(change.valid, left))

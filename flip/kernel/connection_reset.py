@@ -9,8 +9,8 @@ from functools import partial
 
 from flip.kernel.connections import TcpConnection, TcpConnections
 from flip.kernel.exchange import KernelRequests
-from flip.kernel.interface import Address, Put, Remove, Renewal
-from flip.kernel.readers import Turns
+from flip.kernel.interface import AddAddress, Address, RemoveAddress, Renewal
+from flip.kernel.readers import TimeSlicer
 from flip.kernel.rtnetlink import ACK, Request, attribute, new_address, pack
 from flip.kernel.table import Table
 from flip.log import Logger, few
@@ -27,7 +27,7 @@ TIME_LIMIT = 0.6  # seconds; the next owner and the renewal of other addresses w
 _log = Logger()
 
 
-class Farewell:
+class ConnectionResetter:
     """Resets the connections to addresses that are about to be removed.
 
     Who is reset comes back within less time than it takes to remove an address, and would be
@@ -41,14 +41,14 @@ class Farewell:
         table: Table,
         exchange: KernelRequests,
         connections: TcpConnections,
-        pace: Turns | None = None,
+        pace: TimeSlicer | None = None,
     ) -> None:
         self._pace = pace
         self._table = table
         self._exchange = exchange
         self._connections = connections
 
-    async def bid(self, changes: Sequence[Put | Remove]) -> None:
+    async def bid(self, changes: Sequence[AddAddress | RemoveAddress]) -> None:
         """Do it for those of these changes that ask for it.
 
         :raises AddressError: the kernel cannot be asked.
@@ -81,16 +81,16 @@ class Farewell:
             some, requests = requests[: self._exchange.batch], requests[self._exchange.batch :]
             await self._exchange.carry_out(partial(tuple, some))
 
-    def _leaving(self, changes: Sequence[Put | Remove]) -> list[Address]:
+    def _leaving(self, changes: Sequence[AddAddress | RemoveAddress]) -> list[Address]:
         """What is here, and will be nowhere on this host."""
-        removed = {change.address for change in changes if isinstance(change, Remove)}
+        removed = {change.address for change in changes if isinstance(change, RemoveAddress)}
         if not removed:
             return []
-        put = {change.address.ip for change in changes if isinstance(change, Put)}
+        put = {change.address.ip for change in changes if isinstance(change, AddAddress)}
         return [
             change.address
             for change in changes
-            if isinstance(change, Remove)
+            if isinstance(change, RemoveAddress)
             and change.resets
             and change.address in self._table.addresses
             and change.address.ip not in put

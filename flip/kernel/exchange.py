@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.task import deferLater
 
 from flip.errors import AddressError, MalformedMessage
-from flip.kernel.queries import Batch, Listing, Question, Repetition
-from flip.kernel.readers import SLICE, NetlinkReader, Turns
+from flip.kernel.queries import Batch, Listing, NetlinkQuery, UnacknowledgedBatch
+from flip.kernel.readers import SLICE, NetlinkReader, TimeSlicer
 from flip.kernel.rtnetlink import REPEATED, Message, Request, RequestResult, frame, split
 from flip.kernel.sockets import Sock
 from flip.log import Logger
@@ -40,7 +40,11 @@ class KernelRequests:
     """
 
     def __init__(
-        self, reactor: Any, pace: Turns, opened: Callable[[], Sock], doubtful: Callable[[], None]
+        self,
+        reactor: Any,
+        pace: TimeSlicer,
+        opened: Callable[[], Sock],
+        doubtful: Callable[[], None],
     ) -> None:
         self._reactor = reactor
         self._pace = pace
@@ -51,7 +55,7 @@ class KernelRequests:
         self._sequence = 0
         self._closed = True
         self._reader: NetlinkReader | None = None
-        self._task: Question | None = None  # what is under way
+        self._task: NetlinkQuery | None = None  # what is under way
         self._ended: Deferred[None] | None = None  # its end, when that is waited for
 
     def open(self) -> None:
@@ -91,7 +95,7 @@ class KernelRequests:
         :param ask: is called when it is their turn, just before they are sent.
         :raises AddressError: the kernel cannot be asked, or this is closed.
         """
-        task = Repetition()
+        task = UnacknowledgedBatch()
         async with self._lock:
             await self._pace.turn()
             began = self._reactor.seconds()
@@ -137,7 +141,7 @@ class KernelRequests:
         silence = RequestResult(errno.ETIMEDOUT, "the kernel does not answer")
         return [verdicts.get(at, silence) for at in range(len(requests))]
 
-    async def _finish(self, task: Question, data: bytes) -> None:
+    async def _finish(self, task: NetlinkQuery, data: bytes) -> None:
         """Send, and wait until the task is over; or its answers are lost."""
         await self._send(data)
         self._task = task

@@ -2,7 +2,7 @@
 
 ARP is RFC 826 and RFC 5227, neighbour discovery RFC 4861, both over InfiniBand RFC 4391.
 Protocol addresses are 4 bytes for ARP, 16 for neighbour discovery; hardware addresses 6 for
-Ethernet, 20 for InfiniBand, whose own header only the kernel can make: see `Headless`.
+Ethernet, 20 for InfiniBand, whose own header only the kernel can make: see `CookedFrame`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ SOURCE_LINK_LAYER, TARGET_LINK_LAYER = 1, 2  # options
 ROUTER, OVERRIDE = 1 << 31, 1 << 29  # flags of an advertisement
 
 
-class Headless(bytes):
+class CookedFrame(bytes):
     """A frame that still needs its link's header: the destination, the ethertype, the payload."""
 
     @property
@@ -38,7 +38,7 @@ class Headless(bytes):
 def _framed(destination: bytes, mac: bytes, ethertype: int, payload: bytes) -> bytes:
     kind = ethertype.to_bytes(2, "big")
     if len(mac) == SIZES[INFINIBAND]:
-        return Headless(destination + kind + payload)
+        return CookedFrame(destination + kind + payload)
     return destination + mac + kind + payload
 
 

@@ -64,7 +64,7 @@ class Assigned(NamedTuple):
     serving: bool = True
 
 
-class Put(NamedTuple):
+class AddAddress(NamedTuple):
     """Add an address, or give one that is there this lifetime.
 
     IPv6 gets no duplicate address detection; a /128 is never the source of this host's own
@@ -89,7 +89,7 @@ class Put(NamedTuple):
     anchor: str | None = None
 
 
-class Remove(NamedTuple):
+class RemoveAddress(NamedTuple):
     """Remove an address and nothing else; one that is not there is removed already.
 
     :ivar resets: whether TCP connections to it are reset just before, so that who is at their
@@ -101,7 +101,7 @@ class Remove(NamedTuple):
     resets: bool = False
 
 
-class Renewal(Sequence[Put]):
+class Renewal(Sequence[AddAddress]):
     """One lifetime that many addresses get anew together, time and again.
 
     `Kernel.apply` takes it like any other changes; when it is given the same object again, and
@@ -111,7 +111,7 @@ class Renewal(Sequence[Put]):
     :ivar packed: what the kernel's side has made of it, by lifetime.
     """
 
-    def __init__(self, puts: Iterable[Put]) -> None:
+    def __init__(self, puts: Iterable[AddAddress]) -> None:
         self.puts = tuple(puts)
         self.valid, self.by = self.puts[0].valid, self.puts[0].by
         self.packed: dict[int | None, object] = {}
@@ -120,18 +120,18 @@ class Renewal(Sequence[Put]):
         return len(self.puts)
 
     @overload
-    def __getitem__(self, at: int) -> Put: ...
+    def __getitem__(self, at: int) -> AddAddress: ...
     @overload
-    def __getitem__(self, at: slice) -> list[Put]: ...
-    def __getitem__(self, at: int | slice) -> Put | list[Put]:
+    def __getitem__(self, at: slice) -> list[AddAddress]: ...
+    def __getitem__(self, at: int | slice) -> AddAddress | list[AddAddress]:
         if isinstance(at, slice):
             return list(map(self._renewed, self.puts[at]))
         return self._renewed(self.puts[at])
 
-    def _renewed(self, put: Put) -> Put:
+    def _renewed(self, put: AddAddress) -> AddAddress:
         if put.valid == self.valid and put.by == self.by:
             return put
-        return Put(put.address, self.valid, put.label, self.by, put.marked, put.anchor)
+        return AddAddress(put.address, self.valid, put.label, self.by, put.marked, put.anchor)
 
 
 class Link(NamedTuple):
@@ -155,7 +155,7 @@ class Link(NamedTuple):
     port: str | None = None
 
 
-class Notice(Enum):
+class AnnouncementKind(Enum):
     """One kind of packet that tells the neighbours of an address; they differ in what they heed."""
 
     REQUEST = "a gratuitous ARP request, or an unsolicited neighbour advertisement"
@@ -192,7 +192,9 @@ class Kernel(Protocol):
     def stop(self) -> None:
         """End; addresses stay, observers hear nothing more, what is under way fails."""
 
-    def apply(self, changes: Sequence[Put | Remove]) -> Deferred[list[AddressError | None]]:
+    def apply(
+        self, changes: Sequence[AddAddress | RemoveAddress]
+    ) -> Deferred[list[AddressError | None]]:
         """Make changes, in this order and after those of earlier calls, in batches.
 
         Fires with what became of each of them; None: it is so now. It never fails: where nothing
@@ -209,7 +211,7 @@ class Kernel(Protocol):
         """The interfaces by name; a view, do not keep it."""
 
     def announce(
-        self, addresses: Iterable[Address], notice: Notice | None = None
+        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
     ) -> Deferred[None]:
         """Tell all neighbours, once and now, that these addresses are here.
 
@@ -232,7 +234,7 @@ class Kernel(Protocol):
     def supervise_order(self, changed: Callable[[], None]) -> None:
         """Add IPv4 /32 addresses behind the host's own from now on; see `flip.kernel.order`.
 
-        :param changed: must schedule a `Put` of each `misplaced` address.
+        :param changed: must schedule a `AddAddress` of each `misplaced` address.
         """
 
     def misplaced(self) -> Collection[Address]:

@@ -12,29 +12,29 @@ from flip.errors import AddressError
 from flip.kernel import capabilities
 from flip.kernel.announcement import Gateways, announcement
 from flip.kernel.changes import Changes
-from flip.kernel.connection_reset import Farewell
+from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import (
+    AddAddress,
     Address,
     AddressObserver,
+    AnnouncementKind,
     Assigned,
     Link,
-    Notice,
-    Put,
-    Remove,
+    RemoveAddress,
     Renewal,
 )
 from flip.kernel.packets import Packets
 from flip.kernel.plans import misplaced
-from flip.kernel.probe import AdvertisementReader, ArpReader, Asked, question
-from flip.kernel.readers import Reader, Turns
+from flip.kernel.probe import AdvertisementReader, ArpReader, PendingProbes, question
+from flip.kernel.readers import Reader, TimeSlicer
 from flip.kernel.routes import LinuxRouting
 from flip.kernel.routing import Routing
 from flip.kernel.scope import answers_for_host, promotes
 from flip.kernel.sockets import HostSockets, Sockets
 from flip.kernel.table import Table
-from flip.kernel.watch import KernelWatch, Telling
+from flip.kernel.watch import ChangeNotifier, KernelWatch
 
 PROBE_LIMIT = 0.2  # seconds; a neighbour on the same Ethernet answers within a few milliseconds
 PROBED = 6  # bytes of the hardware addresses where neighbours can be asked: Ethernet's
@@ -57,21 +57,21 @@ class LinuxKernel:
         self._reactor = reactor
         self._sockets = sockets or HostSockets()
         self._missing = missing
-        pace = Turns(reactor)
+        pace = TimeSlicer(reactor)
         self._table = Table(reactor.seconds, lambda what: self._telling.touched(what))
-        self._telling = Telling(reactor, pace, self._table.addresses, self._table.links)
+        self._telling = ChangeNotifier(reactor, pace, self._table.addresses, self._table.links)
         self._exchange = KernelRequests(
             reactor, pace, lambda: self._sockets.netlink(0), lambda: self._watch.doubt()
         )
         self._watch = KernelWatch(reactor, pace, self._table, self._exchange, self._sockets.netlink)
         connections = TcpConnections(self._sockets.diagnosis)
-        farewell = Farewell(self._table, self._exchange, connections, pace)
+        farewell = ConnectionResetter(self._table, self._exchange, connections, pace)
         self._changes = Changes(
             reactor.seconds, pace, self._table, self._watch, self._exchange, farewell
         )
         self._packets = Packets(reactor, pace)
         self._gateways = Gateways(reactor.seconds)
-        self._asked = Asked(reactor, self._table.links, probe_limit)
+        self._asked = PendingProbes(reactor, self._table.links, probe_limit)
         self._readers: list[Reader] = []
 
     def start(self) -> Deferred[None]:
@@ -106,7 +106,9 @@ class LinuxKernel:
         self._readers.clear()
         self._packets.close()
 
-    def apply(self, changes: Sequence[Put | Remove]) -> Deferred[list[AddressError | None]]:
+    def apply(
+        self, changes: Sequence[AddAddress | RemoveAddress]
+    ) -> Deferred[list[AddressError | None]]:
         """Make changes, in batches."""
         return self._changes.make(changes if isinstance(changes, Renewal) else tuple(changes))
 
@@ -123,10 +125,10 @@ class LinuxKernel:
         return self._table.links
 
     def announce(
-        self, addresses: Iterable[Address], notice: Notice | None = None
+        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
     ) -> Deferred[None]:
         """Tell all neighbours once."""
-        notices = Notice if notice is None else (notice,)
+        notices = AnnouncementKind if notice is None else (notice,)
         frames = announcement(addresses, self._table.links, notices, self._gateways)
         return Deferred.fromCoroutine(self._packets.send(frames))
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from itertools import count
 from typing import NamedTuple
 
-from flip.kernel.rtnetlink import HOST, SECONDARY, UNIVERSE, AddressNews
+from flip.kernel.rtnetlink import HOST, SECONDARY, UNIVERSE, AddressMessage
 
 
 class _Position(NamedTuple):
@@ -52,7 +52,7 @@ class AddressOrder:
             self._claimed.add(ip)
             virtual.setdefault(ip, position)
 
-    def add(self, news: AddressNews) -> bool:
+    def add(self, news: AddressMessage) -> bool:
         """Record an address that the kernel reports; a known one keeps its position.
 
         Return whether it is a VIP that has appeared with an unexpected scope.

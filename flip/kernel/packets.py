@@ -10,7 +10,7 @@ from twisted.internet.task import deferLater
 
 from flip.errors import AddressError
 from flip.kernel.announcement import Frame
-from flip.kernel.readers import Turns
+from flip.kernel.readers import TimeSlicer
 from flip.kernel.sockets import FrameSockets, Sock
 
 PAUSE = 0.005  # seconds until a full queue is tried again
@@ -22,7 +22,7 @@ GONE = {errno.ENETDOWN, errno.ENODEV, errno.ENXIO, errno.ENETUNREACH}
 class Packets:
     """Sends frames."""
 
-    def __init__(self, reactor: Any, pace: Turns) -> None:
+    def __init__(self, reactor: Any, pace: TimeSlicer) -> None:
         self._reactor = reactor
         self._pace = pace
         self._sockets: FrameSockets | None = None

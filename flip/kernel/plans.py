@@ -7,7 +7,7 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from flip.kernel.capabilities import no_interface, other_prefix, too_late
-from flip.kernel.interface import Address, Put, Remove
+from flip.kernel.interface import AddAddress, Address, RemoveAddress
 from flip.kernel.rtnetlink import (
     UNIVERSE,
     Request,
@@ -33,7 +33,7 @@ class Plan(NamedTuple):
     :ivar scope: of the address that is added, and of its anchor.
     """
 
-    change: Put | Remove
+    change: AddAddress | RemoveAddress
     number: int
     requests: list[Request]
     after: int = 0
@@ -46,13 +46,13 @@ class Plan(NamedTuple):
         return [SUCCESS, *results][-1 - self.after]
 
 
-def planner(table: Table) -> Callable[[Put | Remove], Plan]:
+def planner(table: Table) -> Callable[[AddAddress | RemoveAddress], Plan]:
     """`plan` for the changes of one moment: the settings of an interface are read once."""
     return partial(plan, table=table, answers=cache(answers_for_host), promoting=cache(promotes))
 
 
 def plan(
-    change: Put | Remove,
+    change: AddAddress | RemoveAddress,
     table: Table,
     answers: Callable[[str], bool],
     promoting: Callable[[str], bool] = promotes,
@@ -63,7 +63,7 @@ def plan(
     :raises AddressError: it cannot be, or must not be any more.
     """
     numbers = _numbers(change, table)
-    if isinstance(change, Put):
+    if isinstance(change, AddAddress):
         if not numbers:
             raise no_interface(change.address, table.links)
         return _putting(change, numbers[-1], table, answers, promoting)
@@ -75,7 +75,7 @@ def plan(
 
 
 def misplaced(table: Table) -> Iterator[Address]:
-    """Yield the addresses that a `Put` would move to their place in `flip.kernel.order`."""
+    """Yield the addresses that a `AddAddress` would move to their place in `flip.kernel.order`."""
     order = table.order
     for link in table.links.values():
         if claimed := order.claimed(link.number):
@@ -85,16 +85,16 @@ def misplaced(table: Table) -> Iterator[Address]:
                     yield Address(link.name, ip, 32)
 
 
-def _numbers(change: Put | Remove, table: Table) -> list[int]:
+def _numbers(change: AddAddress | RemoveAddress, table: Table) -> list[int]:
     """The interfaces to make a change on: what has to go may have another one's name by now."""
     link = table.links.get(change.address.interface)
     here = link.number if link is not None else None
-    moved = table.moved.get(change.address) if isinstance(change, Remove) else None
+    moved = table.moved.get(change.address) if isinstance(change, RemoveAddress) else None
     return [number for number in dict.fromkeys((moved, here)) if number is not None]
 
 
 def _putting(
-    change: Put,
+    change: AddAddress,
     number: int,
     table: Table,
     answers: Callable[[str], bool],
@@ -135,7 +135,7 @@ def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | 
 
 
 def _replacing(
-    change: Put, number: int, table: Table, add: Request, anchor: str | None, scope: int
+    change: AddAddress, number: int, table: Table, add: Request, anchor: str | None, scope: int
 ) -> tuple[list[Request], int]:
     """`add` with what makes it take the place of what is there; and how many follow it."""
     address = change.address

@@ -69,7 +69,7 @@ def read_advertisement(message: bytes) -> tuple[bytes, bytes] | None:
     return None  # the answer to a multicast solicitation has it (RFC 4861, 7.2.4)
 
 
-class Asked:
+class PendingProbes:
     """The questions that wait for an answer.
 
     :param links: the interfaces by name.
@@ -146,7 +146,7 @@ class Asked:
 class ArpReader(Reader):
     """Reads what neighbours say in ARP, while a question waits."""
 
-    def __init__(self, reactor: Any, sock: Sock, asked: Asked) -> None:
+    def __init__(self, reactor: Any, sock: Sock, asked: PendingProbes) -> None:
         self._asked = asked
         asked.listen.append(lambda listening: listen_to_arp(sock, listening))
         super().__init__(reactor, sock)
@@ -167,7 +167,7 @@ class AdvertisementReader(Reader):
     """Reads what neighbours say in neighbour discovery, while a question waits."""
 
     def __init__(
-        self, reactor: Any, sock: Sock, asked: Asked, names: Callable[[int], str | None]
+        self, reactor: Any, sock: Sock, asked: PendingProbes, names: Callable[[int], str | None]
     ) -> None:
         self._asked = asked
         self._names = names

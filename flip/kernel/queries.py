@@ -18,7 +18,7 @@ from flip.kernel.rtnetlink import (
 T = TypeVar("T")
 
 
-class Question(Protocol):
+class NetlinkQuery(Protocol):
     """A question whose answer comes in several messages."""
 
     lost: bool
@@ -53,7 +53,7 @@ class Batch:
             del self.awaited[message.sequence]
 
 
-class Repetition:
+class UnacknowledgedBatch:
     """Requests of which the kernel says only what fails.
 
     :ivar refused: whether one has.

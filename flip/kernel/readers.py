@@ -72,7 +72,7 @@ class NetlinkReader(Reader):
         self,
         reactor: Any,
         sock: Sock,
-        pace: Turns,
+        pace: TimeSlicer,
         received: Callable[[memoryview], None],
         lost: Callable[[], None],
     ) -> None:
@@ -109,7 +109,7 @@ class NetlinkReader(Reader):
         return True
 
 
-class Turns:
+class TimeSlicer:
     """Shared by all that the layer does: long work goes on in the next turn of the reactor.
 
     However many callers there are, they take about one `SLICE` of each turn together, so that

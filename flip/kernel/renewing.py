@@ -12,7 +12,7 @@ from flip.kernel.bulk import alike, bulk
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import Address, Renewal
 from flip.kernel.plans import Plan, planner
-from flip.kernel.readers import Turns
+from flip.kernel.readers import TimeSlicer
 from flip.kernel.rtnetlink import DELETE_ADDRESS, repeated
 from flip.kernel.scope import promotes
 from flip.kernel.table import Table
@@ -49,7 +49,7 @@ class _Packed:
         )
 
 
-class Renewing:
+class BulkRenewer:
     """Carries out a `Renewal` where all is as it should be.
 
     :param now: the time in seconds.
@@ -58,7 +58,7 @@ class Renewing:
     def __init__(
         self,
         now: Callable[[], float],
-        pace: Turns,
+        pace: TimeSlicer,
         table: Table,
         watch: KernelWatch,
         exchange: KernelRequests,

@@ -18,7 +18,7 @@ from flip.errors import AddressError
 from flip.kernel.connection_reset import ANY_SCOPE, DESTINATION, ROUTE_HEADER
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import PROTOCOL, Link
-from flip.kernel.readers import NetlinkReader, Turns
+from flip.kernel.readers import NetlinkReader, TimeSlicer
 from flip.kernel.routing import ANYWHERE, Reroute, Route, RoutingState, Rule
 from flip.kernel.rtnetlink import (
     ACK,
@@ -88,7 +88,9 @@ class LinuxRouting:
             raise AddressError(
                 f"It gives no news of routes: {error.strerror}.", error.errno or 0
             ) from error
-        self._reader = NetlinkReader(reactor, sock, Turns(reactor), lambda news: removed(), removed)
+        self._reader = NetlinkReader(
+            reactor, sock, TimeSlicer(reactor), lambda news: removed(), removed
+        )
 
     def read(self, routes: Sequence[Route]) -> Deferred[RoutingState]:
         """Read the state, and test which of these IPv4 routes are contested."""

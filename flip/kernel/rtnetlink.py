@@ -67,7 +67,7 @@ MESSAGE_TEXT = 1  # the attribute of ERROR that says in words what was wrong
 KIND_BITS = 0x3FFF  # of an attribute; the others say that it is nested or big-endian
 
 
-class AddressNews(NamedTuple):
+class AddressMessage(NamedTuple):
     """What the kernel says of one address.
 
     :ivar number: the index of its interface.
@@ -88,7 +88,7 @@ class AddressNews(NamedTuple):
     anchor: str | None = None
 
 
-class LinkNews(NamedTuple):
+class LinkMessage(NamedTuple):
     """What the kernel says of one interface.
 
     :ivar name: None where it says nothing about it.
@@ -190,7 +190,7 @@ def all_addresses(family: int = socket.AF_UNSPEC) -> Request:
     return Request(GET_ADDRESS, DUMP, ADDRESS_HEADER.pack(family, 0, 0, 0, 0))
 
 
-def read_address(payload: memoryview) -> AddressNews | None:
+def read_address(payload: memoryview) -> AddressMessage | None:
     """What a NEW_ADDRESS or DELETE_ADDRESS says; None for a family without IP addresses.
 
     :raises MalformedMessage: it cannot be read.
@@ -216,10 +216,10 @@ def read_address(payload: memoryview) -> AddressNews | None:
     peer = bytes(found.get(PREFIX_ADDRESS, packed))
     tied = prefix == 32 and len(peer) == size == 4 and peer[0] == 127 and peer != packed
     anchor = spelling(family, peer) if tied else None
-    return AddressNews(number, ip, prefix, flags, valid, label, marked, scope, anchor)
+    return AddressMessage(number, ip, prefix, flags, valid, label, marked, scope, anchor)
 
 
-def read_link(payload: memoryview) -> LinkNews | None:
+def read_link(payload: memoryview) -> LinkMessage | None:
     """What a NEW_LINK or DELETE_LINK says; None for news of a bridge's port, say.
 
     :raises MalformedMessage: it cannot be read.
@@ -234,15 +234,15 @@ def read_link(payload: memoryview) -> LinkNews | None:
     promotes = _promotes(found.get(PER_FAMILY))
     master = attributes(found[LINK_INFO]).get(MASTER_KIND) if LINK_INFO in found else None
     port = text(master) if master and text(master) != "vrf" else None  # a VRF leaves it its frames
-    return LinkNews(number, name, mac, flags, hardware, promotes, broadcast, port)
+    return LinkMessage(number, name, mac, flags, hardware, promotes, broadcast, port)
 
 
-def read_new_address(message: Message) -> AddressNews | None:
+def read_new_address(message: Message) -> AddressMessage | None:
     """What an entry of a listing says of an address; None: nothing."""
     return read_address(message.payload) if message.kind == NEW_ADDRESS else None
 
 
-def read_new_link(message: Message) -> LinkNews | None:
+def read_new_link(message: Message) -> LinkMessage | None:
     """What an entry of a listing says of an interface; None: nothing."""
     return read_link(message.payload) if message.kind == NEW_LINK else None
 

@@ -142,7 +142,7 @@ class FrameSockets:
 
         :raises OSError: the interface is gone or down, or the queue is full.
         """
-        if isinstance(frame, frames.Headless):
+        if isinstance(frame, frames.CookedFrame):
             from flip.kernel import cooked_socket
 
             self._headless = self._headless or self._opened()

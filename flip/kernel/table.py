@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import MappingProxyType
 
-from flip.kernel.anchors import UNTIED, Anchors, Ties
+from flip.kernel.anchors import UNTIED, AnchorIndex, Anchors
 from flip.kernel.frames import BROADCAST, SIZES
 from flip.kernel.interface import Address, Assigned, Link
 from flip.kernel.order import AddressOrder
@@ -18,8 +18,8 @@ from flip.kernel.rtnetlink import (
     SECONDARY,
     TENTATIVE,
     UP,
-    AddressNews,
-    LinkNews,
+    AddressMessage,
+    LinkMessage,
 )
 
 Content = dict[tuple[str, int], Assigned]  # of an interface: (ip, prefix): how
@@ -57,7 +57,7 @@ class Table:
         self.order_changed: Callable[[], None] = lambda: None
         self.deaf: set[Address] = set()
         self.moved: dict[Address, int] = {}
-        self.ties = Ties()
+        self.ties = AnchorIndex()
         self.revision = self.losses = 0
         self._places: dict[str, tuple[Address, ...]] = {}  # by IP address; mostly one each
 
@@ -65,7 +65,7 @@ class Table:
         self.revision += 1
         self.order_changed()
 
-    def replace(self, links: Iterable[LinkNews], addresses: Iterable[AddressNews]) -> None:
+    def replace(self, links: Iterable[LinkMessage], addresses: Iterable[AddressMessage]) -> None:
         """Forget everything but this."""
         for address in list(self._addresses):
             self._drop(address)
@@ -79,7 +79,7 @@ class Table:
         for address_news in addresses:
             self.address_there(address_news)
 
-    def link_there(self, news: LinkNews) -> None:
+    def link_there(self, news: LinkMessage) -> None:
         """An interface is there, or has changed, perhaps its name."""
         old_name = self._names.get(news.number)
         name = news.name or old_name
@@ -101,14 +101,14 @@ class Table:
         for (ip, prefix), assigned in content.items():
             self._set(Address(name, ip, prefix), assigned)
 
-    def link_gone(self, news: LinkNews) -> None:
+    def link_gone(self, news: LinkMessage) -> None:
         """An interface is gone, and all that was on it."""
         self._forget(news.number)
         self.order.forget(news.number)
         self._orphans.pop(news.number, None)
         self.moved = {one: number for one, number in self.moved.items() if number != news.number}
 
-    def address_there(self, news: AddressNews) -> None:
+    def address_there(self, news: AddressMessage) -> None:
         """An address is there, or has another lifetime."""
         until = None if news.valid is None else self.now() + news.valid
         flagged = news.flags & (TENTATIVE | DETECTION_FAILED)
@@ -119,7 +119,7 @@ class Table:
         self.put(news.number, news.ip, news.prefix, Assigned(until, label, news.marked, serving))
         self.revision += self.order.add(news)
 
-    def address_gone(self, news: AddressNews) -> None:
+    def address_gone(self, news: AddressMessage) -> None:
         """An address is gone."""
         anchors = self.anchors(news.number, news.ip, news.prefix)
         if others := tuple(anchor for anchor in anchors if anchor != news.anchor):
@@ -130,7 +130,7 @@ class Table:
         else:
             self.remove(news.number, news.ip, news.prefix)
 
-    def _tied(self, news: AddressNews) -> None:
+    def _tied(self, news: AddressMessage) -> None:
         known = self.ties.of(news.number, news.ip) if self.has(news.number, news.ip, 32) else ()
         if news.anchor not in known:
             self.revision += bool(known)
@@ -251,7 +251,7 @@ class Table:
         dropped = {(there.ip, there.prefix): self._drop(there) for there in there}
         return {key: assigned for key, assigned in dropped.items() if assigned}
 
-    def _link(self, name: str, news: LinkNews, old: Link | None) -> Link:
+    def _link(self, name: str, news: LinkMessage, old: Link | None) -> Link:
         mac = news.mac if news.mac is not None else old.mac if old else b""
         silent = news.flags & (LOOPBACK | NO_ARP)
         known = old.broadcast if old else BROADCAST

@@ -15,7 +15,7 @@ from twisted.internet.task import deferLater
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import Address, AddressObserver, Assigned, Link
-from flip.kernel.readers import NetlinkReader, Turns
+from flip.kernel.readers import NetlinkReader, TimeSlicer
 from flip.kernel.rtnetlink import (
     DELETE_ADDRESS,
     DELETE_LINK,
@@ -54,7 +54,7 @@ class KernelWatch:
     def __init__(
         self,
         reactor: Any,
-        pace: Turns,
+        pace: TimeSlicer,
         table: Table,
         exchange: KernelRequests,
         opened: Callable[[int], Sock],
@@ -177,7 +177,7 @@ class KernelWatch:
                 self.change(lambda: heed(link))
 
 
-class Telling:
+class ChangeNotifier:
     """Remembers what was told; in a turn of the reactor of its own it tells the difference.
 
     So an address that went and came back meanwhile is no news, and nobody is told of old news
@@ -187,7 +187,7 @@ class Telling:
     def __init__(
         self,
         reactor: Any,
-        pace: Turns,
+        pace: TimeSlicer,
         addresses: Mapping[Address, Assigned],
         links: Mapping[str, Link],
     ) -> None:

@@ -9,7 +9,7 @@ from typing import Protocol
 from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.health import Health
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Member, Roster
 
 RECHECK = 30.0  # seconds between two tries with a peer that fails, while nothing else asks for one
@@ -26,7 +26,7 @@ class Digests(Protocol):
         """Since when every packet of a peer has shown another state."""
 
 
-class Reconciliation:
+class AntiEntropy:
     """Begins exchanges where gossip alone does not do; each of them is tried with a pause.
 
     :param health: an ill node makes longer pauses.
@@ -42,7 +42,7 @@ class Reconciliation:
         clock: IReactorTime,
         rng: random.Random,
         roster: Roster,
-        contact: Contact,
+        contact: QuorumTracker,
         health: Health,
         digests: Digests,
         interval: float,

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from flip.errors import CannotConfirm
 from flip.log import Logger
 from flip.membership.member import OPERATOR, State
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Change, Roster
 
 REPEATS = 3  # times that the word stands against what others still tell of a dead member
@@ -37,7 +37,7 @@ class Confirmations:
     where this node cannot hear it.
     """
 
-    def __init__(self, roster: Roster, contact: Contact) -> None:
+    def __init__(self, roster: Roster, contact: QuorumTracker) -> None:
         self._roster = roster
         self._contact = contact
         self._words: dict[str, _Word] = {}

@@ -19,10 +19,10 @@ from flip.log import Logger
 from flip.membership.health import Health
 from flip.membership.member import WITNESS
 from flip.membership.probe import TRIES, Probe, Verdict
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change, Roster, State
-from flip.membership.triggered_probes import Pace, Sweep
+from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
 
 HELPERS = 3  # members asked to ping a suspect with every retry
 OTHERS = 3  # members, at most, that a voter must hear to trust its own network
@@ -30,7 +30,7 @@ OTHERS = 3  # members, at most, that a voter must hear to trust its own network
 _log = Logger()
 
 
-class Questions(Protocol):
+class ProbeTransport(Protocol):
     """What the detector asks of the network."""
 
     def ping(self, probe: Probe) -> None:
@@ -58,9 +58,9 @@ class Detector:
         clock: IReactorTime,
         rng: random.Random,
         roster: Roster,
-        contact: Contact,
+        contact: QuorumTracker,
         health: Health,
-        questions: Questions,
+        questions: ProbeTransport,
         *,
         interval: float,
         per_interval: int,
@@ -85,7 +85,7 @@ class Detector:
         self._resting: IDelayedCall | None = None
         self._looked_again: dict[str, float] = {}
         self._again: set[str] = set()  # whose turn came when a probe of it had no try left
-        self._pace = Pace(clock, self._probe)
+        self._pace = ProbeRateLimiter(clock, self._probe)
         self._sweep = Sweep(rng, self._candidates, self._pace.add)
         self._loop = repeating(clock, self._step, "the probe rotation")
         roster.subscribe(self._changed)

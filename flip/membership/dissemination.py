@@ -163,7 +163,7 @@ class Dissemination:
         return fewer, len(encode(fewer))
 
 
-class Push:
+class GossipBatcher:
     """Gathers what is new within one turn of the event loop, and tells it once.
 
     :param gossip: sends the news to one member.

@@ -15,7 +15,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.membership.datagram import GossipProtocol
 from flip.membership.probe import TRIES, Probe
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Roster
 from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq
 
@@ -42,7 +42,7 @@ class _Errand:
 
 
 class Exchange:
-    """Implements `flip.membership.detector.Questions` and answers those of others.
+    """Implements `flip.membership.detector.ProbeTransport` and answers those of others.
 
     :param timeout: seconds after which nobody waits for an answer any more.
     :param keeps_up: whether this node has the time to ask for others.
@@ -58,7 +58,7 @@ class Exchange:
         rng: random.Random,
         protocol: GossipProtocol,
         roster: Roster,
-        contact: Contact,
+        contact: QuorumTracker,
         timeout: float,
         *,
         keeps_up: Callable[[], bool],

@@ -75,7 +75,7 @@ class Health:
             self.score -= 1
 
 
-class Pulse:
+class LagMonitor:
     """A timer that measures its own lateness.
 
     :param period: seconds between two beats.

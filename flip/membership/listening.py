@@ -13,7 +13,7 @@ from flip.errors import CannotListen
 from flip.membership.port import listen_tcp, listen_udp
 
 
-class Listening:
+class NodeSockets:
     """The sockets of one node, while it runs."""
 
     def __init__(self, reactor: Any, gossip: DatagramProtocol, states: Factory) -> None:

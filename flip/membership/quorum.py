@@ -16,7 +16,7 @@ from flip.membership.roster import Roster, State
 Reached = Callable[[float], bool]
 
 
-class Contact:
+class QuorumTracker:
     """This node's own evidence about every other member, and what may follow from it.
 
     :param roster: the members; states come from here, evidence from the caller.

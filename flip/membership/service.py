@@ -16,21 +16,21 @@ from twisted.internet.defer import Deferred, maybeDeferred, succeed
 
 from flip.config import Config
 from flip.log import Logger
-from flip.membership.anti_entropy import Reconciliation
+from flip.membership.anti_entropy import AntiEntropy
 from flip.membership.confirmations import Confirmations
 from flip.membership.datagram import GossipProtocol, news_room
 from flip.membership.detector import Detector
-from flip.membership.dissemination import Dissemination, Push
+from flip.membership.dissemination import Dissemination, GossipBatcher
 from flip.membership.exchange import Exchange
-from flip.membership.health import Health, Pulse
-from flip.membership.listening import Listening
+from flip.membership.health import Health, LagMonitor
+from flip.membership.listening import NodeSockets
 from flip.membership.member import OPERATOR, spoken
 from flip.membership.own_record import OwnRecord
 from flip.membership.probe import Probe
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Change, Claims, Roster
 from flip.membership.sync import Sync
-from flip.membership.triggered_probes import Search
+from flip.membership.triggered_probes import PeerSearch
 from flip.membership.witness import Echo, Witnesses
 from flip.wire.claims import data_digest
 from flip.wire.messages import INCARNATIONS, Record, Status
@@ -76,7 +76,7 @@ class Membership(Service):
         self.roster = Roster(config.id, config.servers, config.quorum, _lists(config))
         self.witness = Witnesses.of(config, reactor, rng, echo, self.judge)
         reached = self.witness.reached if self.witness else None
-        self.contact = Contact(self.roster, config.ping_timeout, reactor.seconds, reached)
+        self.contact = QuorumTracker(self.roster, config.ping_timeout, reactor.seconds, reached)
         self._confirmations = Confirmations(self.roster, self.contact)
         self._seal = seal
         self._guests: tuple[str, ...] = ()
@@ -118,8 +118,8 @@ class Membership(Service):
             learnt=self._learnt,
             dropped=self.protocol.drop,
         )
-        self._listening = Listening(reactor, self.protocol, self.sync)
-        self._reconciliation = Reconciliation(
+        self._listening = NodeSockets(reactor, self.protocol, self.sync)
+        self._reconciliation = AntiEntropy(
             reactor,
             rng,
             self.roster,
@@ -130,9 +130,9 @@ class Membership(Service):
             self._exchange_states,
             failing=lambda: self.sync.errors,
         )
-        self.push = Push(reactor, rng, self.roster, self.protocol.gossip)
-        self._search = Search(reactor, self.detector.ask_somebody)
-        self.pulse = Pulse(reactor, _beat(config), self._late)
+        self.push = GossipBatcher(reactor, rng, self.roster, self.protocol.gossip)
+        self._search = PeerSearch(reactor, self.detector.ask_somebody)
+        self.pulse = LagMonitor(reactor, _beat(config), self._late)
         self.roster.subscribe(self._changed)
         # The journal may have followed a member that was out of order up to the bound.
         birth = min(birth, INCARNATIONS - 1)

@@ -34,8 +34,8 @@ from flip.log import Logger
 from flip.membership.port import mark
 from flip.membership.roster import Roster
 from flip.wire.messages import (
-    CouncilAnswer,
-    CouncilQuestion,
+    ConsensusRequest,
+    ConsensusResponse,
     KeyRevoked,
     SyncMessage,
     SyncRequest,
@@ -99,7 +99,7 @@ class Sync(Factory):
         learnt: Callable[[str], None],
         dropped: Callable[[WireError, Address], None],
     ) -> None:
-        self.answers: Callable[[str, CouncilQuestion], Deferred[CouncilAnswer]] | None = None
+        self.answers: Callable[[str, ConsensusRequest], Deferred[ConsensusResponse]] | None = None
         self.guests: Mapping[str, Address] = {}
         self.errors: dict[str, str] = {}
         self.last: dict[str, float] = {}
@@ -169,15 +169,15 @@ class Sync(Factory):
         self._dropped(TooManyConnections(f"({CONNECTIONS})"), address)
         return stranger is not None
 
-    def ask(self, peer: str, question: CouncilQuestion) -> Deferred[CouncilAnswer]:
+    def ask(self, peer: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
         """Put a question to a member; fails with `SyncFailed`, or when it cannot be reached."""
         return Deferred.fromCoroutine(self._ask(peer, question))
 
-    async def _ask(self, peer: str, question: CouncilQuestion) -> CouncilAnswer:
+    async def _ask(self, peer: str, question: ConsensusRequest) -> ConsensusResponse:
         nonce = self._rng.getrandbits(63)
         asked = replace(question, incarnation=self._incarnation, nonce=nonce)
         answer = await self._converse(peer, asked)
-        if not isinstance(answer, CouncilAnswer) or answer.nonce != nonce:
+        if not isinstance(answer, ConsensusResponse) or answer.nonce != nonce:
             raise SyncFailed(f"({peer} gave the answer to another question)")
         return answer
 
@@ -185,7 +185,7 @@ class Sync(Factory):
         self, said: tuple[str, SyncMessage], protocol: SyncProtocol
     ) -> Deferred[None] | None:
         sender, message = said
-        if isinstance(message, CouncilQuestion) and self.answers is not None:
+        if isinstance(message, ConsensusRequest) and self.answers is not None:
             return self.answers(sender, message).addCallback(self._tell, sender, protocol)
         if sender not in self._roster:
             raise UnknownSender(f"({sender} is no member yet)")
@@ -204,7 +204,7 @@ class Sync(Factory):
         if sender != self._roster.me:
             self._learnt(sender)
 
-    def _tell(self, answer: CouncilAnswer, sender: str, protocol: SyncProtocol) -> None:
+    def _tell(self, answer: ConsensusResponse, sender: str, protocol: SyncProtocol) -> None:
         protocol.send(sender, replace(answer, incarnation=self._incarnation))
         protocol.close()
 

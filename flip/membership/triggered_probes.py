@@ -5,9 +5,9 @@ answer. Probing everybody at each failure never ends (2,000 packets per node and
 nodes, modelled), so five members are probed, and twice as many for as long as one of those
 fails. What a sweep probes never starts another sweep.
 
-`Pace`: no more than a network, its members and this node itself can bear.
+`ProbeRateLimiter`: no more than a network, its members and this node itself can bear.
 
-`Search`: notices soon that the network is whole again. Between the tries of its probes, and from
+`PeerSearch`: notices soon that the network is whole again. Between the tries of its probes, and from
 one round of them to the next, a node that is cut off may be silent for most of an interval. A
 neighbour that waits for the last word on an address (R6) would wait with it.
 """
@@ -85,7 +85,7 @@ class Sweep:
         self._probe(chosen)
 
 
-class Pace:
+class ProbeRateLimiter:
     """A queue of members, oldest first, worked off at `RATE` after a burst of `BURST`.
 
     A node that does not keep up asks less: half as much each time that it is late, and slowly more
@@ -162,7 +162,7 @@ class Pace:
         self._work_off()
 
 
-class Search:
+class PeerSearch:
     """Asks one member after the other for as long as this node is out of touch.
 
     :param ask: sends one question to somebody who has not answered of late.

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.alarms import Alarm, AlarmCode
-from flip.journal.journal import About, Journal
+from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
 
 DELAY = 1.0  # seconds from an event to the evaluation that it triggers
@@ -102,7 +102,7 @@ class AlarmRegistry:
             self._call = self._clock.callLater(DELAY, self.publish)
 
     def _note(self, kind: str, text: str, alarm: Alarm) -> None:
-        about = About(
+        about = EventDetails(
             alarm.system,
             code=alarm.code.value,
             severity=alarm.code.severity.name.lower(),

@@ -30,7 +30,7 @@ class EventLog:
     def __init__(self, journal: Journal, clock: IReactorTime) -> None:
         self._journal = journal
         self._clock = clock
-        self._followers: list[Follower] = []
+        self._followers: list[EventSubscriber] = []
         journal.on_event(self._happened)
 
     @property
@@ -58,7 +58,9 @@ class EventLog:
         """
         return min(max(int(time * 1000) - 1, 0), LARGEST)
 
-    def follow(self, observer: Callable[[Event], None], after: int | None = None) -> Follower:
+    def follow(
+        self, observer: Callable[[Event], None], after: int | None = None
+    ) -> EventSubscriber:
         """Call `observer` with each event, in order, each once, soon after it happened.
 
         It is called by the reactor, never within this call nor in the midst of what happened, and
@@ -67,7 +69,9 @@ class EventLog:
         :param after: begin with what happened after the event with this id; None: from now on.
         :returns: `stop` it when nobody is interested any more.
         """
-        follower = Follower(self, observer, self._clock, self.newest if after is None else after)
+        follower = EventSubscriber(
+            self, observer, self._clock, self.newest if after is None else after
+        )
         self._followers.append(follower)
         follower.wake()
         return follower
@@ -78,7 +82,7 @@ class EventLog:
             follower.catch_up()
             follower.stop()
 
-    def forget(self, follower: Follower) -> None:
+    def forget(self, follower: EventSubscriber) -> None:
         """It has stopped."""
         if follower in self._followers:
             self._followers.remove(follower)
@@ -88,7 +92,7 @@ class EventLog:
             follower.wake()
 
 
-class Follower:
+class EventSubscriber:
     """Somebody who is told of each event; made by `EventLog.follow`.
 
     :ivar last: the id of the last event that it was told of.

@@ -7,7 +7,7 @@ from typing import Any
 
 from flip.alarms import Alarm, AlarmCode
 from flip.exclusive.lease import kept
-from flip.exclusive.lease_permit import Right
+from flip.exclusive.lease_permit import LeasePermit
 from flip.monitoring.parts import NodeParts
 
 
@@ -34,7 +34,7 @@ def claimed(node: NodeParts, system: str) -> dict[str, Any] | None:
     }
 
 
-def _point(right: Right, datum: str, now: float) -> dict[str, Any] | None:
+def _point(right: LeasePermit, datum: str, now: float) -> dict[str, Any] | None:
     claimant = right.claimant
     number, deadline = claimant.number(datum), claimant.deadline(datum)
     if number is None:

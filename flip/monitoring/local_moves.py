@@ -12,11 +12,11 @@ from collections.abc import Sequence
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.journal.journal import About, Journal
+from flip.journal.journal import EventDetails, Journal
 from flip.monitoring.move_messages import TAKEN, UNSERVED
-from flip.monitoring.moves import GATHER, Moves
+from flip.monitoring.moves import GATHER, MoveTracker
 from flip.reconciler.local_ownership import Resource
-from flip.reconciler.reconciler import Keeper
+from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase
 
 DELAY = GATHER + 0.5  # seconds in which an ordinary move is reported, here and on the other node
@@ -26,7 +26,12 @@ class LocalMoves:
     """Makes the last event about each of this node's resources match its state."""
 
     def __init__(
-        self, node: str, clock: IReactorTime, journal: Journal, keeper: Keeper, moves: Moves
+        self,
+        node: str,
+        clock: IReactorTime,
+        journal: Journal,
+        keeper: Reconciler,
+        moves: MoveTracker,
     ) -> None:
         self._node = node
         self._clock = clock
@@ -61,7 +66,7 @@ class LocalMoves:
         if self._timer is None and not self._stopped:
             self._timer = self._clock.callLater(DELAY, self._expire)
 
-    def _moved(self, kind: str, about: About) -> None:
+    def _moved(self, kind: str, about: EventDetails) -> None:
         if (
             kind == UNSERVED
             or about.system is None

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from flip.config import Config
-from flip.journal.journal import About, Journal
+from flip.journal.journal import EventDetails, Journal
 from flip.journal.store import NOTHING
 from flip.log import Logger
 from flip.membership.member import OPERATOR, spoken
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
-from flip.wire.eligibility import Standing, standing
+from flip.wire.eligibility import EligibilityState, standing
 from flip.wire.messages import Record, Status
 
 VOTES_TOLD = 8  # of one member, each in a line; of more only when their number has doubled
@@ -17,7 +17,7 @@ VOTES_TOLD = 8  # of one member, each in a line; of more only when their number 
 _log = Logger()
 
 
-class Chronicle:
+class MembershipLogger:
     """Turns changes of membership into log lines and journal events."""
 
     def __init__(self, config: Config, membership: Membership, journal: Journal) -> None:
@@ -35,19 +35,19 @@ class Chronicle:
         """Go by another configuration."""
         self._config = config
 
-    def warn(self, kind: str, text: str, about: About = NOTHING) -> None:
+    def warn(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         """Something that an operator will ask about."""
         _log.warn("{text}", text=text)
         self._journal.note_event(kind, text, about)
 
-    def note(self, kind: str, text: str, about: About = NOTHING) -> None:
+    def note(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         """Something that needs nobody."""
         _log.info("{text}", text=text)
         self._journal.note_event(kind, text, about)
 
     def _say(self, member: str, kind: str, text: str) -> None:
         """What has become of a member."""
-        self.note(kind, text, About(source=member))
+        self.note(kind, text, EventDetails(source=member))
 
     def _changed(self, change: Change) -> None:
         mine = change.member == self._config.id
@@ -83,7 +83,7 @@ class Chronicle:
     def _report_confirmation(self, member: str) -> None:
         text = f"an operator confirmed that {member} is off: it counts as down until it returns"
         _log.critical("{text}", text=text)
-        self._journal.note_event("confirmed-down", text, About(source=member))
+        self._journal.note_event("confirmed-down", text, EventDetails(source=member))
 
     def _report_life(self, change: Change) -> None:
         before, after = change.record_before, change.record
@@ -109,11 +109,11 @@ class Chronicle:
         for system in sorted({*before.ineligible, *after.ineligible}):
             was, word = standing(before, system), standing(after, system)
             # That a check has ended well for the first time is how it should be.
-            known = was is not Standing.UNKNOWN or word is not Standing.FIT
-            if was is not word and word is not Standing.UNKNOWN and known:
+            known = was is not EligibilityState.UNKNOWN or word is not EligibilityState.FIT
+            if was is not word and word is not EligibilityState.UNKNOWN and known:
                 now, then = word.name.lower(), was.name.lower()
                 text = f"{system}: {after.member} is {now} (before: {then})"
-                self.note("standing", text, About(system, source=after.member))
+                self.note("standing", text, EventDetails(system, source=after.member))
 
     def _touch_changed(self) -> None:
         membership, contact = self._membership, self._membership.contact

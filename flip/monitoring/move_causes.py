@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from flip.membership.member import OPERATOR, spoken
 from flip.membership.roster import Change, State
-from flip.wire.eligibility import Ailment, Standing, ailment, standing
+from flip.wire.eligibility import EligibilityState, UnhealthyReason, ailment, standing
 from flip.wire.messages import Record, Status
 
 RECENT = 30.0  # seconds in which what changed a division may move data
@@ -35,18 +35,18 @@ ISOLATED = Cause("isolated", "it reaches no quorum")
 REANNOUNCED = Cause("reannounced", "another node may have held it in the meantime")
 CONFIGURATION = Cause("configuration", "the configuration was changed")
 WORDS = {
-    Standing.RETURNED: Cause("returned", "{} was away, and waits until it is let in"),
-    Standing.DRAINED: Cause("drained", "{} is drained"),
-    Standing.FAILING: Cause("failing", "{} could not hold what it was given"),
-    Standing.UNFIT: Cause("unfit", "{} is unfit"),
+    EligibilityState.RETURNED: Cause("returned", "{} was away, and waits until it is let in"),
+    EligibilityState.DRAINED: Cause("drained", "{} is drained"),
+    EligibilityState.FAILING: Cause("failing", "{} could not hold what it was given"),
+    EligibilityState.UNFIT: Cause("unfit", "{} is unfit"),
 }
 AILMENTS = {
-    Ailment.CHECK: Cause("check", "the health check fails on {}"),
-    Ailment.LINK: Cause("link", "a link is down on {}"),
+    UnhealthyReason.CHECK: Cause("check", "the health check fails on {}"),
+    UnhealthyReason.LINK: Cause("link", "a link is down on {}"),
 }
 
 
-class Causes:
+class MoveCauses:
     """What may be the cause of a move.
 
     :param me: this node.
@@ -84,7 +84,7 @@ class Causes:
         if before is not None and (before.ineligible or after.ineligible):
             for system in {*before.ineligible, *after.ineligible}:
                 word, was = standing(after, system), standing(before, system)
-                if word is Standing.FIT is not was:
+                if word is EligibilityState.FIT is not was:
                     self.changed(self._recovery(change.member, was), system)
                 elif word is not was and word in WORDS:
                     self.changed(self._unfitness(after, system, word), system)
@@ -120,15 +120,15 @@ class Causes:
         """Why somebody takes what nobody had."""
         return CONFIGURATION if self.of_plan("") is CONFIGURATION else NOBODY_HAD_IT
 
-    def _unfitness(self, record: Record, system: str, word: Standing) -> Cause:
+    def _unfitness(self, record: Record, system: str, word: EligibilityState) -> Cause:
         member, cause = record.member, WORDS[word]
-        if word is Standing.UNFIT:
+        if word is EligibilityState.UNFIT:
             cause = AILMENTS.get(ailment(record, system), cause)
         why = self._own(system) if member == self._me else None
         return cause._replace(text=f"{member}: {why}" if why else cause.text.format(member))
 
-    def _recovery(self, member: str, was: Standing) -> Cause:
-        if was is Standing.DRAINED:
+    def _recovery(self, member: str, was: EligibilityState) -> Cause:
+        if was is EligibilityState.DRAINED:
             return Cause("undrained", f"{member} is drained no more")
         return Cause("fit", f"{member} is fit again")
 

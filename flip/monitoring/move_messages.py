@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flip.journal.journal import About, Event
+from flip.journal.journal import Event, EventDetails
 from flip.log import few
 from flip.monitoring.move_causes import REANNOUNCED
 
@@ -16,12 +16,12 @@ def is_takeover(event: Event) -> bool:
     return event.kind == TAKEN and event.about.reason != REANNOUNCED.reason
 
 
-def message(kind: str, about: About, cause: str) -> str:
+def message(kind: str, about: EventDetails, cause: str) -> str:
     """Describe a move event."""
     return f"{about.system}: {_TEXTS[kind](about)}: {cause}"
 
 
-def _taken(about: About) -> str:
+def _taken(about: EventDetails) -> str:
     what, gap = _named(about), ""
     if about.unserved is not None and about.unserved >= SHORTEST:
         gap = f" after up to {about.unserved:.1f} s without an owner"
@@ -32,16 +32,16 @@ def _taken(about: About) -> str:
     return f"{what} moved from {about.source} to {about.target}{gap}"
 
 
-def _released(about: About) -> str:
+def _released(about: EventDetails) -> str:
     rest = f", which {about.target} keeps" if about.target is not None else ""
     return f"{about.source} let go of {_named(about)}{rest}"
 
 
-def _unserved(about: About) -> str:
+def _unserved(about: EventDetails) -> str:
     return f"nobody has {_named(about)} for {about.unserved:.0f} s now, last {about.source}"
 
 
-def _named(about: About) -> str:
+def _named(about: EventDetails) -> str:
     names = few(about.data, NAMED)
     return names if len(about.data) <= NAMED else f"{len(about.data)} data points ({names})"
 

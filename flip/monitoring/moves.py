@@ -17,11 +17,11 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import Config
 from flip.config.declarations import ONE_OWNER
-from flip.journal.journal import About, Journal
+from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
-from flip.monitoring.move_causes import DIVIDED, ISOLATED, REANNOUNCED, Cause, Causes
+from flip.monitoring.move_causes import DIVIDED, ISOLATED, REANNOUNCED, Cause, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.wire.claims import Phase, differing
 
@@ -64,7 +64,7 @@ class _Move:
     unserved: float | None = None
 
 
-class Moves:
+class MoveTracker:
     """Follows who has what.
 
     :param holders: who else claims a data point, whatever became of them.
@@ -81,7 +81,7 @@ class Moves:
         holders: Holders,
         own: Callable[[str], str | None],
     ) -> None:
-        self.observers: list[Callable[[str, About], None]] = []
+        self.observers: list[Callable[[str, EventDetails], None]] = []
         self._me = config.id
         self._former = config  # has the members of data points that were removed
         self._config = config
@@ -89,7 +89,7 @@ class Moves:
         self._membership = membership
         self._journal = journal
         self._holders = holders
-        self._causes = Causes(config.id, clock.seconds, own)
+        self._causes = MoveCauses(config.id, clock.seconds, own)
         self._unclear: dict[str, Claims] = {}  # what members had that may have anything now
         self._doubted: dict[str, float] = {}  # since when, by member
         # By system and data point. A thousand data points that go as one have one loss.
@@ -133,13 +133,13 @@ class Moves:
         causes = [loss.cause if loss else None for loss in losses]
         for cause, part in _parts(list(members), causes):
             data = tuple(dict.fromkeys(members[one] for one in part))
-            about = About(system, data, self._me, members=tuple(part))
+            about = EventDetails(system, data, self._me, members=tuple(part))
             self._record(RELEASED, about, cause or self._causes.of_plan(system))
 
     def report_kept(self, system: str, members: Mapping[str, str]) -> None:
         """Report that this node announced resources again."""
         data = tuple(dict.fromkeys(members.values()))
-        about = About(system, data, self._me, self._me, members=tuple(members))
+        about = EventDetails(system, data, self._me, self._me, members=tuple(members))
         self._record(TAKEN, about, REANNOUNCED)
 
     def _heed(self, change: Change) -> None:
@@ -371,7 +371,9 @@ class Moves:
         moves, self._moves = self._moves, {}
         for (kind, system, source, target, cause), move in moves.items():
             data, members = tuple(move.data), self._members(system, move.data)
-            about = About(system, data, source, target, unserved=move.unserved, members=members)
+            about = EventDetails(
+                system, data, source, target, unserved=move.unserved, members=members
+            )
             self._record(kind, about, cause)
 
     def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
@@ -383,7 +385,7 @@ class Moves:
             members += point.members if point is not None else (datum,)
         return tuple(members)
 
-    def _record(self, kind: str, about: About, cause: Cause) -> None:
+    def _record(self, kind: str, about: EventDetails, cause: Cause) -> None:
         members = () if about.members == about.data else about.members
         about = structs.replace(about, reason=cause.reason, members=members)
         text = message(kind, about, cause.text)

@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.errors import HookFailed
 from flip.journal.journal import Event
 from flip.log import Logger
-from flip.monitoring.events import EventLog, Follower, plain
+from flip.monitoring.events import EventLog, EventSubscriber, plain
 from flip.programs.call import EventCall, Hook, HookResult
 from flip.programs.resources import as_variables, describe
 
@@ -32,7 +32,7 @@ LAST_WORDS = 3.0  # seconds for what is left to be told when the node has ended
 _log = Logger()
 
 
-class Teller(Protocol):
+class EventRunner(Protocol):
     """What runs the programs."""
 
     def tell(self, call: EventCall) -> Deferred[HookResult]: ...
@@ -68,7 +68,7 @@ class Notifier(Service):
     def __init__(
         self,
         clock: IReactorTime,
-        teller: Teller,
+        teller: EventRunner,
         node: str,
         programs: Mapping[str, Hook],
         events: Callable[[], EventLog],
@@ -83,7 +83,7 @@ class Notifier(Service):
         self._node = node
         self._programs = programs
         self._events = events
-        self._follower: Follower | None = None
+        self._follower: EventSubscriber | None = None
         self._listeners: dict[tuple[str, ...], _Listener] = {}
         self._call: IDelayedCall | None = None
         self._all_told: Deferred[None] | None = None

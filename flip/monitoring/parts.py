@@ -6,21 +6,21 @@ from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.service import Addresses
+from flip.addresses.service import AddressService
 from flip.checks.health import HealthChecks
 from flip.config import Config
-from flip.consensus.service import Agreement
-from flip.exclusive.hold_down import Silence
-from flip.exclusive.lease_client import Asking
-from flip.exclusive.lease_server import Granting
+from flip.consensus.service import ConsensusService
+from flip.exclusive.hold_down import VoterHoldDown
+from flip.exclusive.lease_client import LeaseClient
+from flip.exclusive.lease_server import LeaseServer
 from flip.guard.interface import Guard
 from flip.journal.journal import Journal
 from flip.membership.service import Membership
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
-from flip.monitoring.membership_log import Chronicle
-from flip.monitoring.moves import Moves
-from flip.reconciler.reconciler import Keeper
+from flip.monitoring.membership_log import MembershipLogger
+from flip.monitoring.moves import MoveTracker
+from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.state_hooks import StateHooks
 
 
@@ -42,16 +42,16 @@ class NodeParts:
     started: float
     journal: Journal
     membership: Membership
-    keeper: Keeper
+    keeper: Reconciler
     state_hooks: StateHooks
-    chronicle: Chronicle
+    chronicle: MembershipLogger
     alarms: AlarmRegistry
     events: EventLog
-    moves: Moves
-    grants: Asking
-    granting: Granting
-    silence: Silence
+    moves: MoveTracker
+    grants: LeaseClient
+    granting: LeaseServer
+    silence: VoterHoldDown
     guard: Guard | None
-    addresses: Addresses | None
+    addresses: AddressService | None
     health: HealthChecks
-    agreement: Agreement | None
+    agreement: ConsensusService | None

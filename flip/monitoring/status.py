@@ -14,9 +14,9 @@ from flip.monitoring import address_status, lease_status
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import troubles
 from flip.reconciler.resource_table import Holding
-from flip.reconciler.system import SystemKeeper
+from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing, standing
+from flip.wire.eligibility import EligibilityState, standing
 from flip.wire.messages import Record, Status
 
 EVENTS = 20
@@ -33,7 +33,7 @@ def status(node: NodeParts) -> dict[str, Any]:
     - `quorum`: how many votes make a member down; `needed`: how many members, itself included,
       this node has to reach to be in touch.
     - `health`: 0 is well, more stretches the deadlines of its probes.
-    - `guard`: see `flip.guard.interface.Condition`; None where there is none.
+    - `guard`: see `flip.guard.interface.GuardHealth`; None where there is none.
     - `troubles`: what is not well, judged by all the rest; see `flip.monitoring.problems.Trouble`.
     - `active_alarms`: see `flip.alarms.Alarm`; `alarms`: the same as text.
     - `traffic`: counters of datagrams.
@@ -208,7 +208,7 @@ def _held(phases: Mapping[str, Phase]) -> list[str]:
     return [datum for datum, phase in phases.items() if phase in (Phase.HELD, Phase.RELEASING)]
 
 
-def _system(node: NodeParts, keeper: SystemKeeper) -> dict[str, Any]:
+def _system(node: NodeParts, keeper: SystemReconciler) -> dict[str, Any]:
     """What this node should hold of a system, what it holds, and by data point why they differ.
 
     `groups` are the members of the data points that are more than a text; `ineligible` says why
@@ -256,7 +256,7 @@ def _check(node: NodeParts, system: str) -> dict[str, Any] | None:
     }
 
 
-def why_waiting(node: NodeParts, keeper: SystemKeeper, datum: str) -> str | None:
+def why_waiting(node: NodeParts, keeper: SystemReconciler, datum: str) -> str | None:
     """Why this node does not (yet) do what the plan says about a data point."""
     name = keeper.system.name
     holding = keeper.holdings.get(datum, Holding())
@@ -271,7 +271,7 @@ def why_waiting(node: NodeParts, keeper: SystemKeeper, datum: str) -> str | None
         return "a failed hook is tried again soon"
     if not node.keeper.readiness.open:
         return "this node is not in touch, or not settled yet: it takes and releases nothing"
-    if node.keeper.fitness.standing(name) is Standing.UNKNOWN:
+    if node.keeper.fitness.standing(name) is EligibilityState.UNKNOWN:
         return "its health check has not ended yet: nothing is taken or released"
     if not node.keeper.cluster_view.planning():
         return "this node takes nothing over until all members run the same configuration"

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from flip.config import Config, System
-from flip.config.locations import JsonPath, Misfit
+from flip.config.locations import JsonPath, ValidationIssue
 from flip.errors import ConfigError, HookNotFound
 from flip.programs.call import Hook
 
@@ -73,7 +73,9 @@ def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
                     hook, base=config.path.parent, hook_dir=config.hook_dir, path=path
                 )
             except HookNotFound as error:
-                problems.append(Misfit(("cluster", "system", name, *setting), str(error)).problem)
+                problems.append(
+                    ValidationIssue(("cluster", "system", name, *setting), str(error)).problem
+                )
         problems += [fault.problem for fault in _without_tls(system)]
     problems += [fault.problem for fault in _notified(config, path)[1]]
     if problems:
@@ -89,7 +91,7 @@ def find_notified(config: Config, path: str) -> dict[str, Hook]:
     return _notified(config, path)[0]
 
 
-def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Misfit]]:
+def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[ValidationIssue]]:
     wanted: list[tuple[str, JsonPath, str | None]] = [("", ("notify",), config.notify)]
     for name in config.me.systems:
         wanted.append((name, ("cluster", "system", name, "notify"), config.systems[name].notify))
@@ -101,18 +103,18 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Misfit]]
                     program, base=config.path.parent, hook_dir=config.hook_dir, path=path
                 )
             except HookNotFound as error:
-                faults.append(Misfit(place, str(error)))
+                faults.append(ValidationIssue(place, str(error)))
     return found, faults
 
 
-def _without_tls(system: System) -> Iterator[Misfit]:
+def _without_tls(system: System) -> Iterator[ValidationIssue]:
     """A check by https needs a library that all others do without."""
     check = system.check
     if check is None or check.kind != "http" or not check.target.lower().startswith("https:"):
         return
     if importlib.util.find_spec("OpenSSL") is None:
         message = "https needs pyOpenSSL, which is not installed: pip install pyOpenSSL"
-        yield Misfit(("cluster", "system", system.name, "check", "http"), message)
+        yield ValidationIssue(("cluster", "system", system.name, "check", "http"), message)
 
 
 def _wanted(system: System) -> Iterator[tuple[str, tuple[str, ...], str]]:

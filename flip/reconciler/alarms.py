@@ -12,15 +12,15 @@ from collections.abc import Mapping
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import Config
-from flip.journal.journal import About, Journal
+from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
-from flip.reconciler.cluster_view import Candidates, ClusterView, Way
-from flip.reconciler.system import SystemKeeper
+from flip.reconciler.cluster_view import Candidates, ClusterView, PlacementMode
+from flip.reconciler.system import SystemReconciler
 
 DONE = {
-    Way.STAY: "everything stays where it is",
-    Way.DIVIDE: "all of them try",
-    Way.RELEASE: "everything is released",
+    PlacementMode.STAY: "everything stays where it is",
+    PlacementMode.DIVIDE: "all of them try",
+    PlacementMode.RELEASE: "everything is released",
 }
 
 ROLLOUT = 10.0  # seconds that a revision may take until all go by it
@@ -28,7 +28,7 @@ ROLLOUT = 10.0  # seconds that a revision may take until all go by it
 _log = Logger()
 
 
-class Difference:
+class ConfigMismatchAlarm:
     """Compares the present members' configurations with this node's.
 
     :ivar alarm: what an operator has to know, empty while all run the same.
@@ -98,7 +98,7 @@ class Difference:
         )
 
 
-class Distress:
+class NoHealthyNodeAlarm:
     """Looks for systems of this node that nobody can serve as it should be.
 
     :param systems: this node's, by name.
@@ -106,7 +106,7 @@ class Distress:
     """
 
     def __init__(
-        self, systems: Mapping[str, SystemKeeper], cluster_view: ClusterView, journal: Journal
+        self, systems: Mapping[str, SystemReconciler], cluster_view: ClusterView, journal: Journal
     ) -> None:
         self.alarms: dict[str, str] = {}
         self._systems = systems
@@ -124,12 +124,12 @@ class Distress:
             if alarm:
                 self.alarms[name] = alarm
                 _log.critical("{alarm}", alarm=alarm)
-                self._journal.note_event("nobody-fit", alarm, About(name))
+                self._journal.note_event("nobody-fit", alarm, EventDetails(name))
             else:
                 del self.alarms[name]
                 text = f"{name}: a server is fit again"
                 _log.info("{text}", text=text)
-                self._journal.note_event("fit", text, About(name))
+                self._journal.note_event("fit", text, EventDetails(name))
 
     def _describe(self, name: str, candidates: Candidates) -> str:
         if not candidates.nobody_fit:

@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 from flip.durations import Durations
 from flip.errors import HookFailed
 from flip.exclusive.permit import Permit
-from flip.journal.journal import About, Journal
+from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.programs.call import HookCall, HookResult
 from flip.programs.hooks import is_own
@@ -21,7 +21,7 @@ from flip.programs.runner import Provider, Runner
 from flip.reconciler.hook_log import HookLog
 from flip.reconciler.hook_queue import HookQueue
 from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.resource_table import Book, Holding
+from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 
 VAIN = 5  # failures of `down`, in 7.5 s, after which nothing can be here that never was
@@ -48,7 +48,7 @@ def _failed(failure: Failure) -> HookFailed:
     return HookFailed(failure.getErrorMessage())
 
 
-class End(enum.Enum):
+class AttemptResult(enum.Enum):
     """What came of a hook."""
 
     HELD = "held"
@@ -67,7 +67,7 @@ class Attempts:
 
     def __init__(
         self,
-        book: Book,
+        book: ResourceTable,
         clock: IReactorTime,
         runner: Runner,
         permit: Permit,
@@ -97,7 +97,7 @@ class Attempts:
         """Whether the system's present hooks can be run `together`."""
         return self._provider is not None and self._book.hooks["down"].provided
 
-    async def together(self, jobs: Sequence[Job]) -> list[End]:
+    async def together(self, jobs: Sequence[Job]) -> list[AttemptResult]:
         """`alive` and `down` for many, of which none is outdated or has failed before."""
         assert self._provider is not None
         began, calls = self._clock.seconds(), []
@@ -117,7 +117,7 @@ class Attempts:
                 ends.append(self._after_down(holding, error))
         return ends
 
-    async def alive(self, datum: str, holding: Holding) -> End:
+    async def alive(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `alive`."""
         untouched = holding.started, holding.begun
         error = await self._run(self._begin(datum, holding), holding)
@@ -136,11 +136,11 @@ class Attempts:
 
     def _after_alive(
         self, datum: str, holding: Holding, error: HookFailed | None, untouched: tuple[bool, bool]
-    ) -> End:
+    ) -> AttemptResult:
         if error is None:
-            return End.HELD
+            return AttemptResult.HELD
         if self._stopped:
-            return End.UNDECIDED
+            return AttemptResult.UNDECIDED
         if error.killed:
             holding.fresh = False  # it may have come as far as that
         elif error.clean and holding.phase is Phase.TAKING:
@@ -150,28 +150,28 @@ class Attempts:
         # What lapsed was killed, and this node may be as good as any other.
         if tried_enough and not self._permit.lapsed(datum):
             self._quarantine.gave_up(datum, f"alive: {error.details}")
-        return End.FAILED
+        return AttemptResult.FAILED
 
-    async def down(self, datum: str, holding: Holding) -> End:
+    async def down(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `down`."""
         call = self._book.down(datum, holding)
         error = await self._run(call, holding)
         end = self._after_down(holding, error)
-        never_live = end is End.FAILED and holding.phase is not None and holding.fresh
+        never_live = end is AttemptResult.FAILED and holding.phase is not None and holding.fresh
         # One of flip's own fails only for what is there.
         if never_live and error is not None and self._is_vain(error) and not is_own(call.hook):
             return await self._doubt(datum, holding)
         return end
 
-    def _after_down(self, holding: Holding, error: HookFailed | None) -> End:
+    def _after_down(self, holding: Holding, error: HookFailed | None) -> AttemptResult:
         if error is None:
-            return End.GONE
+            return AttemptResult.GONE
         if self._stopped:
-            return End.UNDECIDED
+            return AttemptResult.UNDECIDED
         if holding.phase is None:
             cleans = holding.cleaning and holding.failures < CLEANING_ATTEMPTS
-            return End.FAILED if cleans else End.GONE
-        return End.FAILED
+            return AttemptResult.FAILED if cleans else AttemptResult.GONE
+        return AttemptResult.FAILED
 
     async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
         """Run a hook; returns why it failed."""
@@ -196,7 +196,7 @@ class Attempts:
         listed = self.hook_log.failed(call.event, call.datum, holding.failures, ended.details, due)
         if listed and holding.failures == 1:  # the next attempts say nothing new
             text = f"{call.system}: {call.event} {call.datum} failed: {ended.details}"
-            about = About(call.system, (call.datum,), reason=call.event)
+            about = EventDetails(call.system, (call.datum,), reason=call.event)
             self._journal.note_event("failed", text, about)
         return ended
 
@@ -207,7 +207,7 @@ class Attempts:
         """
         return not error.killed and not self._book.system.exclusive
 
-    async def _doubt(self, datum: str, holding: Holding) -> End:
+    async def _doubt(self, datum: str, holding: Holding) -> AttemptResult:
         """Do not keep others from what neither `alive` nor `down` can do anything about here.
 
         Where a hook can look its word counts, else that of many failures.
@@ -217,17 +217,17 @@ class Attempts:
             ended = await attempt(self._runner, self._book.look(datum))
             holding.running = None
             if self._stopped:
-                return End.UNDECIDED
+                return AttemptResult.UNDECIDED
             holding.fresh = isinstance(ended, HookFailed)
             vain = isinstance(ended, HookFailed) and self._is_vain(ended)
         else:
             vain = holding.failures >= VAIN
         if not vain:
-            return End.FAILED
+            return AttemptResult.FAILED
         text = (
             f"{self._book.system.name}: {datum} was never live here, so others may take it although"
             f" its down hook fails ({holding.error})"
         )
         _log.warn("{text}", text=text)
-        self._journal.note_event("never-live", text, About(self._book.system.name, (datum,)))
-        return End.GONE
+        self._journal.note_event("never-live", text, EventDetails(self._book.system.name, (datum,)))
+        return AttemptResult.GONE

@@ -6,19 +6,19 @@ from collections.abc import Collection
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.reconciler.hook_queue import NextTurn
+from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.claims import Claims, Phase, differing
 
 PAUSE = 0.05  # seconds
 
 
-class Bulletin:
+class ClaimBatcher:
     """Gathers the news that nobody waits for: that what was being taken is held by now.
 
     To tell it costs each node as much as a short hook does.
     """
 
-    def __init__(self, clock: IReactorTime, turn: NextTurn) -> None:
+    def __init__(self, clock: IReactorTime, turn: PassScheduler) -> None:
         self._clock = clock
         self._turn = turn
         self._pause: IDelayedCall | None = None

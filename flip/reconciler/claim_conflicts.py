@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from twisted.internet.interfaces import IReactorTime
 
 from flip.reconciler.cluster_view import ClusterView, Point
-from flip.reconciler.placement import Division
+from flip.reconciler.placement import SystemPlacement
 
 MANY = 8  # servers, of which all are asked; of more only those that a plan has named of late
 PLANS = 4  # that are remembered
@@ -24,7 +24,7 @@ PLANS = 4  # that are remembered
 Question = list[tuple[Point, set[str]]]  # claims, and who has still to say something to each
 
 
-class Hearing:
+class ClaimConflictCheck:
     """Who has still to say something to the claims of this node.
 
     :param lately: seconds after which everybody has heard of a change, and acted on it.
@@ -50,7 +50,7 @@ class Hearing:
         self._lately = lately
         self._switched = self._clock.seconds()
 
-    def look(self, system: str, division: Division) -> None:
+    def look(self, system: str, division: SystemPlacement) -> None:
         """See whether other servers than before can be given data."""
         servers, before = division.candidates.servers, self._servers.get(system)
         if servers != before:

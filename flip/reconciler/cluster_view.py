@@ -15,7 +15,7 @@ from flip.config import Config
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Claims, Roster
 from flip.wire.claims import Phase, differing
-from flip.wire.eligibility import Standing, standing
+from flip.wire.eligibility import EligibilityState, standing
 from flip.wire.messages import Record, Status
 
 Point = tuple[str, str]  # system, datum
@@ -29,7 +29,7 @@ def rank(record: Record) -> tuple[int, bytes]:
     return record.config_version, record.config_digest
 
 
-class Rivals(NamedTuple):
+class RivalClaims(NamedTuple):
     """What the claims of other members mean for a data point; see `decision.Situation`."""
 
     contested: bool
@@ -41,8 +41,8 @@ class Rivals(NamedTuple):
     vacant: bool
 
 
-NO_RIVALS = Rivals(False, False, False, False, outranking=True, first=True, vacant=True)
-HINDERED = Rivals(True, True, False, False, outranking=False, first=True, vacant=False)
+NO_RIVALS = RivalClaims(False, False, False, False, outranking=True, first=True, vacant=True)
+HINDERED = RivalClaims(True, True, False, False, outranking=False, first=True, vacant=False)
 
 
 class ClusterView:
@@ -79,7 +79,7 @@ class ClusterView:
             for member in rest
         }
         self._grouped = {name for name, _ in self._group}
-        self._standings: dict[str, Mapping[str, Standing]] = {}  # until one of them changes
+        self._standings: dict[str, Mapping[str, EligibilityState]] = {}  # until one of them changes
         self._candidates: dict[str, Candidates] = {}  # of the same standings
         self._followers: dict[str, frozenset[str]] = {}  # until a member's configuration changes
         self._wildcards: dict[str, dict[str, Phase | None]] = {}  # until any member changes
@@ -172,7 +172,7 @@ class ClusterView:
                     del self._claimants[point]
         return [self._group.get(point, point) for point in touched]
 
-    def standings(self, system: str) -> Mapping[str, Standing]:
+    def standings(self, system: str) -> Mapping[str, EligibilityState]:
         """What the system's servers that are here to stay say of themselves."""
         found = self._standings.get(system)
         if found is None:
@@ -194,7 +194,7 @@ class ClusterView:
     def alone(self, system: str) -> bool:
         """Whether no other member could take this system's data."""
         return not any(
-            word < Standing.FAILING
+            word < EligibilityState.FAILING
             for id, word in self.standings(system).items()
             if id != self._roster.me
         )
@@ -210,13 +210,13 @@ class ClusterView:
         return frozenset(
             id
             for id, word in self.standings(system).items()
-            if word is Standing.FIT and id != self._roster.me
+            if word is EligibilityState.FIT and id != self._roster.me
         )
 
     def spare(self, system: str) -> frozenset[str]:
         """The servers that could serve, were there not better ones."""
         standings = self.standings(system).items()
-        return frozenset(id for id, word in standings if word < Standing.FAILING)
+        return frozenset(id for id, word in standings if word < EligibilityState.FAILING)
 
     def claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
         """Who else claims a data point, whatever became of them."""
@@ -244,7 +244,7 @@ class ClusterView:
             }
         return found
 
-    def rivals(self, system: str, datum: str) -> Rivals:
+    def rivals(self, system: str, datum: str) -> RivalClaims:
         """What `claims` means, by phases and by whose configuration plans."""
         claims = self.claims(system, datum)
         if not claims:
@@ -257,7 +257,7 @@ class ClusterView:
         # Who does not know what it has lets go of it for whoever wants it (R4).
         unsure = {id for id, phase in claims.items() if phase is Phase.UNSURE}
         lasting = claims.keys() - (unsure - self.candidates(system).servers)
-        return Rivals(
+        return RivalClaims(
             contested=True,
             blocked=hindered or phases != {Phase.TAKING},
             served=served,
@@ -292,7 +292,7 @@ class ClusterView:
             and not self._leaves(id)
         ]
 
-    def hindrance(self, system: str, datum: str) -> Rivals:
+    def hindrance(self, system: str, datum: str) -> RivalClaims:
         """What is in the way of a data point that nobody else's claims concern."""
         return NO_RIVALS if self.obstacle(system, datum) is None else HINDERED
 
@@ -309,9 +309,12 @@ class ClusterView:
         if rank(record) < self.own_rank:
             return holds  # until it is restarted with this configuration it takes nothing (R7)
         word = standing(record, system)
-        if word is Standing.UNKNOWN:
+        if word is EligibilityState.UNKNOWN:
             return holds  # until its health check has ended it takes nothing
-        if Standing.FIT < word < Standing.FAILING and id not in self.candidates(system).servers:
+        if (
+            EligibilityState.FIT < word < EligibilityState.FAILING
+            and id not in self.candidates(system).servers
+        ):
             return holds  # it is drained, or waits, and a plan that names it is about to change
         return record.status == Status.ACTIVE or holds
 
@@ -370,7 +373,7 @@ def _differing(before: Claims, after: Claims) -> Iterator[tuple[Point, Phase | N
             yield (system, datum), new.get(datum)
 
 
-class Way(enum.Enum):
+class PlacementMode(enum.Enum):
     """What becomes of a system's data."""
 
     DIVIDE = "divide"
@@ -386,11 +389,11 @@ class Candidates(NamedTuple):
     """
 
     servers: frozenset[str]
-    way: Way = Way.DIVIDE
+    way: PlacementMode = PlacementMode.DIVIDE
     nobody_fit: bool = False
 
 
-def candidates(standings: Mapping[str, Standing], all_unfit: str) -> Candidates:
+def candidates(standings: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
     """Choose among the servers that are present and do not leave.
 
     The fit ones; else those that would be, if they had not been away or drained. A broken
@@ -398,22 +401,22 @@ def candidates(standings: Mapping[str, Standing], all_unfit: str) -> Candidates:
     all have failed, all may try again. When health checks or links are the reason, moving
     the data helps nobody, and `all_unfit` says what is done.
     """
-    for best in (Standing.FIT, Standing.RETURNED, Standing.DRAINED):
+    for best in (EligibilityState.FIT, EligibilityState.RETURNED, EligibilityState.DRAINED):
         servers = frozenset(id for id, word in standings.items() if word is best)
         if servers:
             return Candidates(servers)
-    if not standings or Standing.UNKNOWN in standings.values():
+    if not standings or EligibilityState.UNKNOWN in standings.values():
         return Candidates(frozenset())  # it will be known as soon as a check can end
     everybody = frozenset(standings)
-    if Standing.UNFIT not in standings.values():
+    if EligibilityState.UNFIT not in standings.values():
         return Candidates(everybody, nobody_fit=True)
     if all_unfit == "release":
-        return Candidates(frozenset(), Way.RELEASE, nobody_fit=True)
-    return Candidates(everybody, Way(all_unfit), nobody_fit=True)
+        return Candidates(frozenset(), PlacementMode.RELEASE, nobody_fit=True)
+    return Candidates(everybody, PlacementMode(all_unfit), nobody_fit=True)
 
 
 def stays_with(
-    claims: Mapping[str, Phase], standings: Mapping[str, Standing], servers: Sequence[str]
+    claims: Mapping[str, Phase], standings: Mapping[str, EligibilityState], servers: Sequence[str]
 ) -> str | None:
     """Who goes on with a data point while no server is fit; None: nobody has it.
 
@@ -430,7 +433,7 @@ def stays_with(
         for place, id in enumerate(servers)
         if id in claims
         and id in standings
-        and (claims[id] is Phase.HELD or standings[id] is not Standing.FAILING)
+        and (claims[id] is Phase.HELD or standings[id] is not EligibilityState.FAILING)
     ]
     return servers[min(found)[1]] if found else None
 

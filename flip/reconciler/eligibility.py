@@ -17,8 +17,8 @@ from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.membership.roster import Roster
 from flip.membership.service import Membership
-from flip.reconciler.hook_queue import NextTurn
-from flip.wire.eligibility import Ailment, Standing, encode_standings
+from flip.reconciler.hook_queue import PassScheduler
+from flip.wire.eligibility import EligibilityState, UnhealthyReason, encode_standings
 
 FLAPPING = "it was voted down repeatedly"
 FLAPPING_WINDOW = 600.0  # seconds in which being voted down twice counts as flapping
@@ -28,12 +28,12 @@ _log = Logger()
 
 
 class _Exclusion(NamedTuple):
-    standing: Standing
+    standing: EligibilityState
     end: IDelayedCall | None
-    ailment: Ailment
+    ailment: UnhealthyReason
 
 
-class Fitness:
+class Eligibility:
     """This node's own word on where it must not be given anything.
 
     What is worse than before is declared at once. What is better waits for the keeper's next
@@ -45,7 +45,7 @@ class Fitness:
     def __init__(
         self,
         clock: IReactorTime,
-        turn: NextTurn,
+        turn: PassScheduler,
         membership: Membership,
         systems: Iterable[str],
     ) -> None:
@@ -68,29 +68,31 @@ class Fitness:
         return tuple(sorted({system for system, _ in self._causes}))
 
     @property
-    def standings(self) -> list[Standing]:
+    def standings(self) -> list[EligibilityState]:
         """Of the systems of `ineligible`, in their order."""
         return [self.standing(system) for system in self.ineligible]
 
-    def standing(self, system: str) -> Standing:
+    def standing(self, system: str) -> EligibilityState:
         """The worst of what keeps this node from a system."""
         found = (one.standing for (name, _), one in self._causes.items() if name == system)
-        return max(found, default=Standing.FIT)
+        return max(found, default=EligibilityState.FIT)
 
-    def ailment(self, system: str) -> Ailment:
+    def ailment(self, system: str) -> UnhealthyReason:
         """What makes this node unfit for a system, as others hear it."""
         found = (one.ailment for (name, _), one in self._causes.items() if name == system)
-        return max(found, default=Ailment.UNTOLD)
+        return max(found, default=UnhealthyReason.UNTOLD)
 
     def reasons(self, system: str) -> str | None:
         """Why this node is ineligible for a system, None when it is not."""
         return "; ".join(cause for name, cause in self._causes if name == system) or None
 
     def unfit(self, system: str) -> set[str]:
-        """What makes this node `Standing.UNFIT` for a system: health checks, links."""
+        """What makes this node `EligibilityState.UNFIT` for a system: health checks, links."""
         causes = self._causes.items()
         return {
-            why for (name, why), one in causes if name == system and one.standing is Standing.UNFIT
+            why
+            for (name, why), one in causes
+            if name == system and one.standing is EligibilityState.UNFIT
         }
 
     def excluded(self, cause: str, system: str) -> bool:
@@ -102,8 +104,8 @@ class Fitness:
         cause: str,
         seconds: float | None,
         systems: Iterable[str] = (),
-        standing: Standing = Standing.UNFIT,
-        ailment: Ailment = Ailment.UNTOLD,
+        standing: EligibilityState = EligibilityState.UNFIT,
+        ailment: UnhealthyReason = UnhealthyReason.UNTOLD,
     ) -> None:
         """Become ineligible for `systems` (all when empty), for a time or until `admit`."""
         for system in tuple(systems) or self._systems:
@@ -149,7 +151,7 @@ def penalty(downs: int) -> float:
     return 0.0 if downs < 2 else min(LONGEST_PENALTY, 2.0 ** min(downs - 2, 6))
 
 
-def count_down(roster: Roster, journal: Journal, fitness: Fitness, *, acting: bool) -> bool:
+def count_down(roster: Roster, journal: Journal, fitness: Eligibility, *, acting: bool) -> bool:
     """Count that this node was voted down, and draw the conclusion.
 
     Late news, of an incarnation that it has refuted and acted since, counts for the next
@@ -169,5 +171,5 @@ def count_down(roster: Roster, journal: Journal, fitness: Fitness, *, acting: bo
         )
         _log.warn("{text}", text=text)
         journal.note_event("flapping", text)
-        fitness.exclude(FLAPPING, seconds, standing=Standing.FAILING)
+        fitness.exclude(FLAPPING, seconds, standing=EligibilityState.FAILING)
     return news and not late

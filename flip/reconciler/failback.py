@@ -18,13 +18,13 @@ from collections.abc import Iterable
 from twisted.internet.defer import Deferred
 
 from flip.config import Config
-from flip.journal.journal import About, Journal
+from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.reconciler.cluster_view import SERVING, ClusterView
-from flip.reconciler.eligibility import Fitness
-from flip.wire.eligibility import Standing
+from flip.reconciler.eligibility import Eligibility
+from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 
 DRAINED = "it is drained, until 'flip undrain'"
@@ -44,7 +44,7 @@ class Failback:
         self,
         config: Config,
         systems: Iterable[str],
-        fitness: Fitness,
+        fitness: Eligibility,
         cluster_view: ClusterView,
         journal: Journal,
         membership: Membership,
@@ -60,13 +60,13 @@ class Failback:
         self._veterans: set[str] = set()  # who acted before this node came
         self._keepers: dict[str, frozenset[str]] = {}
         self._returning: set[str] = set()  # until it is known who keeps this node out
-        self._standings = dict.fromkeys(self._systems, Standing.FIT)  # at the last turn
+        self._standings = dict.fromkeys(self._systems, EligibilityState.FIT)  # at the last turn
 
     def start(self) -> None:
         """Declare what an operator said in an earlier life of this node."""
         drained = [name for name in self._systems if name in self._journal.drained]
         if drained:
-            self._fitness.exclude(DRAINED, None, drained, Standing.DRAINED)
+            self._fitness.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
 
     def switch(self, config: Config, systems: Iterable[str]) -> None:
         """Go by another configuration.
@@ -77,13 +77,15 @@ class Failback:
         before = self._systems
         self._systems = {name: config.systems[name] for name in systems}
         added = [name for name in self._systems if name not in before]
-        self._standings = {name: self._standings.get(name, Standing.FIT) for name in self._systems}
+        self._standings = {
+            name: self._standings.get(name, EligibilityState.FIT) for name in self._systems
+        }
         self._returning &= self._systems.keys()
         for name in self._keepers.keys() - self._systems.keys():
             del self._keepers[name]
         drained = [name for name in added if name in self._journal.drained]
         if drained:
-            self._fitness.exclude(DRAINED, None, drained, Standing.DRAINED)
+            self._fitness.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
         for name in added:
             self._return(name)
 
@@ -113,10 +115,10 @@ class Failback:
             self._standings[system] = now
             if not self._settled:
                 # This node has heard everybody out, and is about to act; or is the first to start.
-                recovered = settled and now < Standing.FAILING
+                recovered = settled and now < EligibilityState.FAILING
             else:
-                recovered = before >= Standing.FAILING > now
-                if recovered and before is Standing.UNFIT:
+                recovered = before >= EligibilityState.FAILING > now
+                if recovered and before is EligibilityState.UNFIT:
                     self._undecided.discard(system)  # it was away, whoever came when
             if recovered:
                 self._return(system)
@@ -145,7 +147,7 @@ class Failback:
             if system not in self._journal.drained:
                 self._journal.drain(system)
                 self._note(system, "drained", f"{system}: {self._me} is drained")
-            self._fitness.exclude(DRAINED, None, (system,), Standing.DRAINED)
+            self._fitness.exclude(DRAINED, None, (system,), EligibilityState.DRAINED)
         return self._journal.durable()
 
     def undrain(self, systems: Iterable[str]) -> Deferred[bool]:
@@ -189,8 +191,8 @@ class Failback:
 
     def _keep_out(self, system: str, seconds: float) -> None:
         limit = None if math.isinf(seconds) else seconds
-        self._fitness.exclude(RETURNED, limit, (system,), Standing.RETURNED)
+        self._fitness.exclude(RETURNED, limit, (system,), EligibilityState.RETURNED)
 
     def _note(self, system: str, kind: str, text: str) -> None:
         _log.info("{text}", text=text)
-        self._journal.note_event(kind, text, About(system))
+        self._journal.note_event(kind, text, EventDetails(system))

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.reconciler.hook_queue import NextTurn
+from flip.reconciler.hook_queue import PassScheduler
 
 FEWEST, MOST = 50, 100  # data points on their way at a time
 ROUNDS = 20  # within which all move, as far as that allows
@@ -26,7 +26,9 @@ class Handover:
     :param taken: whether somebody else has a data point by now.
     """
 
-    def __init__(self, clock: IReactorTime, turn: NextTurn, taken: Callable[[str], bool]) -> None:
+    def __init__(
+        self, clock: IReactorTime, turn: PassScheduler, taken: Callable[[str], bool]
+    ) -> None:
         self._clock = clock
         self._turn = turn
         self._taken = taken

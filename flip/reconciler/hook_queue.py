@@ -18,7 +18,7 @@ TURN = 0.02  # seconds after which the node has other things to do, too
 STUCK = 5.0  # seconds, beyond twice its time limit, after which a hook cannot be ended
 
 
-class NextTurn:
+class PassScheduler:
     """The keeper's next turn: whoever has found something to do asks for it.
 
     :param take: takes the turn.
@@ -47,14 +47,14 @@ class NextTurn:
         self._take()
 
 
-class Due:
+class UniqueQueue:
     """A queue in which each data point stands once.
 
     What happens to a server can concern thousands of data points. Deciding about all of
     them in one turn would keep the node from answering probes meanwhile.
     """
 
-    def __init__(self, turn: NextTurn) -> None:
+    def __init__(self, turn: PassScheduler) -> None:
         self._turn = turn
         self._waiting: dict[str, None] = {}  # in order: equal histories run equal hooks
 
@@ -78,7 +78,7 @@ class Due:
         return share
 
 
-class Urgency(enum.IntEnum):
+class HookPriority(enum.IntEnum):
     """The order of hooks: what serves, then what others wait for, then what tidies up.
 
     What has LAPSED waits for nothing: others may be granted it from a certain moment on.
@@ -104,7 +104,7 @@ class HookQueue:
     def __init__(
         self,
         clock: IReactorTime,
-        turn: NextTurn,
+        turn: PassScheduler,
         limit: int,
         patience: float | None = None,
     ) -> None:
@@ -114,8 +114,8 @@ class HookQueue:
         self._patience = patience
         self._taken: dict[int, IDelayedCall | None] = {}  # by slot, when it is given to others
         self._count = self._running = 0
-        self._heap: list[tuple[Urgency, int, str]] = []
-        self._queued: dict[str, Urgency] = {}
+        self._heap: list[tuple[HookPriority, int, str]] = []
+        self._queued: dict[str, HookPriority] = {}
 
     def switch(self, limit: int, patience: float | None) -> None:
         """Go by other limits from the next hook on."""
@@ -131,7 +131,7 @@ class HookQueue:
         """Whether no other can begin; there is a turn when that is over."""
         return self._running >= self._limit
 
-    def add(self, datum: str, urgency: Urgency) -> None:
+    def add(self, datum: str, urgency: HookPriority) -> None:
         """Queue a data point; one that is queued already only becomes more urgent."""
         if datum in self._queued and self._queued[datum] <= urgency:
             return
@@ -148,8 +148,8 @@ class HookQueue:
         since = self._clock.seconds()
         while self._heap:
             urgency = self._heap[0][0]
-            limit = min(self._limit, downs) if urgency >= Urgency.DOWN else self._limit
-            if self._running + len(gathered) >= limit and urgency is not Urgency.LAPSED:
+            limit = min(self._limit, downs) if urgency >= HookPriority.DOWN else self._limit
+            if self._running + len(gathered) >= limit and urgency is not HookPriority.LAPSED:
                 return
             if self._clock.seconds() - since > TURN:
                 self._turn.ask()

@@ -24,8 +24,8 @@ from flip.log import LISTED, Logger
 from flip.programs.call import Hook, HookCall, HookResult, pause
 from flip.programs.runner import Runner
 from flip.reconciler.attempts import attempt
-from flip.reconciler.hook_queue import SHARE, NextTurn
-from flip.reconciler.system import SystemKeeper
+from flip.reconciler.hook_queue import SHARE, PassScheduler
+from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
 
 TIMEOUT = 10.0  # seconds; the configuration that said otherwise is gone
@@ -34,7 +34,7 @@ Point = tuple[str, str]  # system, datum
 _log = Logger()
 
 
-class Leftovers:
+class OrphanedResources:
     """Runs the recorded `down` hooks, until each has ended well.
 
     :ivar errors: why the last try failed, for what it failed for.
@@ -44,7 +44,7 @@ class Leftovers:
         self,
         me: str,
         clock: IReactorTime,
-        turn: NextTurn,
+        turn: PassScheduler,
         journal: Journal,
         runner: Runner,
     ) -> None:
@@ -175,8 +175,8 @@ class Overlap:
 
     def __init__(
         self,
-        systems: Mapping[str, SystemKeeper],
-        leftovers: Leftovers,
+        systems: Mapping[str, SystemReconciler],
+        leftovers: OrphanedResources,
         hooks: Mapping[str, Mapping[str, Hook]],
     ) -> None:
         self._systems = systems

@@ -11,17 +11,17 @@ from flip.allocation.preferences import wishes
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config
 from flip.log import LISTED, Logger
-from flip.reconciler.cluster_view import Candidates, ClusterView, Way, stays_with
-from flip.reconciler.hook_queue import NextTurn
-from flip.reconciler.resource_table import Book
-from flip.wire.eligibility import Standing
+from flip.reconciler.cluster_view import Candidates, ClusterView, PlacementMode, stays_with
+from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.resource_table import ResourceTable
+from flip.wire.eligibility import EligibilityState
 
 NOBODY = "nobody"
 
 _log = Logger()
 
 
-class Division:
+class SystemPlacement:
     """Who should hold what of one system, by this node's view.
 
     :param book: what this node claims of the system.
@@ -34,9 +34,9 @@ class Division:
     def __init__(
         self,
         config: Config,
-        book: Book,
+        book: ResourceTable,
         clock: IReactorTime,
-        turn: NextTurn,
+        turn: PassScheduler,
         cluster_view: ClusterView,
     ) -> None:
         self.owners: dict[str, str] = {}
@@ -88,7 +88,7 @@ class Division:
         self.candidates = self._cluster_view.candidates(self._system.name)
         if not self._topology.single_owner:
             self._divide_by_itself()
-        elif self.candidates.way is Way.STAY:
+        elif self.candidates.way is PlacementMode.STAY:
             self._stay()
         else:
             self._follow(self.candidates.servers)
@@ -155,7 +155,9 @@ class Division:
         self._eligible, self._stayed = self.candidates.servers, True
         name, mine = self._system.name, self._book.claims()
         standings = self._cluster_view.standings(name)
-        dealt = self.deal(frozenset(id for id, word in standings.items() if word is Standing.UNFIT))
+        dealt = self.deal(
+            frozenset(id for id, word in standings.items() if word is EligibilityState.UNFIT)
+        )
         owners = {}
         for datum in self._system.data:
             claims = dict(self._cluster_view.claimants(name, datum))
@@ -174,10 +176,10 @@ class Division:
         have themselves.
         """
         name, data = self._system.name, frozenset(self._system.data)
-        word = self._cluster_view.standings(name).get(self._me, Standing.FIT)
-        if word in (Standing.FIT, Standing.FAILING):
+        word = self._cluster_view.standings(name).get(self._me, EligibilityState.FIT)
+        if word in (EligibilityState.FIT, EligibilityState.FAILING):
             own = data
-        elif self.candidates.way is Way.STAY:
+        elif self.candidates.way is PlacementMode.STAY:
             mine = self._book.claims()
             own = frozenset(
                 datum

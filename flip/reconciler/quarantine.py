@@ -32,13 +32,13 @@ from twisted.python.failure import Failure
 from flip.config import System
 from flip.config.declarations import ONE_OWNER
 from flip.errors import HookFailed
-from flip.journal.journal import About, Held, Journal, Trust
+from flip.journal.journal import EventDetails, Held, Journal, QuarantineRecord
 from flip.log import Logger
 from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.eligibility import Fitness
-from flip.reconciler.resource_table import Book
+from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.resource_table import ResourceTable
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 
 FAILING = "its alive hook kept failing"
 VANISHING = "what it held kept vanishing"
@@ -62,9 +62,9 @@ class Quarantine:
 
     def __init__(
         self,
-        book: Book,
+        book: ResourceTable,
         clock: IReactorTime,
-        fitness: Fitness,
+        fitness: Eligibility,
         cluster_view: ClusterView,
         journal: Journal,
     ) -> None:
@@ -229,7 +229,7 @@ class Quarantine:
     @_trust.setter
     def _trust(self, level: int) -> None:
         if level != self._trust:
-            trust = Trust(level, self._version if level < 0 else 0)
+            trust = QuarantineRecord(level, self._version if level < 0 else 0)
             self._journal.remember_trust(self._system.name, trust)
 
     @cached_property
@@ -269,8 +269,8 @@ class Quarantine:
             " ('flip retry' gives it data at once)"
         )
         _log.error("{text}", text=text)
-        self._journal.note_event("gave-up", text, About(self._system.name))
-        self._fitness.exclude(cause, None, (self._system.name,), Standing.FAILING)
+        self._journal.note_event("gave-up", text, EventDetails(self._system.name))
+        self._fitness.exclude(cause, None, (self._system.name,), EligibilityState.FAILING)
         self._look_later()
 
     def _prospect(self) -> str:
@@ -288,7 +288,7 @@ class Quarantine:
         self.given_up.clear()
         text = f"{self._system.name}: this node may be given data again ({why})"
         _log.info("{text}", text=text)
-        self._journal.note_event("let-in", text, About(self._system.name))
+        self._journal.note_event("let-in", text, EventDetails(self._system.name))
         self._fitness.admit(cause, self._system.name)
 
     def _look_later(self) -> None:
@@ -358,7 +358,7 @@ class Quarantine:
             for id, phase in self._cluster_view.claims(name, datum).items()
             if phase is Phase.HELD
         )
-        return any(standings.get(id) is not Standing.UNFIT for id in holders)
+        return any(standings.get(id) is not EligibilityState.UNFIT for id in holders)
 
     def _claims(self, datum: str) -> bool:
         holding = self._book.holdings.get(datum)

@@ -8,9 +8,9 @@ from functools import partial
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.membership.service import Membership
-from flip.reconciler.eligibility import Fitness
-from flip.reconciler.hook_queue import NextTurn
-from flip.wire.eligibility import Standing
+from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.hook_queue import PassScheduler
+from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 
 CANNOT_SETTLE = "it has not caught up with a quorum"
@@ -37,8 +37,8 @@ class Readiness:
         self,
         clock: IReactorTime,
         membership: Membership,
-        turn: NextTurn,
-        fitness: Fitness,
+        turn: PassScheduler,
+        fitness: Eligibility,
         *,
         delay: float,
         timeout: float,
@@ -137,7 +137,7 @@ class Readiness:
             self._cancel(name)
             self._wait(name, seconds, times + 1)
         else:
-            self._fitness.exclude(CANNOT_SETTLE, None, standing=Standing.FAILING)
+            self._fitness.exclude(CANNOT_SETTLE, None, standing=EligibilityState.FAILING)
 
     def _after(self, name: str, seconds: float, call: Callable[[], None]) -> None:
         """Call once, unless that is pending or has happened since the last `_cancel`."""

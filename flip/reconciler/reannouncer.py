@@ -11,11 +11,11 @@ from flip.config import Config
 from flip.membership.detector import rotation
 from flip.membership.roster import Change
 from flip.reconciler.cluster_view import ClusterView, Point
-from flip.reconciler.system import SystemKeeper
+from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
 
 
-class LastWord:
+class Reannouncer:
     """Has `alive` run again for what this node keeps, when somebody else held it or may have.
 
     :param systems: this node's systems, by name.
@@ -24,7 +24,7 @@ class LastWord:
 
     def __init__(
         self,
-        systems: Mapping[str, SystemKeeper],
+        systems: Mapping[str, SystemReconciler],
         cluster_view: ClusterView,
         clock: IReactorTime,
         answered: Mapping[str, float],

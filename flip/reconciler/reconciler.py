@@ -16,30 +16,30 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config, System
 from flip.errors import CannotRelease
-from flip.exclusive.lease_client import Asking
-from flip.exclusive.permit import Free
-from flip.journal.journal import About, Journal
+from flip.exclusive.lease_client import LeaseClient
+from flip.exclusive.permit import UnrestrictedPermit
+from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.dissemination import SMALL
 from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
-from flip.reconciler.alarms import Difference, Distress
-from flip.reconciler.claim_batcher import Bulletin
-from flip.reconciler.claim_conflicts import Hearing, Question
+from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
+from flip.reconciler.claim_batcher import ClaimBatcher
+from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
 from flip.reconciler.cluster_view import SERVING, ClusterView, Point, rank
-from flip.reconciler.eligibility import Fitness, count_down
+from flip.reconciler.eligibility import Eligibility, count_down
 from flip.reconciler.failback import Failback
-from flip.reconciler.hook_queue import NextTurn
+from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
-from flip.reconciler.orphaned import Leftovers, Overlap
-from flip.reconciler.placement import Division
+from flip.reconciler.orphaned import OrphanedResources, Overlap
+from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
-from flip.reconciler.reannouncer import LastWord
-from flip.reconciler.resource_table import Book
-from flip.reconciler.system import SystemKeeper
+from flip.reconciler.reannouncer import Reannouncer
+from flip.reconciler.resource_table import ResourceTable
+from flip.reconciler.system import SystemReconciler
 from flip.reconciler.transition import Hooks, interim, outlives
 from flip.wire.claims import Phase
 from flip.wire.messages import Record
@@ -47,7 +47,7 @@ from flip.wire.messages import Record
 _log = Logger()
 
 
-class Keeper:
+class Reconciler:
     """Turns wanted into held.
 
     :param runner: runs the hooks of ordinary systems; the guard runs the others.
@@ -63,7 +63,7 @@ class Keeper:
         journal: Journal,
         runner: Runner,
         hooks: Mapping[str, Mapping[str, Hook]],
-        grants: Asking,
+        grants: LeaseClient,
     ) -> None:
         self._config = config
         self._clock = clock
@@ -71,14 +71,14 @@ class Keeper:
         self._journal = journal
         self._runner = runner
         self._grants = grants
-        self._turn = NextTurn(clock, self._take_turn)
-        self._bulletin = Bulletin(clock, self._turn)
+        self._turn = PassScheduler(clock, self._take_turn)
+        self._bulletin = ClaimBatcher(clock, self._turn)
         self._stopped = self._in_touch = self._all_due = False
         self._emptied: list[Deferred[None]] = []
         listed = [config.systems[name] for name in hooks]
         self.ownership = LocalOwnership()
         self.cluster_view = ClusterView(config, membership.roster, membership.contact.reachable)
-        self.fitness = Fitness(clock, self._turn, membership, hooks)
+        self.fitness = Eligibility(clock, self._turn, membership, hooks)
         self.readiness = Readiness(
             clock,
             membership,
@@ -90,37 +90,37 @@ class Keeper:
         self.failback = Failback(
             config, hooks, self.fitness, self.cluster_view, journal, membership
         )
-        self._hearing = Hearing(self.cluster_view, clock, _lately(config, listed))
+        self._hearing = ClaimConflictCheck(self.cluster_view, clock, _lately(config, listed))
         self.systems = {system.name: self._keep(system, hooks[system.name]) for system in listed}
-        self.leftovers = Leftovers(config.id, clock, self._turn, journal, runner)
+        self.leftovers = OrphanedResources(config.id, clock, self._turn, journal, runner)
         self._overlap = Overlap(self.systems, self.leftovers, hooks)
         self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
-        self.difference = Difference(config, clock, self.cluster_view, journal)
-        self.distress = Distress(self.systems, self.cluster_view, journal)
-        self._last_word = LastWord(
+        self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
+        self.distress = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
+        self._last_word = Reannouncer(
             self.systems, self.cluster_view, clock, membership.contact.last_ack, config
         )
         self._ending: frozenset[str] = frozenset()  # systems that `prepare` found something of
         self._vacated: Callable[[], None] = _nothing
 
-    def _keep(self, system: System, hooks: Mapping[str, Hook]) -> SystemKeeper:
+    def _keep(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
         """All that belongs to one system."""
         clock, turn, cluster_view, journal = (
             self._clock, self._turn, self.cluster_view, self._journal
         )  # fmt: skip
-        book = Book(self._config.id, system, hooks, journal, self.ownership)
+        book = ResourceTable(self._config.id, system, hooks, journal, self.ownership)
         right = self._grants.rights.get(system.name)
-        return SystemKeeper(
+        return SystemReconciler(
             book,
             clock,
             turn,
             cluster_view,
             journal,
-            Division(self._config, book, clock, turn, cluster_view),
+            SystemPlacement(self._config, book, clock, turn, cluster_view),
             Quarantine(book, clock, self.fitness, cluster_view, journal),
             self._hearing,
-            Free() if right is None else right,
+            UnrestrictedPermit() if right is None else right,
             self._runner if right is None else right.guard,
             self._runner,
         )
@@ -261,7 +261,7 @@ class Keeper:
             keeper.forsake(datum)
         text = f"{name}: the claim was dropped by force, its down hook has not ended well"
         _log.warn("{text}", text=text)
-        self._journal.note_event("forsaken", text, About(system, (datum,)))
+        self._journal.note_event("forsaken", text, EventDetails(system, (datum,)))
         self._turn.ask()
 
     def lose(self, points: Iterable[tuple[str, str]]) -> None:

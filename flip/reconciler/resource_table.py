@@ -22,7 +22,7 @@ CREDIBLE = 3  # failures of `down` in a row that are no accident
 PLACE = frozenset(setting.name for setting in OWN)  # what says where an address belongs
 
 
-class Book:
+class ResourceTable:
     """The holdings of one system, by data point, and the hooks that make and end them.
 
     :param me: this node.

@@ -10,7 +10,7 @@ from twisted.internet.task import deferLater
 
 from flip.log import Logger, few
 from flip.membership.service import Membership
-from flip.reconciler.reconciler import Keeper
+from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 
@@ -22,7 +22,7 @@ STEP = 0.02  # seconds between two looks
 _log = Logger()
 
 
-async def leave(clock: IReactorTime, membership: Membership, keeper: Keeper) -> bool:
+async def leave(clock: IReactorTime, membership: Membership, keeper: Reconciler) -> bool:
     """Leave the cluster; returns whether nothing is held any more.
 
     A node that could not let go of everything never says that it left: the
@@ -54,7 +54,7 @@ async def leave(clock: IReactorTime, membership: Membership, keeper: Keeper) -> 
     return True
 
 
-def _handed_over(keeper: Keeper, held: Mapping[str, Mapping[str, Phase]]) -> bool:
+def _handed_over(keeper: Reconciler, held: Mapping[str, Mapping[str, Phase]]) -> bool:
     """Whether everything that can be held by another member is."""
     return all(
         Phase.HELD in keeper.cluster_view.claims(system, datum).values()

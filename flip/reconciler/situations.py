@@ -9,10 +9,10 @@ from functools import cached_property
 from flip.config import System
 from flip.config.declarations import ONE_OWNER
 from flip.exclusive.permit import Permit
-from flip.reconciler.claim_conflicts import Hearing
+from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.decision import Situation, Step, decide
-from flip.reconciler.placement import Division
+from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.resource_table import Holding
 from flip.wire.claims import Phase
 
@@ -27,8 +27,8 @@ class Situations:
 
     system: System
     cluster_view: ClusterView
-    division: Division
-    hearing: Hearing
+    division: SystemPlacement
+    hearing: ClaimConflictCheck
     permit: Permit
     acting: bool
     ending: bool

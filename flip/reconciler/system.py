@@ -18,31 +18,38 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.durations import Durations
 from flip.exclusive.permit import Permit
-from flip.journal.journal import About, Held, Journal
+from flip.journal.journal import EventDetails, Held, Journal
 from flip.log import Logger
 from flip.programs.call import Hook, pause
 from flip.programs.runner import Runner
-from flip.reconciler.attempts import Attempts, End, Job
-from flip.reconciler.claim_conflicts import Hearing
-from flip.reconciler.cluster_view import ClusterView, Way
+from flip.reconciler.attempts import AttemptResult, Attempts, Job
+from flip.reconciler.claim_conflicts import ClaimConflictCheck
+from flip.reconciler.cluster_view import ClusterView, PlacementMode
 from flip.reconciler.decision import Step
 from flip.reconciler.handover import Handover
-from flip.reconciler.hook_queue import Due, HookQueue, NextTurn, Urgency, limit, patience
-from flip.reconciler.placement import Division
+from flip.reconciler.hook_queue import (
+    HookPriority,
+    HookQueue,
+    PassScheduler,
+    UniqueQueue,
+    limit,
+    patience,
+)
+from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
-from flip.reconciler.resource_table import Book, Holding
+from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.reconciler.situations import Situations, has_hearings
 from flip.reconciler.verification import CHECK, Verification
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 
 MANY = 50  # programs that wait
 
 _log = Logger()
 
 
-class SystemKeeper:
+class SystemReconciler:
     """Keeps the data points of one system.
 
     :param permit: the right to serve its data points.
@@ -56,14 +63,14 @@ class SystemKeeper:
 
     def __init__(
         self,
-        book: Book,
+        book: ResourceTable,
         clock: IReactorTime,
-        turn: NextTurn,
+        turn: PassScheduler,
         cluster_view: ClusterView,
         journal: Journal,
-        division: Division,
+        division: SystemPlacement,
         quarantine: Quarantine,
-        hearing: Hearing,
+        hearing: ClaimConflictCheck,
         permit: Permit,
         runner: Runner,
         looker: Runner,
@@ -78,7 +85,7 @@ class SystemKeeper:
         self._journal = journal
         self._hearing = hearing
         self._permit = permit
-        self._due = Due(turn)
+        self._due = UniqueQueue(turn)
         self._go_by(book.system)
         self._handover = Handover(clock, turn, self._is_served)
         self._hook_queue = HookQueue(clock, turn, limit(book.system), patience(book.system))
@@ -160,12 +167,12 @@ class SystemKeeper:
         return self.quarantine.given_up | failing
 
     def remember(self, recorded: Iterable[Held], *, complete: bool) -> None:
-        """Claim as unsure what may be left of an earlier life (R4); see `Book.remember`."""
+        """Claim as unsure what may be left of an earlier life (R4); see `ResourceTable.remember`."""
         # Of an exclusive system everything is let go of first, whatever the journal says.
         self._book.remember(recorded, complete=complete and not self.system.exclusive)
         self._looks.start()
 
-    def look(self, readiness: Readiness, standing: Standing) -> None:
+    def look(self, readiness: Readiness, standing: EligibilityState) -> None:
         """See who should hold what by now, and what this node may do about it (R1).
 
         :param standing: how well it can serve this system.
@@ -174,15 +181,15 @@ class SystemKeeper:
         self._hearing.look(self.system.name, self.division)
         before = self.acting, self.ending, self._releases
         # Its health has to be known, and to the plan.
-        known = standing is not Standing.UNKNOWN and not self.division.without_me
+        known = standing is not EligibilityState.UNKNOWN and not self.division.without_me
         self.acting = readiness.open and known
         self.in_touch = readiness.in_touch
-        self._releases = self.division.candidates.way is Way.RELEASE
+        self._releases = self.division.candidates.way is PlacementMode.RELEASE
         isolated = readiness.isolated and self.system.on_isolation == "release"
         if isolated and not self.ending:
             text = f"{self.system.name}: isolated, so it lets go of everything"
             _log.warn("{text}", text=text)
-            self._journal.note_event("isolated", text, About(self.system.name))
+            self._journal.note_event("isolated", text, EventDetails(self.system.name))
         self.ending = isolated or readiness.leaving
         if readiness.leaving:
             self._handover.hurry()
@@ -318,16 +325,16 @@ class SystemKeeper:
                 if has_hearings(self.system) and not self._hearing.open(self.system.name, datum):
                     self.mark((datum,))  # nobody has anything to say to it once it is published
             if step is Step.TAKE and holding.retry is None:
-                self._hook_queue.add(datum, Urgency.ALIVE)
+                self._hook_queue.add(datum, HookPriority.ALIVE)
         elif step is Step.RELEASE:
             self._release(datum, holding)
         elif step is Step.WITHDRAW:
             self._drop(datum, holding)
             self.mark((datum,))
         elif self._announcing(datum, holding) and holding.retry is None:
-            self._hook_queue.add(datum, Urgency.ALIVE)
+            self._hook_queue.add(datum, HookPriority.ALIVE)
         elif self._cleanable(datum, holding) and holding.retry is None:
-            self._hook_queue.add(datum, Urgency.CLEANING)
+            self._hook_queue.add(datum, HookPriority.CLEANING)
 
     def _situations(self) -> Situations:
         ending = self.ending or (self._releases and self.acting)
@@ -349,8 +356,10 @@ class SystemKeeper:
         if holding.phase is not Phase.RELEASING:
             self._book.claim(datum, holding, Phase.RELEASING)
         if holding.retry is None:
-            urgency = Urgency.DOWN if holding.recorded else Urgency.CLEANING
-            self._hook_queue.add(datum, Urgency.LAPSED if self._permit.lapsed(datum) else urgency)
+            urgency = HookPriority.DOWN if holding.recorded else HookPriority.CLEANING
+            self._hook_queue.add(
+                datum, HookPriority.LAPSED if self._permit.lapsed(datum) else urgency
+            )
 
     def _drop(self, datum: str, holding: Holding) -> None:
         holding.stop_waiting()
@@ -393,33 +402,33 @@ class SystemKeeper:
             return "down"
         return None
 
-    async def _run(self, event: str, datum: str, holding: Holding) -> list[End]:
+    async def _run(self, event: str, datum: str, holding: Holding) -> list[AttemptResult]:
         take = self._looks.keep if self._looks.may_be_kept(holding) else self._attempts.alive
         return [await (take if event == "alive" else self._attempts.down)(datum, holding)]
 
-    def _begin(self, jobs: Sequence[Job], hooks: Coroutine[Any, Any, list[End]]) -> None:
+    def _begin(self, jobs: Sequence[Job], hooks: Coroutine[Any, Any, list[AttemptResult]]) -> None:
         ended = Deferred.fromCoroutine(hooks).addCallback(self._ended, jobs)
         ended.addErrback(lambda why: _log.failure("the keeper failed over a hook's result", why))
         self._hook_queue.begun(ended, len(jobs))
 
-    def _ended(self, ends: Sequence[End], jobs: Sequence[Job]) -> None:
+    def _ended(self, ends: Sequence[AttemptResult], jobs: Sequence[Job]) -> None:
         """Write down what came of hooks, and have their data points decided about anew."""
         gone, due = [], []
         for end, (_, datum, holding) in zip(ends, jobs, strict=True):
-            if end is End.HELD and holding.phase is Phase.TAKING:
+            if end is AttemptResult.HELD and holding.phase is Phase.TAKING:
                 self._book.hold(datum)
                 self.quarantine.given_up.pop(datum, None)
-            elif end is End.HELD and holding.phase is Phase.HELD:
+            elif end is AttemptResult.HELD and holding.phase is Phase.HELD:
                 self._book.announced(datum)
-            elif end is End.GONE:
+            elif end is AttemptResult.GONE:
                 gone.append(datum)
                 self._drop(datum, holding)
-            elif end is End.FAILED:
+            elif end is AttemptResult.FAILED:
                 holding.retry = self._clock.callLater(
                     pause(holding.failures), self._resume, datum, holding
                 )
             # Where `alive` did what was wanted, and still is, nothing is left to decide.
-            if end is not End.HELD or holding.overtaken or holding.again:
+            if end is not AttemptResult.HELD or holding.overtaken or holding.again:
                 due.append(datum)
         if self.system.provider is not None:
             self._handover.begin(self._awaited(gone))

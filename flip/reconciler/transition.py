@@ -1,6 +1,6 @@
 """From one configuration to the next: what has to be let go of before the new one holds.
 
-Most of a change concerns single data points, and `Book.switch` sees to it. A system that this
+Most of a change concerns single data points, and `ResourceTable.switch` sees to it. A system that this
 server has no more, or whose right to serve comes from elsewhere from now on, goes on as one
 without any data until nothing of it is left. Only then it ends, or begins anew.
 """
@@ -12,12 +12,12 @@ from dataclasses import replace
 
 from flip.config import Config, System
 from flip.programs.call import Hook
-from flip.reconciler.system import SystemKeeper
+from flip.reconciler.system import SystemReconciler
 
 Hooks = Mapping[str, Mapping[str, Hook]]  # per system, by event
 
 
-def outlives(keeper: SystemKeeper, config: Config) -> bool:
+def outlives(keeper: SystemReconciler, config: Config) -> bool:
     """Whether a keeper can go on under another configuration."""
     before, name = keeper.system, keeper.system.name
     if name not in config.me.systems:
@@ -27,7 +27,7 @@ def outlives(keeper: SystemKeeper, config: Config) -> bool:
     return _guarded(before) == _guarded(after)
 
 
-def interim(config: Config, hooks: Hooks, left: Sequence[SystemKeeper]) -> tuple[Config, Hooks]:
+def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> tuple[Config, Hooks]:
     """What this node goes by now: the configuration, with what is left of earlier ones.
 
     :param left: the keepers of systems that have to be emptied.

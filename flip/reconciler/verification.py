@@ -10,15 +10,15 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.errors import HookFailed
-from flip.journal.journal import About, Journal
+from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
 from flip.membership.repeat import repeating
 from flip.programs.call import HookResult
 from flip.programs.runner import Provider, Runner
-from flip.reconciler.attempts import End, attempt
-from flip.reconciler.hook_queue import Due, HookQueue, NextTurn, Urgency, patience
+from flip.reconciler.attempts import AttemptResult, attempt
+from flip.reconciler.hook_queue import HookPriority, HookQueue, PassScheduler, UniqueQueue, patience
 from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.resource_table import Book, Holding
+from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 
 CHECK = "check"  # the event; what a holding says that it runs meanwhile
@@ -39,10 +39,10 @@ class Verification:
 
     def __init__(
         self,
-        book: Book,
+        book: ResourceTable,
         clock: IReactorTime,
-        turn: NextTurn,
-        due: Due,
+        turn: PassScheduler,
+        due: UniqueQueue,
         runner: Runner,
         quarantine: Quarantine,
         journal: Journal,
@@ -98,14 +98,14 @@ class Verification:
         hook = self._book.hooks.get("verify")
         return holding.kept and not (hook is None or hook.provided or self._book.system.exclusive)
 
-    async def keep(self, datum: str, holding: Holding) -> End:
+    async def keep(self, datum: str, holding: Holding) -> AttemptResult:
         """Look whether what an earlier life left is here."""
         holding.kept = False
         if not await self._look(datum, holding):
-            return End.UNDECIDED
+            return AttemptResult.UNDECIDED
         name = self._book.system.name
         _log.info("{system}: {datum} is here already", system=name, datum=datum)
-        return End.HELD
+        return AttemptResult.HELD
 
     def _look_at_all(self) -> None:
         if self._in_round:
@@ -115,7 +115,7 @@ class Verification:
         if self._book.hooks["verify"].provided and isinstance(self._runner, Provider):
             held = self._runner.doubtful(self._book.system.name, held)
         for datum in held:
-            self._hook_queue.add(datum, Urgency.CLEANING)
+            self._hook_queue.add(datum, HookPriority.CLEANING)
         self._turn.ask()
 
     def go_on(self) -> None:
@@ -159,7 +159,7 @@ class Verification:
         text = f"{self._book.system.name}: {datum} is not here, so alive runs again ({reason})"
         if self._gone <= LISTED:
             _log.warn("{text}", text=text)
-            self._journal.note_event("drift", text, About(self._book.system.name, (datum,)))
+            self._journal.note_event("drift", text, EventDetails(self._book.system.name, (datum,)))
 
     def _tell_of_many(self) -> None:
         gone, self._gone = self._gone, 0
@@ -167,4 +167,4 @@ class Verification:
             name = self._book.system.name
             text = f"{name}: {gone} data points were not here, so alive runs again"
             _log.warn("{text}", text=text)
-            self._journal.note_event("drift", text, About(name))
+            self._journal.note_event("drift", text, EventDetails(name))

@@ -14,7 +14,7 @@ from flip.config import Config
 from flip.config.canonical import equivalent
 from flip.config.change_rules import changes, obstacles, own_obstacles
 from flip.consensus.active_config import configure
-from flip.consensus.proposer import Decision, Ruling
+from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import (
     OWN,
     Revision,
@@ -27,7 +27,7 @@ from flip.consensus.revision import (
     first,
     shared,
 )
-from flip.consensus.service import Agreement, complaints
+from flip.consensus.service import ConsensusService, complaints
 from flip.consensus.successors import with_file, with_revoked, without_old_key
 from flip.errors import BadRequest, CannotAgree, ConfigError
 from flip.monitoring.parts import NodeParts
@@ -50,7 +50,7 @@ Target = Callable[[Values], Values]  # from the committed file to the desired on
 class Review(NamedTuple):
     """The result of checking a change on all hosts.
 
-    :ivar answer: the fields that `Proposing.apply` returns about it.
+    :ivar answer: the fields that `ConfigCommands.apply` returns about it.
     :ivar outages: those of the `refusals` that predict an outage of a served resource.
     """
 
@@ -58,7 +58,7 @@ class Review(NamedTuple):
     outages: list[str]
 
 
-class Proposing:
+class ConfigCommands:
     """Answers `flip apply`, `flip diff`, `flip config` and `flip key --drop`.
 
     :param running: returns the node's parts.
@@ -76,7 +76,7 @@ class Proposing:
         self._former_keys = former_keys
 
     @property
-    def agreement(self) -> Agreement:
+    def agreement(self) -> ConsensusService:
         """The node's part in the consensus."""
         agreement = self._running().agreement
         if agreement is None:
@@ -88,7 +88,7 @@ class Proposing:
 
         With `seen`, the change is made only if that is still the committed file.
 
-        :returns: `outcome`, a `Ruling`, "in force", "not asked" or "overtaken"; `revision`; `seen`;
+        :returns: `outcome`, a `Outcome`, "in force", "not asked" or "overtaken"; `revision`; `seen`;
             `changes`, `doubts` and `moves`; `refusals`, which need `force`; `ignored`, the
             node-local settings that differ from this node's; `missing`, the nodes that did not
             vote, with their `complaints`, and those `without_vote`.
@@ -123,7 +123,7 @@ class Proposing:
             answer |= {"revision": agreement.number}
             if unchanged:
                 decision = await agreement.confirm()
-                if decision.outcome is not Ruling.DECIDED:
+                if decision.outcome is not Outcome.DECIDED:
                     return answer | self._told(decision)
                 if self._predecessor().file == now.file:
                     return answer | {"outcome": IN_FORCE, "revision": agreement.number}
@@ -241,7 +241,7 @@ class Proposing:
     async def _drop_key(self, *, dry: bool, force: bool) -> Answer:
         agreement, clock = self.agreement, self._running().clock
         decision = await agreement.confirm()
-        if decision.outcome is not Ruling.DECIDED:
+        if decision.outcome is not Outcome.DECIDED:
             return self._told(decision) | {"away": []}
         deadline = clock.seconds() + KEY_WAIT
         while self._is_rotating() and clock.seconds() < deadline:

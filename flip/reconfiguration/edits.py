@@ -9,13 +9,13 @@ from flip.config.canonical import equivalent
 from flip.config.change_rules import differences, own_obstacles
 from flip.config.locations import place
 from flip.config.merge import merge
-from flip.consensus.acceptor_store import LedgerPage
+from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.active_config import configure
 from flip.consensus.base import base_of
 from flip.consensus.host import HostAccess
-from flip.consensus.proposer import Ruling
+from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Values, decode, file_digest, shared
-from flip.consensus.service import Agreement
+from flip.consensus.service import ConsensusService
 from flip.errors import (
     CannotAgree,
     ConfigError,
@@ -26,7 +26,13 @@ from flip.errors import (
     PartlyReloaded,
 )
 from flip.log import Logger, few
-from flip.reconfiguration.config_commands import IN_FORCE, OVERTAKEN, Answer, Proposing, refusal
+from flip.reconfiguration.config_commands import (
+    IN_FORCE,
+    OVERTAKEN,
+    Answer,
+    ConfigCommands,
+    refusal,
+)
 from flip.reconfiguration.reload import Reload
 
 LISTED = 10  # differences or conflicts in one message
@@ -41,12 +47,12 @@ _log = Logger()
 class FileEdits:
     """Commits the edits in a node's file."""
 
-    def __init__(self, node: Reload, proposing: Proposing) -> None:
+    def __init__(self, node: Reload, proposing: ConfigCommands) -> None:
         self._node = node
         self._proposing = proposing
 
     @property
-    def _agreement(self) -> Agreement:
+    def _agreement(self) -> ConsensusService:
         return self._proposing.agreement
 
     async def reload(self, file: Values) -> list[str]:
@@ -142,7 +148,7 @@ class Comparison(NamedTuple):
     is_earlier: bool
 
 
-def compare(file: Values, page: LedgerPage) -> Comparison:
+def compare(file: Values, page: AcceptorState) -> Comparison:
     """Compare the cluster-wide settings of a valid file with a node's state; may block."""
     base, revision = base_of(page), decode(page.document)
     try:
@@ -191,13 +197,13 @@ def _check_combination(host: HostAccess, merged: Values) -> None:
 
 
 def _check(answer: Answer) -> None:
-    """:raises CannotAgree: the answer of `Proposing.submit` says that nothing was committed."""
+    """:raises CannotAgree: the answer of `ConfigCommands.submit` says that nothing was committed."""
     outcome = answer["outcome"]
-    if outcome in (IN_FORCE, Ruling.DECIDED.value):
+    if outcome in (IN_FORCE, Outcome.DECIDED.value):
         return
     if outcome == OVERTAKEN:
         raise CannotAgree("Other changes kept coming first; reload again.")
     complaints: Mapping[str, str] = answer["complaints"]
     reasons = few([f"{id}: {complaints.get(id, 'no answer')}" for id in answer["missing"]])
-    error = OutcomeUnknown if outcome == Ruling.UNKNOWN.value else CannotAgree
+    error = OutcomeUnknown if outcome == Outcome.UNKNOWN.value else CannotAgree
     raise error(f"There is no quorum ({reasons or 'concurrent changes'}); reload again later.")

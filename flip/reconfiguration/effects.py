@@ -12,7 +12,7 @@ from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
 from flip.log import few
 from flip.reconfiguration.inspection import interface_of, sets_addresses
-from flip.wire.messages import CouncilAnswer
+from flip.wire.messages import ConsensusResponse
 
 LISTED = 5  # data points or nodes in one message
 
@@ -32,7 +32,7 @@ class Proposal(NamedTuple):
     final: Config
     held: Collection[tuple[str, str]]
     present: Collection[str]
-    answers: Mapping[str, CouncilAnswer]
+    answers: Mapping[str, ConsensusResponse]
 
 
 def outages(change: Proposal) -> list[str]:
@@ -117,7 +117,7 @@ def _shared_addresses(config: Config) -> set[tuple[str, str]]:
     }
 
 
-def unfenced(revision: Revision, answers: Mapping[str, CouncilAnswer]) -> Iterator[str]:
+def unfenced(revision: Revision, answers: Mapping[str, ConsensusResponse]) -> Iterator[str]:
     """Yield a reason for each node whose version would ignore a fence."""
     for id, answer in answers.items():
         if revision.fenced and not answer.running:

@@ -10,12 +10,12 @@ from twisted.internet.interfaces import IDelayedCall
 from flip.alarms import AlarmCode
 from flip.consensus.base import legacy_base
 from flip.consensus.revision import Values, fingerprint, local, shared
-from flip.consensus.service import Agreement
+from flip.consensus.service import ConsensusService
 from flip.errors import ConfigError, EditConflict, FlipError, NoFirstRevision
 from flip.exclusive.lease import majority
 from flip.log import Logger, few
 from flip.monitoring.parts import NodeParts
-from flip.reconfiguration.config_commands import Proposing
+from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.edits import Comparison, FileEdits, compare
 from flip.reconfiguration.reload import Reload
 
@@ -37,7 +37,7 @@ class FileWatch:
     """
 
     def __init__(
-        self, running: Callable[[], NodeParts], node: Reload, proposing: Proposing
+        self, running: Callable[[], NodeParts], node: Reload, proposing: ConfigCommands
     ) -> None:
         self._running = running
         self._node = node
@@ -56,7 +56,7 @@ class FileWatch:
         node.on_followed(lambda: self._schedule(0))
 
     @property
-    def _agreement(self) -> Agreement:
+    def _agreement(self) -> ConsensusService:
         return self._proposing.agreement
 
     def start(self) -> None:

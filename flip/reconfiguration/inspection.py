@@ -7,7 +7,7 @@ from ipaddress import ip_address
 from typing import Any
 
 from flip.config import Config, System
-from flip.config.locations import Misfit, shown
+from flip.config.locations import ValidationIssue, shown
 from flip.consensus.host import HostAccess
 from flip.wire.messages import Unservable
 
@@ -26,23 +26,23 @@ def connectivity(host: HostAccess, before: Config, after: Config) -> list[str]:
             error = "a loopback address"
         if error is not None:
             message = f"this host cannot send to {server.ip} ({error})"
-            found.append(Misfit(("servers", id, "ip"), message))
+            found.append(ValidationIssue(("servers", id, "ip"), message))
     return [str(one.problem) for one in found]
 
 
-def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[Misfit]:
+def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[ValidationIssue]:
     old, new = before.me, after.me
     # Behind NAT the host never had the address, so nothing can be concluded from it.
     if new.ip != old.ip and host.has_address(old.ip) and not host.has_address(new.ip):
         message = f"this host does not have the address {new.ip}; assign it first"
-        yield Misfit(("servers", after.id, "ip"), message)
+        yield ValidationIssue(("servers", after.id, "ip"), message)
         return
     was, will_be = before.bind or old.ip, after.bind or new.ip
     collides_with_itself = new.port == old.port and (was == will_be or before.bind != after.bind)
     error = None if collides_with_itself else host.bind_error(will_be, new.port)
     if error is not None:
         message = f"cannot listen on {will_be}, port {new.port} ({error})"
-        yield Misfit(("servers", after.id), message)
+        yield ValidationIssue(("servers", after.id), message)
 
 
 def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list[Unservable]:

@@ -20,8 +20,8 @@ from flip.config.change_rules import (
     own_obstacles,
 )
 from flip.config.document import Document
-from flip.config.locations import Misfit
-from flip.consensus.active_config import Loaded, build, committed, configure, resolve
+from flip.config.locations import ValidationIssue
+from flip.consensus.active_config import ActiveConfig, build, committed, configure, resolve
 from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.revision import Revision, Values, fingerprint, local
 from flip.consensus.voters import follows, untimely
@@ -30,7 +30,7 @@ from flip.exclusive.lease import kept
 from flip.log import Logger
 from flip.monitoring.parts import NodeParts
 from flip.reconfiguration.inspection import connectivity, decisive_checks, unusable_interfaces
-from flip.wire.messages import CouncilAnswer, Unservable
+from flip.wire.messages import ConsensusResponse, Unservable
 
 _log = Logger()
 
@@ -44,17 +44,17 @@ class Reload:
     :ivar elsewhere: runs a function in a thread.
     :param switch: activates a configuration, or raises and changes nothing.
     :param prober: makes the health checks of a configuration.
-    :ivar pending: see `CouncilAnswer.pending`.
+    :ivar pending: see `ConsensusResponse.pending`.
     """
 
     def __init__(
         self,
-        loaded: Loaded,
+        loaded: ActiveConfig,
         running: Callable[[], NodeParts],
         elsewhere: Callable[..., Deferred[Any]],
-        switch: Callable[[Loaded], Awaitable[None]],
+        switch: Callable[[ActiveConfig], Awaitable[None]],
         host: HostAccess | None = None,
-        prober: Callable[[Loaded], Prober] | None = None,
+        prober: Callable[[ActiveConfig], Prober] | None = None,
     ) -> None:
         self.loaded = loaded
         self.elsewhere = elsewhere
@@ -85,7 +85,7 @@ class Reload:
         """Call `observer` after each revision that this node has applied."""
         self._observers.append(observer)
 
-    def annotate(self, answer: CouncilAnswer) -> CouncilAnswer:
+    def annotate(self, answer: ConsensusResponse) -> ConsensusResponse:
         """See `Configurable`."""
         released = self.loaded.config.revision if self._has_released() else 0
         return replace(answer, running=self.fingerprint, pending=self.pending, released=released)
@@ -173,7 +173,7 @@ class Reload:
         """Return a revision's configuration, even if it omits this node or its programs."""
         return self.elsewhere(committed, self.host, self._id, self._file, revision)
 
-    def load(self, revision: Revision | None) -> Deferred[Loaded]:
+    def load(self, revision: Revision | None) -> Deferred[ActiveConfig]:
         """Resolve a revision for this host; with None, the file alone."""
         return self.elsewhere(self._build, self._file, revision)
 
@@ -213,7 +213,7 @@ class Reload:
         agreement = self._running().agreement
         return None if agreement is None else agreement.revision
 
-    def _build(self, file: Values, revision: Revision | None) -> Loaded:
+    def _build(self, file: Values, revision: Revision | None) -> ActiveConfig:
         if revision is not None:
             return build(self.host, self._id, file, revision)
         return resolve(self.host, configure(self.host, file, self._id), file, file)
@@ -222,7 +222,7 @@ class Reload:
         loaded = await self.elsewhere(self._build, file, self._revision)
         return await self.admit(loaded, restarting=restarting)
 
-    async def admit(self, loaded: Loaded, *, restarting: bool = False) -> list[str]:
+    async def admit(self, loaded: ActiveConfig, *, restarting: bool = False) -> list[str]:
         """Check and activate a resolved configuration; see `take`."""
         before, after = self.loaded.config, loaded.config
         problems = [*own_obstacles(before, after)]
@@ -236,7 +236,7 @@ class Reload:
     async def _follow(self, revision: Revision) -> None:
         await self._activate(await self.load(revision))
 
-    async def _activate(self, loaded: Loaded) -> list[str]:
+    async def _activate(self, loaded: ActiveConfig) -> list[str]:
         before = self.loaded
         if loaded[:3] == before[:3] and loaded.notified == before.notified:
             self.loaded = loaded
@@ -255,14 +255,14 @@ class Reload:
             _log.warn("doubtful configuration: {doubt}", doubt=doubt)
         return changed
 
-    def _untimely(self, after: Config) -> Iterator[Misfit]:
+    def _untimely(self, after: Config) -> Iterator[ValidationIssue]:
         """Yield the reasons why a local reload has to wait for other nodes."""
         parts = self._running()
         before, membership = self.loaded.config, parts.membership
         for id in before.servers.keys() - after.servers.keys():
             if membership.roster.present(id) and membership.contact.reachable.get(id):
                 message = f"{id} still runs: stop it first, so that it releases its data points"
-                yield Misfit(("servers",), message)
+                yield ValidationIssue(("servers",), message)
         if not counts_otherwise(before, after):
             return
         third = [one for one in membership.roster.others if self._follows(one, after) is False]
@@ -271,11 +271,11 @@ class Reload:
                 f"{', '.join(third)} runs a third configuration: finish the previous change on all"
                 " nodes before you change the servers, the quorum or the voters"
             )
-            yield Misfit(("servers",), message)
+            yield ValidationIssue(("servers",), message)
         if not any(follows(id, after, membership.roster) for id in membership.roster.others):
             yield from self._voters(after)  # else others have taken it already
 
-    def _voters(self, after: Config) -> Iterator[Misfit]:
+    def _voters(self, after: Config) -> Iterator[ValidationIssue]:
         parts = self._running()
         return untimely(
             self.loaded.config,

@@ -13,13 +13,13 @@ from twisted.python.failure import Failure
 
 from flip.alarms import AlarmCode
 from flip.config.values import ERA
-from flip.consensus.proposer import Ruling
+from flip.consensus.proposer import Outcome
 from flip.consensus.revision import fingerprint, shared
 from flip.errors import EditConflict, FlipError
 from flip.reconfiguration.config_commands import IN_FORCE
 from flip.reconfiguration.file_watch import summary
 from flip.simulation.daemon import SimulatedNode
-from flip.simulation.environment import Surroundings
+from flip.simulation.environment import Environment
 from flip.simulation.machine import Machine
 from flip.simulation.method import Method
 
@@ -41,7 +41,7 @@ class Administrator:
     """
 
     def __init__(
-        self, world: Surroundings[Machine], file: File, install: Callable[[str, File], None]
+        self, world: Environment[Machine], file: File, install: Callable[[str, File], None]
     ) -> None:
         self._world = world
         self._install = install
@@ -245,7 +245,7 @@ def _node(machine: Machine) -> SimulatedNode | None:
 
 
 def _is_committed(result: object) -> bool:
-    return isinstance(result, dict) and result["outcome"] in (IN_FORCE, Ruling.DECIDED.value)
+    return isinstance(result, dict) and result["outcome"] in (IN_FORCE, Outcome.DECIDED.value)
 
 
 def _leave(machine: Machine, restart: bool) -> None:

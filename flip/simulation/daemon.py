@@ -12,13 +12,13 @@ from twisted.python.failure import Failure
 
 from flip.addresses.provider import AddressProvider, Results
 from flip.config import Config
-from flip.consensus.active_config import Loaded, starting
+from flip.consensus.active_config import ActiveConfig, starting
 from flip.consensus.revision import Revision
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.journal.journal import Journal
 from flip.node import Node
 from flip.programs.call import HookCall, HookResult
-from flip.reconfiguration.config_commands import Proposing
+from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch
 from flip.reconfiguration.reload import Reload
 from flip.simulation.checks import SimulatedProber
@@ -55,11 +55,11 @@ class SimulatedNode(Node):
             loaded = starting(host, host.read(), machine.id, stored.page)
             machine.adopt(loaded.config)
 
-        def prober(of: Loaded) -> SimulatedProber:
+        def prober(of: ActiveConfig) -> SimulatedProber:
             return SimulatedProber(machine, reactor, of.config)
 
         self._reload = Reload(loaded, lambda: self.parts, maybeDeferred, self._switch, host, prober)
-        self.proposing = Proposing(lambda: self.parts, self._reload)
+        self.proposing = ConfigCommands(lambda: self.parts, self._reload)
         self.file_watch = FileWatch(lambda: self.parts, self._reload, self.proposing)
         super().__init__(
             loaded.config,
@@ -116,7 +116,7 @@ class SimulatedNode(Node):
         if failures:
             failures[0].raiseException()
 
-    async def _switch(self, loaded: Loaded) -> None:
+    async def _switch(self, loaded: ActiveConfig) -> None:
         await self.parts.membership.move(loaded.config)
         self.follow(loaded.config)
 
@@ -139,9 +139,9 @@ class SimulatedNode(Node):
             _overhear(machine, self.parts.addresses.provider)
 
 
-def _loaded(config: Config) -> Loaded:
+def _loaded(config: Config) -> ActiveConfig:
     """Return what `flip.consensus.active_config.read` would make of a file."""
-    return Loaded(config, found_hooks(config), _keys(config), {}, {})
+    return ActiveConfig(config, found_hooks(config), _keys(config), {}, {})
 
 
 def _keys(config: Config) -> tuple[bytes, ...]:

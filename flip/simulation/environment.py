@@ -15,7 +15,7 @@ from flip.simulation.clock import Agenda
 from flip.simulation.network import Network
 from flip.simulation.placement import Point
 from flip.simulation.reactor import VirtualReactor
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from flip.wire.seal import Cipher
 
 M = TypeVar("M")  # the machines, which know their surroundings
@@ -30,7 +30,7 @@ class Observers(Generic[M]):
         self.served_changed: list[Callable[[M, Point, bool], None]] = []
         self.announced: list[Callable[[M, Point], None]] = []
         self.lapsed: list[Callable[[M, Point], None]] = []
-        self.standing_changed: list[Callable[[M, str, Standing], None]] = []
+        self.standing_changed: list[Callable[[M, str, EligibilityState], None]] = []
         self.link_changed: list[Callable[[M, str, bool], None]] = []
         self.process_changed: list[Callable[[M], None]] = []
         self.reconfigured: list[Callable[[M], None]] = []
@@ -40,7 +40,7 @@ class Observers(Generic[M]):
         self.stepped: list[Callable[[float], None]] = []
 
 
-class Surroundings(Generic[M]):
+class Environment(Generic[M]):
     """All that a machine knows of its world.
 
     :param daemon: makes the node of one life of a machine's daemon.

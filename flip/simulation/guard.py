@@ -9,12 +9,12 @@ from collections.abc import Callable, Mapping
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall
 
-from flip.guard.core import Sentry
+from flip.guard.core import GuardCore
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.guard.interface import Point
 from flip.guard.messages import Order, Report
 from flip.guard.running import SLACK, grace
-from flip.guard.takeover import Left, PlaceInLine
+from flip.guard.takeover import LockWaiter, OrphanedHook
 from flip.programs.call import HookCall
 from flip.simulation.hooks import NARROWLY, SimulatedHooks, afflicted, begin, finish
 from flip.simulation.machine import DAEMON, Machine
@@ -67,8 +67,8 @@ class GuardProcess:
         self._wake: IDelayedCall | None = None
         self._acting = False
         self._hooks = GuardedHooks(machine, self)
-        turn = PlaceInLine(MachineTurn(machine, self.name))
-        self._sentry = Sentry(self.reactor.seconds, self._hooks, turn, self._tell)
+        turn = LockWaiter(MachineTurn(machine, self.name))
+        self._sentry = GuardCore(self.reactor.seconds, self._hooks, turn, self._tell)
         self.reactor.at_end.append(self._ended)
         daemon.at_end.append(self._daemon_ended)
 
@@ -143,7 +143,7 @@ class MachineTurn:
         self._machine = machine
         self._process = process
 
-    def take(self) -> Mapping[Point, Left] | None:
+    def take(self) -> Mapping[Point, OrphanedHook] | None:
         machine = self._machine
         if machine.turn not in (None, self._process):
             return None
@@ -157,7 +157,7 @@ class MachineTurn:
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
         if until:
-            self._machine.left_running[point] = Left(until, pid)
+            self._machine.left_running[point] = OrphanedHook(until, pid)
         else:
             self._machine.left_running.pop(point, None)
 

@@ -12,7 +12,7 @@ from typing import Any
 from flip.config import Config, Problem, System
 from flip.config.document import Document
 from flip.config.loading import OWNERS_ONLY, assemble
-from flip.consensus.acceptor_store import AGREEMENT, Ledger, read
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorStore, read
 from flip.consensus.host import Programs
 from flip.errors import ConfigError
 from flip.journal.disk import Disk
@@ -100,10 +100,10 @@ def _hooks(system: System) -> dict[str, Hook]:
     return found | {event: Hook(name, (name,)) for event, name in programs.items() if name}
 
 
-def ledger(disk: Disk, name: str, elsewhere: Elsewhere, now: Callable[[], float]) -> Ledger:
+def ledger(disk: Disk, name: str, elsewhere: Elsewhere, now: Callable[[], float]) -> AcceptorStore:
     """Return the consensus state on a machine's disk.
 
     :param name: the identity of a new disk.
     """
     page = read(disk.load(AGREEMENT), lambda: name)
-    return Ledger(page, partial(disk.save, name=AGREEMENT), elsewhere, now)
+    return AcceptorStore(page, partial(disk.save, name=AGREEMENT), elsewhere, now)

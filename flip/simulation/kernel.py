@@ -8,10 +8,18 @@ from functools import partial
 from twisted.internet.defer import Deferred, succeed
 
 from flip.errors import AddressError
-from flip.kernel.interface import Address, AddressObserver, Assigned, Link, Notice, Put, Remove
-from flip.kernel.readers import Turns
+from flip.kernel.interface import (
+    AddAddress,
+    Address,
+    AddressObserver,
+    AnnouncementKind,
+    Assigned,
+    Link,
+    RemoveAddress,
+)
+from flip.kernel.readers import TimeSlicer
 from flip.kernel.routing import Entry, Reroute, Route, Routing, RoutingState
-from flip.kernel.watch import Telling
+from flip.kernel.watch import ChangeNotifier
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 
@@ -37,7 +45,7 @@ class SimulatedKernel:
         self._reactor = reactor
         self._addresses: dict[Address, Assigned] = {}
         self._links: dict[str, Link] = {}
-        self._telling = Telling(reactor, Turns(reactor), self._addresses, self._links)
+        self._telling = ChangeNotifier(reactor, TimeSlicer(reactor), self._addresses, self._links)
         self._asked: dict[Deferred[_Results], tuple[_Results, int]] = {}
         self._runs = False
 
@@ -60,7 +68,9 @@ class SimulatedKernel:
         for done, (results, count) in asked.items():
             done.callback([*results, *_unavailable(count - len(results))])
 
-    def apply(self, changes: Sequence[Put | Remove]) -> Deferred[list[AddressError | None]]:
+    def apply(
+        self, changes: Sequence[AddAddress | RemoveAddress]
+    ) -> Deferred[list[AddressError | None]]:
         if not self._runs:
             return succeed(_unavailable(len(changes)))
         done: Deferred[_Results] = Deferred()
@@ -71,7 +81,7 @@ class SimulatedKernel:
 
     def _make(
         self,
-        changes: list[Put | Remove],
+        changes: list[AddAddress | RemoveAddress],
         results: _Results,
         done: Deferred[_Results],
     ) -> None:
@@ -97,9 +107,9 @@ class SimulatedKernel:
         return self._links
 
     def announce(
-        self, addresses: Iterable[Address], notice: Notice | None = None
+        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
     ) -> Deferred[None]:
-        if notice not in (None, Notice.REQUEST):
+        if notice not in (None, AnnouncementKind.REQUEST):
             return succeed(None)  # the neighbours here heed the first kind
         for address in addresses:
             link = self._stack.links.get(address.interface)

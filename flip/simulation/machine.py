@@ -12,19 +12,19 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from flip.config import Config
-from flip.guard.takeover import Left
-from flip.kernel.interface import Address, Assigned, Link, Put, Remove
+from flip.guard.takeover import OrphanedHook
+from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress
 from flip.membership.roster import Change, State
 from flip.node import Node
 from flip.programs.call import HookCall
 from flip.simulation.clock import Clock
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.distributions import Distribution, Uniform
-from flip.simulation.environment import Surroundings
+from flip.simulation.environment import Environment
 from flip.simulation.placement import Placement, Point, interfaces
 from flip.simulation.reactor import WORK, VirtualReactor
 from flip.simulation.stack import Stack
-from flip.wire.eligibility import Standing, standing
+from flip.wire.eligibility import EligibilityState, standing
 
 START = 1_700_000_000.0  # the wall clock when the virtual clock shows 0
 DAEMON = "flip"  # the process that runs the node
@@ -32,7 +32,7 @@ HOOK_TIME = Uniform(0.005, 0.04)  # of a hook that sets an address
 
 
 @dataclass
-class Ailing:
+class FailingSystems:
     """The systems that a machine cannot serve well: how their checks go."""
 
     fails: set[str] = field(default_factory=set)
@@ -70,7 +70,7 @@ class Machine:
     :ivar running_hooks: what ends each hook of an ordinary system, well or not, and who ran it.
     """
 
-    def __init__(self, world: Surroundings[Machine], config: Config, disk: MemoryDisk) -> None:
+    def __init__(self, world: Environment[Machine], config: Config, disk: MemoryDisk) -> None:
         self.id = config.id
         self.config = config
         self.disk = disk
@@ -79,7 +79,7 @@ class Machine:
         self.rng = random.Random(f"{world.seed} {self.id}")
         self.served: set[Point] = set()
         self._members: dict[Point, set[str]] = {}  # of what is served by hooks: what is live
-        self.ailing = Ailing()
+        self.ailing = FailingSystems()
         self.drained: dict[str, bool] = {}
         self.obeyed: dict[str, float] = {}
         self.told: dict[str, bool] = {}
@@ -103,7 +103,7 @@ class Machine:
         self.guards_starve = False
         self.guards_thawed = -math.inf
         self.turn: str | None = None
-        self.left_running: dict[Point, Left] = {}
+        self.left_running: dict[Point, OrphanedHook] = {}
         self.guarded_hooks: set[int] = set()
         self.running_hooks: dict[Callable[[bool], None], VirtualReactor] = {}
         self.stack = Stack(
@@ -121,7 +121,7 @@ class Machine:
         self.stack.refuses = self._refuses
         self.placement = Placement(config, self.stack)
         self._slowness = WORK
-        self._standings: dict[str, Standing] = {}
+        self._standings: dict[str, EligibilityState] = {}
         self._lives = 0
 
     @property
@@ -409,10 +409,10 @@ class Machine:
             for lapsed in self.world.observers.lapsed:
                 lapsed(self, point)
 
-    def _refuses(self, change: Put | Remove) -> bool:
+    def _refuses(self, change: AddAddress | RemoveAddress) -> bool:
         """Whether the kernel fails where a hook would."""
         point = self.placement.point_of(change.address)
-        event = "alive" if isinstance(change, Put) else "down"
+        event = "alive" if isinstance(change, AddAddress) else "down"
         return point is not None and (event, point[1]) in self.failing
 
     def _process_changed(self) -> None:
@@ -426,9 +426,9 @@ class Machine:
             for member_changed in self.world.observers.member_changed:
                 member_changed(self, change.member, change.state_before, change.state)
 
-    def standing(self, system: str) -> Standing:
+    def standing(self, system: str) -> EligibilityState:
         """What this machine's node says of how well it can serve a system."""
-        return self._standings.get(system, Standing.FIT)
+        return self._standings.get(system, EligibilityState.FIT)
 
     def _judge_standings(self) -> None:
         record = self.running_node.parts.membership.own.record

@@ -6,7 +6,7 @@ from flip.membership.roster import State
 from flip.programs.runner import HookCall
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 
 
 class WorldObserver:
@@ -31,7 +31,7 @@ class WorldObserver:
     def lapsed(self, machine: Machine, point: Point) -> None:
         """A kernel ends the lifetime of an address of a data point."""
 
-    def standing_changed(self, machine: Machine, system: str, standing: Standing) -> None:
+    def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
         """A running node says something else than before of how well it can serve a system."""
 
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:

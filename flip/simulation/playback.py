@@ -31,7 +31,7 @@ def _nobody(world: World) -> None:
     """Watches nothing."""
 
 
-class Rehearsal(NamedTuple):
+class RecordedRun(NamedTuple):
     """What was recorded of a run, and the answers that follow from it."""
 
     recording: Recording
@@ -44,7 +44,7 @@ class Play(Protocol):
     :param watch: gets the world before anything happens, to observe it.
     """
 
-    def __call__(self, schedule: Schedule, *, watch: Watch = ...) -> Rehearsal: ...
+    def __call__(self, schedule: Schedule, *, watch: Watch = ...) -> RecordedRun: ...
 
 
 def rehearse(
@@ -53,7 +53,7 @@ def rehearse(
     watch: Watch = _nobody,
     hook_time: Distribution | None = None,
     uplink: str | None = None,
-) -> Rehearsal:
+) -> RecordedRun:
     """Start all nodes, let the faults befall them, and watch until `schedule.duration`.
 
     Nodes start within the first gossip interval, each at a time of its own, as their
@@ -91,7 +91,7 @@ def rehearse(
     return _told(recording, schedule, violation, uplink)
 
 
-def replay(schedule: Schedule, *, watch: Watch = _nobody) -> Rehearsal:
+def replay(schedule: Schedule, *, watch: Watch = _nobody) -> RecordedRun:
     """Play a schedule as the search for broken rules does, step by step the same, and record it.
 
     After `schedule.duration` everything is mended, and has to be well again in time.
@@ -114,9 +114,9 @@ def replay(schedule: Schedule, *, watch: Watch = _nobody) -> Rehearsal:
 
 def _told(
     recording: Recording, schedule: Schedule, violation: str | None, uplink: str | None = None
-) -> Rehearsal:
+) -> RecordedRun:
     recording.finish()
-    return Rehearsal(recording, answer(recording, schedule.seed, violation, uplink))
+    return RecordedRun(recording, answer(recording, schedule.seed, violation, uplink))
 
 
 def _start(world: World, faults: Sequence[Fault]) -> None:

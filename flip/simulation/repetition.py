@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from flip.simulation.playback import Play
-from flip.simulation.report.answers import Answers, Casualty, Ownership
+from flip.simulation.report.answers import Answers, NodeFailure, Ownership
 from flip.simulation.report.series import total
 from flip.simulation.schedules import Schedule
 from flip.simulation.workers import worker_processes
@@ -18,7 +18,7 @@ SHARE = 0.95
 
 
 @dataclass(frozen=True)
-class Spread:
+class AnswerDistribution:
     """A question's answers over many runs.
 
     :ivar count: of the runs that have an answer; in the others it did not happen.
@@ -33,14 +33,14 @@ class Spread:
     runs: int
 
 
-def spread(values: Sequence[float | None]) -> Spread:
+def spread(values: Sequence[float | None]) -> AnswerDistribution:
     """How these are spread; None is no answer."""
     known = sorted(value for value in values if value is not None)
     if not known:
-        return Spread(None, None, None, 0, len(values))
+        return AnswerDistribution(None, None, None, 0, len(values))
     ranks = (math.ceil(share * len(known)) - 1 for share in (0.5, SHARE))
     median, p95 = (known[rank] for rank in ranks)
-    return Spread(median, p95, known[-1], len(known), len(values))
+    return AnswerDistribution(median, p95, known[-1], len(known), len(values))
 
 
 @contextmanager
@@ -72,7 +72,7 @@ class _Task:
 
 
 @dataclass(frozen=True)
-class Spreads:
+class RepeatedRuns:
     """Everything about many runs.
 
     :ivar failures: per failure, as "flip1 killed at 5 s", per question.
@@ -81,19 +81,19 @@ class Spreads:
     :ivar traffic: per node, packets and bytes that it sends in a second.
     """
 
-    failures: dict[str, dict[str, Spread]]
-    data: dict[str, dict[str, Spread]]
-    cluster: dict[str, Spread]
-    traffic: dict[str, dict[str, Spread]]
+    failures: dict[str, dict[str, AnswerDistribution]]
+    data: dict[str, dict[str, AnswerDistribution]]
+    cluster: dict[str, AnswerDistribution]
+    traffic: dict[str, dict[str, AnswerDistribution]]
 
     def as_json(self) -> dict[str, Any]:
         """The same for scripts."""
         return asdict(self)
 
 
-def spreads(runs: Sequence[Answers]) -> Spreads:
+def spreads(runs: Sequence[Answers]) -> RepeatedRuns:
     """How the answers of at least one run are spread."""
-    return Spreads(
+    return RepeatedRuns(
         failures=_by_name((_name_of(found), found) for run in runs for found in run.failures),
         data=_by_name(
             (f"{point.system} {point.datum}", point) for run in runs for point in run.data
@@ -110,21 +110,21 @@ def spreads(runs: Sequence[Answers]) -> Spreads:
 
 
 def _by_name(
-    found: Iterable[tuple[str, Casualty | Ownership]],
-) -> dict[str, dict[str, Spread]]:
+    found: Iterable[tuple[str, NodeFailure | Ownership]],
+) -> dict[str, dict[str, AnswerDistribution]]:
     gathered: dict[str, list[Any]] = {}
     for name, answer in found:
         gathered.setdefault(name, []).append(answer)
     return {
         name: {
             question: spread([ask(answer) for answer in answers])
-            for question, ask in (FAILURE if isinstance(answers[0], Casualty) else DATA).items()
+            for question, ask in (FAILURE if isinstance(answers[0], NodeFailure) else DATA).items()
         }
         for name, answers in gathered.items()
     }
 
 
-def _name_of(failure: Casualty) -> str:
+def _name_of(failure: NodeFailure) -> str:
     return f"{failure.node} {failure.how} at {failure.at:.1f} s"
 
 

@@ -9,7 +9,7 @@ from functools import partial
 from flip.config import Config
 from flip.config.change_rules import counts_otherwise, obstacles
 from flip.errors import ConfigError
-from flip.simulation.environment import Surroundings
+from flip.simulation.environment import Environment
 from flip.simulation.machine import Machine
 
 SPREAD = 1.0  # seconds from the first node that is asked to the last
@@ -32,7 +32,7 @@ class Rollout:
 
     def __init__(
         self,
-        world: Surroundings[Machine],
+        world: Environment[Machine],
         base: Config,
         former: Rollout | None,
         install: Callable[[str, Config], None],

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple, Protocol
 
 from flip.errors import AddressError
-from flip.kernel.interface import Address, Assigned, Link, Put, Remove
+from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress
 from flip.simulation.clock import Agenda, Clock
 from flip.simulation.lifetimes import SimulatedLifetimes
 
@@ -57,7 +57,7 @@ class Stack:
         interfaces: Collection[str],
         number: int = 0,
     ) -> None:
-        self.refuses: Callable[[Put | Remove], bool] = lambda change: False
+        self.refuses: Callable[[AddAddress | RemoveAddress], bool] = lambda change: False
         self.lapsing: Callable[[Address], None] = lambda address: None
         self._clock = clock
         self._number = number
@@ -103,12 +103,12 @@ class Stack:
         """Everything that is there; as in Linux, of what is left of a lifetime whole seconds."""
         return {address: self._told(entry) for address, entry in self._entries.items()}
 
-    def change(self, change: Put | Remove) -> AddressError | None:
+    def change(self, change: AddAddress | RemoveAddress) -> AddressError | None:
         """What a process asks for; returns why it is not done."""
         address = change.address
         if self.refuses(change):
             return AddressError(f"({address}: no buffer space available)", errno.ENOBUFS)
-        if isinstance(change, Remove):
+        if isinstance(change, RemoveAddress):
             self.remove(address)
         elif address.interface not in self._links:
             return AddressError(f"({address}: no such device)", errno.ENODEV)
@@ -119,14 +119,14 @@ class Stack:
             self._put(change, valid)
         return None
 
-    def _seconds(self, put: Put) -> int | None:
+    def _seconds(self, put: AddAddress) -> int | None:
         """The lifetime that is asked for, as far as it ends in time."""
         if put.by is None:
             return put.valid
         left = math.floor(put.by - self._clock.seconds())
         return left if put.valid is None else min(put.valid, left)
 
-    def _put(self, put: Put, valid: int | None) -> None:
+    def _put(self, put: AddAddress, valid: int | None) -> None:
         address = put.address
         there = self._entries.get(address)
         end = math.inf if valid is None else self._clock.seconds() + valid

@@ -16,13 +16,13 @@ from twisted.internet.defer import Deferred
 
 from flip.config import Config
 from flip.config.build import agreed
-from flip.consensus.acceptor_store import AGREEMENT, LedgerPage, serialized
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.revision import encode, first, shared
 from flip.errors import ConfigError
 from flip.simulation.administrator import Administrator
 from flip.simulation.daemon import SimulatedNode
 from flip.simulation.disk import MemoryDisk
-from flip.simulation.environment import Observers, Surroundings
+from flip.simulation.environment import Environment, Observers
 from flip.simulation.host import validated
 from flip.simulation.machine import Machine
 from flip.simulation.method import Method
@@ -48,7 +48,7 @@ class Violation(AssertionError):
         self.at = at
 
 
-class World(Surroundings[Machine]):
+class World(Environment[Machine]):
     """A cluster in its surroundings: how time passes there, and what may be done to it.
 
     :param description: the configuration file's JSON.
@@ -186,7 +186,7 @@ class World(Surroundings[Machine]):
         revision = first(file, {id: id for id in self.machines})
         document = encode(structs.replace(revision, homes={k: dict(v) for k, v in homes.items()}))
         for id, machine in self.machines.items():
-            page = LedgerPage(id, revision.number, document, base=encode(file))
+            page = AcceptorState(id, revision.number, document, base=encode(file))
             machine.disk.saved[AGREEMENT] = serialized(page)
             machine.adopt(agreed(machine.config, revision.number, homes))
 

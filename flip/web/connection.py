@@ -46,7 +46,7 @@ HEADERS = (
 _log = Logger()
 
 
-class Endless(Protocol):
+class StreamingResponse(Protocol):
     """An answer that goes on until the client has enough."""
 
     def begin(self, request: Request, connection: Connection) -> None:
@@ -86,7 +86,7 @@ class Connections:
             connection.abort()
 
 
-class Reading(Request):
+class ApiRequest(Request):
     """One request, and its answer."""
 
     channel: Any
@@ -109,7 +109,7 @@ class Reading(Request):
         _log.failure("a request over HTTP failed", failure)
         return refusal(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error, see the log")
 
-    def _respond(self, response: Response | Endless) -> None:
+    def _respond(self, response: Response | StreamingResponse) -> None:
         self.setHeader(b"Date", datetimeToString())
         for name, value in HEADERS:
             self.setHeader(name, value)
@@ -122,11 +122,11 @@ class Reading(Request):
         if self.method == b"HEAD":
             self.finish()
         else:
-            Delivery(self, response.body).resumeProducing()
+            ResponseProducer(self, response.body).resumeProducing()
 
 
 @implementer(IPushProducer)
-class Delivery:
+class ResponseProducer:
     """Hands out an answer as fast as it is read, not all of it to the connection's memory."""
 
     def __init__(self, request: Request, body: bytes) -> None:
@@ -157,7 +157,7 @@ class Delivery:
 class Connection(HTTPChannel):
     """The server's side of one."""
 
-    requestFactory = Reading
+    requestFactory = ApiRequest
     totalHeadersSize = LONGEST_HEAD
     MAX_LENGTH = LONGEST_HEAD
 

@@ -23,7 +23,7 @@ from flip.durations import BOUNDS, Durations
 from flip.errors import WireError
 from flip.journal.journal import Event
 from flip.membership.roster import State
-from flip.monitoring.events import Follower
+from flip.monitoring.events import EventSubscriber
 from flip.monitoring.move_messages import is_takeover
 from flip.monitoring.parts import NodeParts
 from flip.web.response import Response
@@ -90,7 +90,7 @@ class Metrics:
         self._running = running
         self._status = status
         self._moves = MoveCounter()
-        self._follower: Follower | None = None
+        self._follower: EventSubscriber | None = None
         self._registry = CollectorRegistry(auto_describe=False)
         self._registry.register(self)
         ProcessCollector(registry=self._registry)

@@ -36,7 +36,7 @@ def refusal(code: HTTPStatus, why: str) -> Response:
     return in_json({"error": why}, code)
 
 
-class Sparing(Generic[Made]):
+class TimedCache(Generic[Made]):
     """Gives the same again while it is new.
 
     :param make: makes it; how long that takes says how long it is good for.

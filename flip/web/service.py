@@ -47,7 +47,7 @@ class WebService(Service):
         self._reactor = reactor
         self._http = http
         self._running = running
-        self._door: _Door | None = None
+        self._door: RateLimitedFactory | None = None
         self._retry: IDelayedCall | None = None
 
     def startService(self) -> None:
@@ -82,8 +82,8 @@ class WebService(Service):
             self._retry.cancel()
         self._retry = None
 
-    def _listen(self, http: Http) -> _Door:
-        door = _Door(self._reactor, *self._site(http))
+    def _listen(self, http: Http) -> RateLimitedFactory:
+        door = RateLimitedFactory(self._reactor, *self._site(http))
         try:
             door.port = self._reactor.listenTCP(http.port, door, interface=http.host)
         except (OSError, CannotListenError) as error:
@@ -153,7 +153,7 @@ class WebService(Service):
         self._close()
         self._door = opened
 
-    def _resume(self, door: _Door) -> None:
+    def _resume(self, door: RateLimitedFactory) -> None:
         if door is not self._door:  # the service stopped during the reload
             return
         try:
@@ -171,7 +171,7 @@ class WebService(Service):
         return self._close()
 
 
-class _Door(ServerFactory):
+class RateLimitedFactory(ServerFactory):
     """What stays at an address while what is behind it may change."""
 
     noisy = False

@@ -22,11 +22,11 @@ from flip.web.connection import (
     MOST_STREAMS,
     Connection,
     Connections,
-    Endless,
+    StreamingResponse,
 )
 from flip.web.events import events
 from flip.web.openapi import document
-from flip.web.response import AnswerQueue, Response, Sparing, in_json, refusal
+from flip.web.response import AnswerQueue, Response, TimedCache, in_json, refusal
 
 if TYPE_CHECKING:
     from flip.web.metrics import Metrics
@@ -42,7 +42,7 @@ FILES = (
     (b"/page.picture.js", "page.picture.js", SCRIPT),
 )
 
-Answered = Response | Endless | Deferred[Response]
+Answered = Response | StreamingResponse | Deferred[Response]
 Page = Callable[[Request], Answered]
 
 
@@ -85,18 +85,18 @@ class Site:
         self.streams = Connections(MOST_STREAMS)
         self._http = http
         self._running = running
-        self._status = Sparing(clock, lambda: status(running()))
+        self._status = TimedCache(clock, lambda: status(running()))
         self._queue = AnswerQueue(clock)
         self._metrics = _metrics(running, self._status)
         self._pages: Mapping[bytes, Page] = {
             **_files(),
-            b"/v1/status": _same(Sparing(clock, lambda: in_json(self._status()))),
+            b"/v1/status": _same(TimedCache(clock, lambda: in_json(self._status()))),
             b"/v1/where": self._where,
             b"/v1/events": lambda request: events(request, running(), clock),
-            b"/v1/health": _same(Sparing(clock, self._health)),
+            b"/v1/health": _same(TimedCache(clock, self._health)),
             b"/v1/ready": _same(self._ready),
-            b"/v1/openapi.json": _same(Sparing(clock, lambda: in_json(document()))),
-            b"/metrics": _same(Sparing(clock, self._figures)),
+            b"/v1/openapi.json": _same(TimedCache(clock, lambda: in_json(document()))),
+            b"/metrics": _same(TimedCache(clock, self._figures)),
         }
 
     @property

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from flip.wire.messages import Record
 
 
-class Standing(enum.IntEnum):
+class EligibilityState(enum.IntEnum):
     """A member's own word on one system; of two, the higher one counts.
 
     All but FIT name the system in the record's `ineligible`.
@@ -22,7 +22,7 @@ class Standing(enum.IntEnum):
     UNKNOWN = 5  # its health check has not ended for the first time
 
 
-class Ailment(enum.IntEnum):
+class UnhealthyReason(enum.IntEnum):
     """What makes a member UNFIT, for people: nothing depends on it."""
 
     UNTOLD = 0
@@ -30,28 +30,34 @@ class Ailment(enum.IntEnum):
     LINK = 2  # an interface is down, or not there
 
 
-def standing(record: Record | None, system: str) -> Standing:
+def standing(record: Record | None, system: str) -> EligibilityState:
     """What a member's record says; a member not yet heard of counts as fit.
 
     Of an older node's record, and of a newer one's words, only `ineligible` is understood.
     """
     if record is None or system not in record.ineligible:
-        return Standing.FIT
+        return EligibilityState.FIT
     place = record.ineligible.index(system)
-    word = record.standings[place] if place < len(record.standings) else Standing.FAILING
-    return Standing(word) if Standing.FIT < word <= Standing.UNKNOWN else Standing.FAILING
+    word = record.standings[place] if place < len(record.standings) else EligibilityState.FAILING
+    return (
+        EligibilityState(word)
+        if EligibilityState.FIT < word <= EligibilityState.UNKNOWN
+        else EligibilityState.FAILING
+    )
 
 
-def ailment(record: Record, system: str) -> Ailment:
+def ailment(record: Record, system: str) -> UnhealthyReason:
     """Why a member is unfit, if it says so; an older one does not."""
     if system not in record.ineligible:
-        return Ailment.UNTOLD
+        return UnhealthyReason.UNTOLD
     place = len(record.ineligible) + record.ineligible.index(system)
     word = record.standings[place] if place < len(record.standings) else 0
-    return Ailment(word) if word <= max(Ailment) else Ailment.UNTOLD
+    return UnhealthyReason(word) if word <= max(UnhealthyReason) else UnhealthyReason.UNTOLD
 
 
-def encode_standings(standings: Iterable[Standing], ailments: Iterable[Ailment] = ()) -> bytes:
+def encode_standings(
+    standings: Iterable[EligibilityState], ailments: Iterable[UnhealthyReason] = ()
+) -> bytes:
     """The record's `standings`, for the systems of its `ineligible` in their order.
 
     What comes after a byte for each of them older nodes pass over.

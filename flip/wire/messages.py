@@ -9,7 +9,7 @@ docs/internals/protocol.md describes them for other implementations.
 what one node tells another about one member. UDP carries `Ping`, `Ack`,
 `PingReq`, `Nack` and `Gossip`, and for exclusive systems `GrantRequest`,
 `GrantAnswer`, `GrantRelease` and `GrantQuery`; TCP carries `SyncRequest` and
-`SyncResponse`, and `CouncilQuestion` and `CouncilAnswer` about the configuration that all agree on.
+`SyncResponse`, and `ConsensusRequest` and `ConsensusResponse` about the configuration that all agree on.
 """
 
 from __future__ import annotations
@@ -294,8 +294,8 @@ class Ballot(NamedTuple):
     proposer: Name
 
 
-class Matter(enum.IntEnum):
-    """What a `CouncilQuestion` is about."""
+class RequestType(enum.IntEnum):
+    """What a `ConsensusRequest` is about."""
 
     TELL = 0  # which revision is in force?
     EXAMINE = 1  # what is wrong with this one, on that host?
@@ -303,7 +303,7 @@ class Matter(enum.IntEnum):
     ACCEPT = 3
 
 
-class CouncilQuestion(msgspec.Struct, array_like=True, tag=12, gc=False):
+class ConsensusRequest(msgspec.Struct, array_like=True, tag=12, gc=False):
     """One step towards the revision `number`; see `flip.consensus.paxos`.
 
     `disk` is that of the sender.
@@ -311,7 +311,7 @@ class CouncilQuestion(msgspec.Struct, array_like=True, tag=12, gc=False):
 
     incarnation: Incarnation
     nonce: int
-    matter: Matter
+    matter: RequestType
     number: Incarnation
     ballot: Ballot
     document: bytes = b""
@@ -326,8 +326,8 @@ class Unservable(NamedTuple):
     reason: str
 
 
-class CouncilAnswer(msgspec.Struct, array_like=True, tag=13, gc=False):
-    """What a member says to the `CouncilQuestion` with this `nonce`.
+class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
+    """What a member says to the `ConsensusRequest` with this `nonce`.
 
     `disk` is the one by which it has a say. `promised` is the greatest ballot that it has
     promised; `accepted` and `document` are what it has accepted last. `in_force` is the
@@ -337,7 +337,7 @@ class CouncilAnswer(msgspec.Struct, array_like=True, tag=13, gc=False):
     Older nodes omit the remaining fields. `running` is the digest of the cluster-wide settings
     that the member runs, and `pending` that of a file with which it started and whose edits are
     not committed. `released` is the number of its revision once it has released everything that
-    the revision no longer configures. `unservable` answers `Matter.EXAMINE`.
+    the revision no longer configures. `unservable` answers `RequestType.EXAMINE`.
     """
 
     incarnation: Incarnation
@@ -362,7 +362,7 @@ class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):
 
 GrantMessage = GrantRequest | GrantAnswer | GrantRelease | GrantQuery | GrantRenewal | AllGranted
 Datagram = Ping | Ack | PingReq | Nack | Gossip | GrantMessage
-SyncMessage = SyncRequest | SyncResponse | CouncilQuestion | CouncilAnswer | KeyRevoked
+SyncMessage = SyncRequest | SyncResponse | ConsensusRequest | ConsensusResponse | KeyRevoked
 
 _encoder = msgspec.msgpack.Encoder()
 _datagrams = msgspec.msgpack.Decoder(Datagram)

@@ -14,10 +14,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.announcer import Announcer
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.maintainer import Upkeep
-from flip.addresses.managed import Keeping, Kept
+from flip.addresses.maintainer import AddressMaintainer
+from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.provider import AddressProvider
-from flip.addresses.renewals import Renewals
+from flip.addresses.renewals import RenewalScheduler
 from flip.addresses.repair import Repair
 from flip.config import System
 from flip.config.values import Addressing
@@ -83,13 +83,13 @@ class ProviderCase(SynchronousTestCase):
         self.clock = Clock()
         self.clock.advance(1000)
         self.kernel = FakeKernel(self.clock)
-        self.keeping = Keeping()
+        self.keeping = ManagedAddresses()
         by_name = {one.name: one for one in self.systems}
         self.lifetimes = Lifetimes(by_name, random.Random(0))
         self.notes: list[tuple[str, str]] = []
         self.troubles: list[str | None] = []
         self.lost: list[Point] = []
-        self.restored: list[Kept] = []
+        self.restored: list[ManagedPoint] = []
         self.together = 0  # batches of results
         self.announcer = Announcer(
             self.clock,
@@ -107,7 +107,7 @@ class ProviderCase(SynchronousTestCase):
             self.recorded,
             together=self._together,
         )
-        self.upkeep = Upkeep(
+        self.upkeep = AddressMaintainer(
             self.clock,
             self.kernel,
             self.keeping,
@@ -116,7 +116,9 @@ class ProviderCase(SynchronousTestCase):
             lost=self.lost.extend,
             trouble=self.troubles.append,
         )
-        self.renewals = Renewals(self.clock, by_name, self.keeping, self.lifetimes, self.upkeep)
+        self.renewals = RenewalScheduler(
+            self.clock, by_name, self.keeping, self.lifetimes, self.upkeep
+        )
         self.repair = Repair(
             self.clock,
             self.kernel,

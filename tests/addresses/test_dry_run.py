@@ -8,9 +8,9 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.dry_run import Trial
+from flip.addresses.dry_run import AddressDryRun
 from flip.errors import HookFailed
-from flip.kernel.interface import Put
+from flip.kernel.interface import AddAddress
 from tests.kernel.fake import FakeKernel, on
 
 
@@ -20,12 +20,14 @@ class TrialTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.kernel = FakeKernel(Clock())
         members = ("192.0.2.1", "192.0.2.2", "2001:db8::1")
-        self.trial = Trial(self.kernel, lambda system, datum: (members, '{"interface": "eth0"}'))
+        self.trial = AddressDryRun(
+            self.kernel, lambda system, datum: (members, '{"interface": "eth0"}')
+        )
 
     def test_passes(self) -> None:
         """One address of each version is put, for a second, and taken away; none is the pair's."""
         self.successResultOf(self.trial.run("ip", "pair"))
-        puts = [change for change in self.kernel.news() if isinstance(change, Put)]
+        puts = [change for change in self.kernel.news() if isinstance(change, AddAddress)]
         assert_that([put.valid for put in puts], equal_to([1, 1]))
         assert_that([put.address.ip for put in puts], equal_to(["100::f11b", "127.241.102.108"]))
         assert_that(self.kernel.ips(), empty())

@@ -15,7 +15,7 @@ from flip.addresses.guard import KernelGuard
 from flip.addresses.lifetimes import LATENESS, Lifetimes
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Deadline
-from flip.kernel.interface import Put, Remove, Renewal
+from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
 from tests.addresses.case import WELL, ProviderCase, addresses, call, outcome_of
 from tests.kernel.fake import on
 
@@ -40,15 +40,17 @@ class OrdinaryTests(ProviderCase):
         self.run_call("alive", "10.0.0.2")
         self.kernel.batches.clear()
         self.pass_time(3)
-        renewal = [Put(on(ip), 3, "flip") for ip in ("10.0.0.1", "10.0.0.2")]
+        renewal = [AddAddress(on(ip), 3, "flip") for ip in ("10.0.0.1", "10.0.0.2")]
         assert_that(self.kernel.batches, equal_to([renewal] * 3))
 
     def test_packed_once(self) -> None:
         """As long as nothing changes it is the same renewal; soon that of all that is kept."""
-        given: list[Sequence[Put | Remove]] = []
+        given: list[Sequence[AddAddress | RemoveAddress]] = []
         apply = self.kernel.apply
 
-        def applied(changes: Sequence[Put | Remove]) -> Deferred[list[AddressError | None]]:
+        def applied(
+            changes: Sequence[AddAddress | RemoveAddress],
+        ) -> Deferred[list[AddressError | None]]:
             given.append(changes)
             return apply(changes)
 
@@ -191,7 +193,7 @@ class ExclusiveTests(ProviderCase):
         """The kernel's lifetime is the right's, in whole seconds, rounded down."""
         self.arm(3.9)
         self.alive()
-        assert_that(self.kernel.news(), equal_to([Put(on("10.0.0.1"), 3, "flip", 1003.9)]))
+        assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1003.9)]))
 
     def test_too_short(self) -> None:
         """With less than a second left there is nothing that the kernel could be told."""
@@ -208,7 +210,7 @@ class ExclusiveTests(ProviderCase):
             self.clock.advance(0.1)
             self.arm(3.9, A, B)
         assert_that(self.kernel.batches, has_length(4))
-        valid = [put.valid for put in self.kernel.news() if isinstance(put, Put)]
+        valid = [put.valid for put in self.kernel.news() if isinstance(put, AddAddress)]
         assert_that(valid, equal_to([3] * 8))
 
     def test_answers_apart(self) -> None:
@@ -220,7 +222,7 @@ class ExclusiveTests(ProviderCase):
         self.arm(3.9, A)
         self.kernel.news()
         self.clock.advance(0.5)
-        assert_that(self.kernel.news(), equal_to([Put(on("10.0.0.1"), 3, "flip", 1004.4)]))
+        assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1004.4)]))
 
     def test_silent_voters(self) -> None:
         """Without answers nothing of the last second is lost: it ends with the right itself."""
@@ -237,7 +239,7 @@ class ExclusiveTests(ProviderCase):
         self.arm(3.9)
         self.kernel.stalls = True
         assert_that(self.alive(), contains_string("it stood still"))
-        assert_that(self.kernel.news()[-1], equal_to(Remove(on("10.0.0.1"))))
+        assert_that(self.kernel.news()[-1], equal_to(RemoveAddress(on("10.0.0.1"))))
         assert_that([self.kernel.ips(), len(self.keeping)], equal_to([[], 0]))
 
     def test_stood_still_with_a_renewal(self) -> None:
@@ -259,7 +261,7 @@ class ExclusiveTests(ProviderCase):
         self.arm(3.9)
         self.alive()
         told = self.kernel.news()[-1]
-        assert_that(isinstance(told, Put) and told.by, equal_to(1003.9))
+        assert_that(isinstance(told, AddAddress) and told.by, equal_to(1003.9))
 
     def test_lapsed(self) -> None:
         """What was disarmed is not renewed any more."""

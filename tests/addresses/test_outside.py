@@ -12,17 +12,17 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.announcer import Announcer
-from flip.addresses.conflicts import TOGETHER, Conflicts
-from flip.addresses.lease_wait import Orphans
-from flip.addresses.links import Links, interfaces
-from flip.addresses.managed import Assignment, Kept, assignment
+from flip.addresses.conflicts import TOGETHER, ConflictDetector
+from flip.addresses.lease_wait import LeaseWait
+from flip.addresses.links import LinkMonitor, interfaces
+from flip.addresses.managed import Assignment, ManagedPoint, assignment
 from flip.config import System
 from flip.config.values import Point
 from flip.errors import HookFailed
-from flip.kernel.interface import Address, Notice
+from flip.kernel.interface import Address, AnnouncementKind
 from flip.membership.roster import State
-from flip.reconciler.eligibility import Fitness
-from flip.reconciler.hook_queue import NextTurn
+from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.addresses.case import addresses
@@ -40,16 +40,16 @@ class LinksTests(SynchronousTestCase):
         self.clock = Clock()
         self.kernel = FakeKernel(self.clock)
         other = addresses(name="other", config={"interface": "eth1"})
-        self.fitness = Fitness(
+        self.fitness = Eligibility(
             self.clock,
-            NextTurn(self.clock, lambda: None),
+            PassScheduler(self.clock, lambda: None),
             StandIn(config(addresses(), other)).as_membership(),
             ("ip", "other"),
         )
         self.recovered: list[str] = []
         systems = {"ip": addresses(), "other": other}
         self.notes: list[str] = []
-        self.links = Links(
+        self.links = LinkMonitor(
             self.clock,
             self.kernel,
             systems,
@@ -137,7 +137,7 @@ class OrphansTests(RosterCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.orphans = Orphans(
+        self.orphans = LeaseWait(
             self.config, self.clock, self.roster, {"ip": self.system}, self.marked.append
         )
         self.roster.subscribe(self.orphans.learn)
@@ -205,7 +205,7 @@ class ConflictsCase(RosterCase):
         self.kernel = FakeKernel(self.clock)
         self.notes: list[tuple[str, str]] = []
         self.wanted: set[str] = set()
-        self.conflicts = Conflicts(
+        self.conflicts = ConflictDetector(
             self.clock,
             self.kernel,
             self.roster,
@@ -482,13 +482,13 @@ class AnnouncerTests(SynchronousTestCase):
         self.announcer.begin([on("10.0.0.1")], (0.0, 1.0, 5.0))
         self.clock.pump([0.5] * 20)
         assert_that(self.times(), equal_to([0.0, 1.0, 5.0]))
-        assert_that(self.kernel.notices, equal_to([None, *Notice, *Notice]))
+        assert_that(self.kernel.notices, equal_to([None, *AnnouncementKind, *AnnouncementKind]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_a_minute(self) -> None:
         """Whatever begins to forward within a minute hears of it a few seconds later."""
         assignment = Assignment((on("10.0.0.1"),), None)
-        self.announcer.tell([Kept(("ip", "10.0.0.1"), assignment)])
+        self.announcer.tell([ManagedPoint(("ip", "10.0.0.1"), assignment)])
         self.clock.pump([0.5] * 200)
         times = self.times()
         assert_that(times[:3], equal_to([0.0, 1.0, 5.0]))

@@ -6,7 +6,7 @@ from errno import EPERM
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 
-from flip.kernel.interface import Assigned, Put, Remove
+from flip.kernel.interface import AddAddress, Assigned, RemoveAddress
 from tests.addresses.case import WELL, ProviderCase, addresses, outcome_of
 from tests.kernel.fake import on
 
@@ -17,12 +17,12 @@ class AliveTests(ProviderCase):
     def test_put(self) -> None:
         """A data point's address is put for ever, with flip's label."""
         assert_that(self.run_call("alive", "10.0.0.1"), equal_to(WELL))
-        assert_that(self.kernel.news(), equal_to([Put(on("10.0.0.1"), None, "flip")]))
+        assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), None, "flip")]))
 
     def test_no_label_for_ipv6(self) -> None:
         """IPv6 has no labels, and its own default prefix."""
         self.run_call("alive", "fd00::1")
-        assert_that(self.kernel.news(), equal_to([Put(on("fd00::1", 128), None, None)]))
+        assert_that(self.kernel.news(), equal_to([AddAddress(on("fd00::1", 128), None, None)]))
 
     def test_announced(self) -> None:
         """It is announced at once, and again after 1 and 5 seconds."""
@@ -155,13 +155,13 @@ class DownTests(ProviderCase):
             self.run_call("alive", "10.0.0.1", **settings)
             self.kernel.news()
             self.run_call("down", "10.0.0.1", **settings)
-            assert_that(self.kernel.news(), equal_to([Remove(on("10.0.0.1"), resets)]))
+            assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.1"), resets)]))
 
     def test_connections_of_an_earlier_life(self) -> None:
         """What a crash left here has its clients elsewhere."""
         self.kernel.add(on("10.0.0.9"))
         self.run_call("down", "10.0.0.9")
-        assert_that(self.kernel.news(), equal_to([Remove(on("10.0.0.9"), False)]))
+        assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.9"), False)]))
 
     def test_recorded(self) -> None:
         """What the journal names is removed, whatever it looks like."""
@@ -242,7 +242,7 @@ class DownTests(ProviderCase):
         self.kernel.refused.clear()
         self.kernel.news()
         assert_that(self.run_call("down", "10.0.0.1"), equal_to(WELL))
-        assert_that(self.kernel.news(), equal_to([Remove(on("10.0.0.1"))]))
+        assert_that(self.kernel.news(), equal_to([RemoveAddress(on("10.0.0.1"))]))
 
     def test_never_put(self) -> None:
         """What could not be put, by its datum or its config, is not here."""
@@ -312,7 +312,7 @@ class LeaseTests(ProviderCase):
     def test_valid(self) -> None:
         """The kernel is told when to remove it by itself."""
         self.run_call("alive", "10.0.0.1")
-        assert_that(self.kernel.news(), equal_to([Put(on("10.0.0.1"), 3, "flip")]))
+        assert_that(self.kernel.news(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip")]))
 
     def test_no_device(self) -> None:
         """An interface that is missing is a failure of `alive`."""

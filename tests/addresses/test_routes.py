@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.routes import AGAIN, Routes
-from flip.config.values import Companion
+from flip.config.values import RouteOrRule
 from flip.kernel.interface import Assigned, Link
 from flip.kernel.routing import Reroute, Route, Rule
 from tests.addresses.case import addresses
@@ -21,13 +21,13 @@ SHARED = Route("10.9.0.0/16", "eth0", "10.0.0.254", metric=5)
 RULE = Rule(f"{ONE}/32", None, 100, 32765)
 
 
-def companion(entry: Route | Rule, *ips: str) -> Companion:
+def companion(entry: Route | Rule, *ips: str) -> RouteOrRule:
     """One that belongs to these addresses, or to all."""
     spots = frozenset(("eth0", ip) for ip in ips) or EVERY
     if isinstance(entry, Route):
-        return Companion("routes", entry._asdict(), spots)
+        return RouteOrRule("routes", entry._asdict(), spots)
     words = {"from": entry.source, "table": entry.table, "priority": entry.priority}
-    return Companion("rules", words, spots)
+    return RouteOrRule("rules", words, spots)
 
 
 ALL = (companion(OWN, ONE), companion(OWN6, SIX), companion(SHARED), companion(RULE, ONE))
@@ -43,7 +43,7 @@ class RoutesCase(SynchronousTestCase):
         self.notes: list[str] = []
         self.troubles: list[str | None] = []
 
-    def build(self, *companions: Companion, configs: tuple[str, ...] = ()) -> None:
+    def build(self, *companions: RouteOrRule, configs: tuple[str, ...] = ()) -> None:
         """Begin, with what is there."""
         self.routes = Routes(
             self.clock,
@@ -56,7 +56,7 @@ class RoutesCase(SynchronousTestCase):
         self.routes.look()
         self.clock.advance(0)
 
-    def switch(self, *companions: Companion) -> list[Reroute]:
+    def switch(self, *companions: RouteOrRule) -> list[Reroute]:
         """Go by another configuration; what that was told to the kernel."""
         self.host.told.clear()
         self.routes.switch({"ip": addresses(companions=companions)})

@@ -13,14 +13,14 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.ordering import RECHECK
-from flip.addresses.provider import Dispatch
-from flip.addresses.service import RETRY, Addresses
+from flip.addresses.provider import HookDispatcher
+from flip.addresses.service import RETRY, AddressService
 from flip.config import System
-from flip.config.values import Companion
+from flip.config.values import RouteOrRule
 from flip.journal.journal import Held
 from flip.kernel.routing import Route
 from flip.programs.call import Hook
-from flip.reconciler.reconciler import Keeper
+from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase
 from tests.addresses.case import ADDRESS, addresses
 from tests.configuration import config, system
@@ -73,7 +73,7 @@ class AddressesCase(SynchronousTestCase):
         self.notes: list[str] = []
         self.troubles: list[str | None] = []
         provided = {one.name: one for one in self.systems if one.provider is not None}
-        self.addresses = Addresses(
+        self.addresses = AddressService(
             self.clock,
             self.kernel,
             provided,
@@ -90,12 +90,12 @@ class AddressesCase(SynchronousTestCase):
             else HOOKS
             for one in self.systems
         }
-        self.keeper = Keeper(
+        self.keeper = Reconciler(
             self.config,
             self.clock,
             self.membership.as_membership(),
             self.journal,
-            Dispatch(self.hooks, self.addresses.provider),
+            HookDispatcher(self.hooks, self.addresses.provider),
             hooks,
             asking(self.config, self.clock, Wire()),
         )
@@ -157,7 +157,7 @@ class LifeTests(AddressesCase):
         """A route is there while an address is that it belongs to."""
         route = Route("10.9.0.0/16", "eth0")
         spots = frozenset(("eth0", ip) for ip in (ONE, TWO, THREE))
-        self.build(companions=(Companion("routes", route._asdict(), spots),))
+        self.build(companions=(RouteOrRule("routes", route._asdict(), spots),))
         assert_that(self.kernel.routes.there, equal_to([route._replace(metric=1)]))
         self.keeper.release_all()
         self.settle()

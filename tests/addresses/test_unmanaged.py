@@ -9,10 +9,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses import unmanaged
-from flip.addresses.managed import Assignment, Keeping, Kept
-from flip.addresses.unmanaged import Strangers, strangers_here
+from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
+from flip.addresses.unmanaged import UnmanagedAddressCheck, strangers_here
 from flip.kernel import unmanaged as rules
-from flip.kernel.interface import Address, Assigned, Remove
+from flip.kernel.interface import Address, Assigned, RemoveAddress
 from flip.kernel.table import Table
 from tests.addresses.case import WELL, ProviderCase, addresses
 from tests.kernel.fake import FakeKernel, on
@@ -28,7 +28,7 @@ class StrangersTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.kernel = FakeKernel(self.clock)
-        self.keeping = Keeping()
+        self.keeping = ManagedAddresses()
         self.troubles: list[str | None] = []
         self.elsewhere = True
         self.patch(rules, "answers_elsewhere", lambda interface: self.elsewhere)
@@ -36,7 +36,7 @@ class StrangersTests(SynchronousTestCase):
 
     def build(self, **settings: object) -> None:
         system = addresses(DATA, **settings)
-        self.strangers = Strangers(
+        self.strangers = UnmanagedAddressCheck(
             self.clock, self.kernel, {"ip": system}, self.keeping, self.troubles.append
         )
         self.kernel.observe(self.strangers)
@@ -66,7 +66,7 @@ class StrangersTests(SynchronousTestCase):
         """What flip marked or labelled, or keeps, is no stranger, whatever its prefix length."""
         self.kernel.add(on("10.0.0.1", 24), OURS)
         self.kernel.add(on("10.0.0.2", 24), Assigned(label="flip"))
-        self.keeping.keep(Kept(("ip", "x"), Assignment((on("fd00::1"),), None)))
+        self.keeping.keep(ManagedPoint(("ip", "x"), Assignment((on("fd00::1"),), None)))
         self.kernel.add(on("fd00::1"))
         self.kernel.add(on("10.0.0.9", 24))  # not in the data
         assert_that(self.told(), none())
@@ -129,7 +129,9 @@ class FormerTests(ProviderCase):
         self.kernel.add(on("10.0.0.1", 16))
         assert_that(self.run_call("alive", "10.0.0.1"), equal_to(WELL))
         put, removed = self.kernel.news()
-        assert_that([put.address, removed], equal_to([on("10.0.0.1"), Remove(on("10.0.0.1", 24))]))
+        assert_that(
+            [put.address, removed], equal_to([on("10.0.0.1"), RemoveAddress(on("10.0.0.1", 24))])
+        )
         assert_that(self.kernel.addresses(), has_length(2))
 
     def test_let_go(self) -> None:

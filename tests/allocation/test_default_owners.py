@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.allocation.default_owners import rehome
-from flip.allocation.preferences import Wishes, divide
+from flip.allocation.preferences import PlacementPreferences, divide
 
 NAMES = [f"s{n}" for n in range(6)]
 DATA = [f"d{n}" for n in range(30)]
@@ -26,14 +26,14 @@ class HomesTests(SynchronousTestCase):
 
     def test_first(self) -> None:
         """Without a map it is the deal."""
-        dealt = divide(DATA, NAMES, NAMES, Wishes())
+        dealt = divide(DATA, NAMES, NAMES, PlacementPreferences())
         expected = {datum: server for server, share in dealt.items() for datum in share}
-        assert_that(rehome(DATA, NAMES, Wishes(), {}), equal_to(expected))
+        assert_that(rehome(DATA, NAMES, PlacementPreferences(), {}), equal_to(expected))
 
     def test_sixth_server(self) -> None:
         """It takes its fair share, and nothing else moves."""
-        before = rehome(DATA, NAMES[:5], Wishes(), {})
-        after = rehome(DATA, NAMES, Wishes(), before)
+        before = rehome(DATA, NAMES[:5], PlacementPreferences(), {})
+        after = rehome(DATA, NAMES, PlacementPreferences(), before)
         moved = [datum for datum in DATA if before[datum] != after[datum]]
         assert_that({after[datum] for datum in moved}, equal_to({"s5"}))
         assert_that(len(moved), equal_to(5))
@@ -56,7 +56,7 @@ class HomesTests(SynchronousTestCase):
         prefer: dict[str, str],
     ) -> None:
         """Shares are those of the deal, wishes are kept, and no more moves than that takes."""
-        wishes = Wishes(dict(zip(NAMES, weights, strict=True)), prefer)
+        wishes = PlacementPreferences(dict(zip(NAMES, weights, strict=True)), prefer)
         before = rehome(data, servers, wishes, {})
         after = rehome(rest, others, wishes, before)
         dealt = divide(rest, others, others, wishes)

@@ -10,11 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.allocation.preferences import Wishes, divide
+from flip.allocation.preferences import PlacementPreferences, divide
 from flip.allocation.topology import Division, shard
 
 laws = settings(deadline=None, derandomize=True, max_examples=200)
-Cluster = tuple[list[str], list[str], frozenset[str], Wishes]
+Cluster = tuple[list[str], list[str], frozenset[str], PlacementPreferences]
 
 
 @st.composite
@@ -27,7 +27,7 @@ def clusters(draw: st.DrawFn, *, most: int = 60, prefer: bool = True) -> Cluster
     wished = (
         st.dictionaries(st.sampled_from(data), st.sampled_from(servers)) if data else st.just({})
     )
-    return data, servers, eligible, Wishes(weights, draw(wished) if prefer else {})
+    return data, servers, eligible, PlacementPreferences(weights, draw(wished) if prefer else {})
 
 
 def deal(count: int, load: dict[str, int], weights: Mapping[str, int]) -> list[str]:
@@ -41,7 +41,10 @@ def deal(count: int, load: dict[str, int], weights: Mapping[str, int]) -> list[s
 
 
 def stepping(
-    data: Sequence[str], servers: Sequence[str], eligible: Collection[str], wishes: Wishes
+    data: Sequence[str],
+    servers: Sequence[str],
+    eligible: Collection[str],
+    wishes: PlacementPreferences,
 ) -> Division:
     """The same in its slow form: everybody steps right, the nearest first."""
     ring = len(servers)
@@ -83,12 +86,12 @@ class WeightTests(SynchronousTestCase):
 
     def test_double(self) -> None:
         """Twice the weight, twice the data points."""
-        held = shard("123456", "ABC", "ABC", Wishes({"A": 2, "B": 1, "C": 3}))
+        held = shard("123456", "ABC", "ABC", PlacementPreferences({"A": 2, "B": 1, "C": 3}))
         assert_that(held, equal_to({"A": list("25"), "B": list("3"), "C": list("146")}))
 
     def test_rest(self) -> None:
         """Whoever remains shares by weight, too."""
-        held = shard("123456789", "ABC", "AB", Wishes({"A": 2, "B": 1, "C": 3}))
+        held = shard("123456789", "ABC", "AB", PlacementPreferences({"A": 2, "B": 1, "C": 3}))
         assert_that([len(held[server]) for server in "ABC"], equal_to([6, 3, 0]))
 
     @laws
@@ -109,7 +112,9 @@ class WeightTests(SynchronousTestCase):
         data, servers, eligible, _ = cluster
         even = shard(data, servers, eligible)
         for weights in ({}, dict.fromkeys(servers, weight)):
-            assert_that(divide(data, servers, eligible, Wishes(weights)), equal_to(even))
+            assert_that(
+                divide(data, servers, eligible, PlacementPreferences(weights)), equal_to(even)
+            )
 
 
 class PreferenceTests(SynchronousTestCase):
@@ -117,23 +122,24 @@ class PreferenceTests(SynchronousTestCase):
 
     def test_others_make_up(self) -> None:
         """Who has preferred points gets fewer of the others."""
-        held = shard("123456", "ABC", "ABC", Wishes({}, {"5": "A", "6": "A"}))
+        held = shard("123456", "ABC", "ABC", PlacementPreferences({}, {"5": "A", "6": "A"}))
         assert_that(held, equal_to({"A": list("56"), "B": list("13"), "C": list("24")}))
 
     def test_more_than_a_share(self) -> None:
         """More of them than a fair share unbalance the division, by request."""
-        held = shard("1234", "AB", "AB", Wishes({}, dict.fromkeys("123", "B")))
+        held = shard("1234", "AB", "AB", PlacementPreferences({}, dict.fromkeys("123", "B")))
         assert_that(held, equal_to({"A": ["4"], "B": list("123")}))
 
     def test_dead(self) -> None:
         """The points of a preferred server that is down are divided like any others."""
-        held = shard("1234", "ABC", "AC", Wishes({}, dict.fromkeys("123", "B")))
+        held = shard("1234", "ABC", "AC", PlacementPreferences({}, dict.fromkeys("123", "B")))
         assert_that([len(held[server]) for server in "ABC"], equal_to([2, 0, 2]))
 
     def test_unknown(self) -> None:
         """A preferred server that is none of the system's counts as no preference."""
         assert_that(
-            shard("12", "AB", "AB", Wishes({}, {"1": "X"})), equal_to(shard("12", "AB", "AB"))
+            shard("12", "AB", "AB", PlacementPreferences({}, {"1": "X"})),
+            equal_to(shard("12", "AB", "AB")),
         )
 
 
@@ -185,6 +191,8 @@ class LawTests(SynchronousTestCase):
     def test_pure(self, cluster: Cluster) -> None:
         """The answer depends on nothing but the arguments, in whatever order sets come."""
         data, servers, eligible, wishes = cluster
-        turned = Wishes(dict([*wishes.weights.items()][::-1]), dict([*wishes.prefer.items()][::-1]))
+        turned = PlacementPreferences(
+            dict([*wishes.weights.items()][::-1]), dict([*wishes.prefer.items()][::-1])
+        )
         again = divide(tuple(data), tuple(servers), sorted(eligible, reverse=True), turned)
         assert_that(again, equal_to(divide(*cluster)))

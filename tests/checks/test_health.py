@@ -14,9 +14,9 @@ from flip.checks.health import FAILS, PATIENCE, UNKNOWN, HealthChecks
 from flip.config import Check
 from flip.errors import CheckFailed
 from flip.membership.roster import Change
-from flip.reconciler.eligibility import Fitness
-from flip.reconciler.hook_queue import NextTurn
-from flip.wire.eligibility import Standing, standing
+from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.hook_queue import PassScheduler
+from flip.wire.eligibility import EligibilityState, standing
 from tests.configuration import config, system
 from tests.reconciler.bed import StandIn
 
@@ -59,12 +59,12 @@ class HealthCase(SynchronousTestCase):
     def build(self, *, rise: int = RISE, fall: int = FALL) -> None:
         self.clock = Clock()
         self.events: list[tuple[str, str]] = []
-        self.said: list[Standing] = []
+        self.said: list[EligibilityState] = []
         one = config(system(check=check(rise, fall)))
         membership = StandIn(one)
         membership.roster.subscribe(self.changed)
-        turn = NextTurn(self.clock, lambda: self.fitness.declare())
-        self.fitness = Fitness(self.clock, turn, membership.as_membership(), ("ip",))
+        turn = PassScheduler(self.clock, lambda: self.fitness.declare())
+        self.fitness = Eligibility(self.clock, turn, membership.as_membership(), ("ip",))
         self.prober = Prober()
         self.health = HealthChecks(
             one,
@@ -82,7 +82,7 @@ class HealthCase(SynchronousTestCase):
         if self.said[-1:] != [word]:
             self.said.append(word)
 
-    def word(self) -> Standing:
+    def word(self) -> EligibilityState:
         return self.fitness.standing("ip")
 
     def pass_time(self, seconds: float) -> None:
@@ -99,7 +99,7 @@ class HealthCase(SynchronousTestCase):
             probe.errback(CheckFailed(reason))
         self.pass_time(INTERVAL)
 
-    def results(self, word: str) -> list[Standing]:
+    def results(self, word: str) -> list[EligibilityState]:
         """The standings after each of some results: "+" is good, "-" is not."""
         found = []
         for result in word:
@@ -113,23 +113,23 @@ class RiseAndFallTests(HealthCase):
 
     def test_unknown(self) -> None:
         """Until its first check has ended a node takes nothing."""
-        assert_that(self.word(), equal_to(Standing.UNKNOWN))
+        assert_that(self.word(), equal_to(EligibilityState.UNKNOWN))
         assert_that(self.fitness.reasons("ip"), equal_to(UNKNOWN))
 
     def test_first_good(self) -> None:
         """The first result decides at once."""
         self.end(True)
-        assert_that(self.said, equal_to([Standing.UNKNOWN, Standing.FIT]))
+        assert_that(self.said, equal_to([EligibilityState.UNKNOWN, EligibilityState.FIT]))
 
     def test_first_bad(self) -> None:
         """Also the other way, and nobody hears in between that it is fit."""
         self.end(False)
-        assert_that(self.said, equal_to([Standing.UNKNOWN, Standing.UNFIT]))
+        assert_that(self.said, equal_to([EligibilityState.UNKNOWN, EligibilityState.UNFIT]))
         assert_that(self.fitness.reasons("ip"), equal_to(FAILS))
 
     def test_fall(self) -> None:
         """It takes `fall` failures in a row; one success in between begins anew."""
-        fit, unfit = Standing.FIT, Standing.UNFIT
+        fit, unfit = EligibilityState.FIT, EligibilityState.UNFIT
         assert_that(self.results("+--+--"), equal_to([fit] * 6))
         assert_that(self.results("-"), equal_to([unfit]))
         assert_that(self.events[-1][0], equal_to("unfit"))
@@ -137,7 +137,7 @@ class RiseAndFallTests(HealthCase):
 
     def test_rise(self) -> None:
         """And `rise` successes to be fit again."""
-        fit, unfit = Standing.FIT, Standing.UNFIT
+        fit, unfit = EligibilityState.FIT, EligibilityState.UNFIT
         assert_that(self.results("-+-++"), equal_to([unfit] * 4 + [fit]))
         assert_that(self.events[-1][0], equal_to("fit"))
 
@@ -151,7 +151,7 @@ class RiseAndFallTests(HealthCase):
                 fit = False
             elif not fit and results[1:end].endswith("+" * rise):
                 fit = True
-            expected.append(Standing.FIT if fit else Standing.UNFIT)
+            expected.append(EligibilityState.FIT if fit else EligibilityState.UNFIT)
         assert_that(self.results(results), equal_to(expected))
 
 
@@ -179,7 +179,7 @@ class TimingTests(HealthCase):
         """What cannot be ended is a failure again and again, and no other joins it."""
         self.end(True)
         self.pass_time(TIMEOUT + PATIENCE + (FALL - 1) * INTERVAL + 0.2)
-        assert_that([self.word(), self.prober.begun], equal_to([Standing.UNFIT, 2]))
+        assert_that([self.word(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
         assert_that(self.health.conditions["ip"].reason, contains_string("cannot be ended"))
         self.prober.pending.pop().callback(None)
         self.pass_time(0.1)
@@ -190,7 +190,7 @@ class TimingTests(HealthCase):
         self.end(True)
         with capturedLogs() as logs:
             self.health.stop()
-        assert_that([self.prober.cancelled, self.word()], equal_to([1, Standing.FIT]))
+        assert_that([self.prober.cancelled, self.word()], equal_to([1, EligibilityState.FIT]))
         assert_that(logs, empty())
         assert_that(self.clock.getDelayedCalls(), empty())
 
@@ -213,11 +213,11 @@ class StallTests(HealthCase):
         """A node that always stands still is not excused for ever."""
         self.end(True)
         for _ in range(2 * FALL):
-            assert_that(self.word(), equal_to(Standing.FIT))
+            assert_that(self.word(), equal_to(EligibilityState.FIT))
             self.clock.advance(8)
             self.prober.pending.pop().errback(CheckFailed("refused"))
             self.clock.advance(0)
-        assert_that(self.word(), equal_to(Standing.UNFIT))
+        assert_that(self.word(), equal_to(EligibilityState.UNFIT))
 
     def test_once(self) -> None:
         """Not even where one failure is enough does a freeze count, however long it was."""
@@ -225,7 +225,7 @@ class StallTests(HealthCase):
         self.end(True)
         self.clock.advance(60)
         self.prober.pending.pop().errback(CheckFailed("no answer within 0.5 s"))
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_success(self) -> None:
         """A success counts, however late it is read."""
@@ -234,7 +234,7 @@ class StallTests(HealthCase):
             self.clock.advance(8)
             self.prober.pending.pop().callback(None)
             self.clock.advance(0)
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_before(self) -> None:
         """A stall before a check began is no excuse."""
@@ -244,7 +244,7 @@ class StallTests(HealthCase):
         self.pass_time(1)
         for _ in range(FALL):
             self.end(False)
-        assert_that(self.word(), equal_to(Standing.UNFIT))
+        assert_that(self.word(), equal_to(EligibilityState.UNFIT))
 
 
 class TroubleTests(HealthCase):
@@ -254,7 +254,7 @@ class TroubleTests(HealthCase):
         """What fails in another way has failed; the log has its traceback."""
         self.prober.pending.pop().errback(KeyError("a bug"))
         self.pass_time(1)
-        assert_that([self.word(), self.prober.begun], equal_to([Standing.UNFIT, 2]))
+        assert_that([self.word(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
         assert_that(self.flushLoggedErrors(KeyError), has_length(1))
 
     def test_raises(self) -> None:
@@ -263,7 +263,7 @@ class TroubleTests(HealthCase):
         self.prober.error = ZeroDivisionError()
         self.end(True)
         self.pass_time(4 * INTERVAL)
-        assert_that(self.word(), equal_to(Standing.UNFIT))
+        assert_that(self.word(), equal_to(EligibilityState.UNFIT))
         assert_that(len(self.flushLoggedErrors(ZeroDivisionError)) >= FALL, equal_to(True))
         self.prober.error = None
         self.pass_time(INTERVAL)

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer
 
 from flip.checks import resolver as module
-from flip.checks.resolver import Names
+from flip.checks.resolver import ThreadedResolver
 
 V4 = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 0))
 V6 = (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("fe80::1", 0, 0, 2))
@@ -49,7 +49,7 @@ class NamesTests(SynchronousTestCase):
         self.asked: list[str] = []
         self.answered = Event()
         self.addCleanup(self.answered.set)
-        self.names = Names(self, self.getaddrinfo)
+        self.names = ThreadedResolver(self, self.getaddrinfo)
 
     def callFromThread(self, call: Callable[..., None], *args: Any) -> None:
         self.calls.put((call, args))

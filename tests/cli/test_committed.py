@@ -5,7 +5,7 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, equal_to, not_
 
-from flip.consensus.acceptor_store import AGREEMENT, LedgerPage, serialized
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.revision import encode, first, shared
 from flip.consensus.successors import with_file
 from tests.cli.case import CommandCase
@@ -24,7 +24,7 @@ class CommittedTests(CommandCase):
         file = shared(self.description)
         before = first(file, dict.fromkeys(file["servers"], "disk"))
         self.revision = with_file(before, encode(before), with_data(file, *data_of(file)[1:]))
-        page = LedgerPage("disk", 2, encode(self.revision), base=encode(file))
+        page = AcceptorState("disk", 2, encode(self.revision), base=encode(file))
         (self.state / AGREEMENT).write_bytes(serialized(page))
 
     def output(self, command, *words):

@@ -13,12 +13,12 @@ from twisted.internet.task import Clock
 from flip.control import client
 from flip.control.events_page import read_events
 from flip.errors import ControlUnavailable
-from flip.journal.journal import About
+from flip.journal.journal import EventDetails
 from flip.monitoring.events import PAGE, EventLog
 from tests.cli.case import CommandCase
 from tests.reconciler.bed import NOON, open_journal
 
-MOVED = About("ip", ("10.0.0.1", "10.0.0.2"), source="web1", target="web2")
+MOVED = EventDetails("ip", ("10.0.0.1", "10.0.0.2"), source="web1", target="web2")
 
 
 class EventsTests(CommandCase):

@@ -28,7 +28,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip.control.client
 from flip.cli import invitation
-from flip.consensus.acceptor_store import LedgerPage
+from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.revision import encode, first
 from tests.cli.case import CommandCase
 from tests.config.case import GOOD
@@ -108,7 +108,7 @@ class JoinTests(CommandCase):
         servers = CONTENT["servers"] | {"web4": {"ip": "192.0.2.4", "port": 2200}}
         line = invitation.write(CONTENT | {"servers": servers})
         for key, kept in (("päss", True), ("leaked", False)):
-            page = LedgerPage("disk", 2, encode(first({"key": key, "cluster": {}}, {})))
+            page = AcceptorState("disk", 2, encode(first({"key": key, "cluster": {}}, {})))
             known.write_bytes(msgspec.json.encode(page))
             assert_that(self.join(line), equal_to(0))
             assert_that(known.exists(), equal_to(kept), self.err.getvalue())

@@ -21,7 +21,7 @@ from hamcrest import (
 
 from flip.cli import simulate, simulation_input
 from flip.simulation.faults import KINDS
-from flip.simulation.playback import Rehearsal, rehearse
+from flip.simulation.playback import RecordedRun, rehearse
 from flip.simulation.schedules import Schedule
 from tests.cli.case import CommandCase
 from tests.cluster.case import STORY
@@ -204,10 +204,10 @@ class OneRunTests(SimulateCase):
     def test_violation(self) -> None:
         """So has a broken safety rule, which is shown with all that led to it."""
 
-        def broken(schedule: Schedule, **options: object) -> Rehearsal:
+        def broken(schedule: Schedule, **options: object) -> RecordedRun:
             recording, answers = rehearse(schedule)
             answers.violation = "seed 1, 5.000 s: Minority: flip took\nlast:\n  flip: alive"
-            return Rehearsal(recording, answers)
+            return RecordedRun(recording, answers)
 
         self.patch(simulation_input, "rehearse", broken)
         lines = self.lines(code=simulate.VIOLATED)
@@ -359,7 +359,7 @@ class RepeatTests(SimulateCase):
         """Ctrl-C prints what is there so far, and ends as interrupted commands do."""
         calls: list[int] = []
 
-        def impatient(schedule: Schedule, **options: object) -> Rehearsal:
+        def impatient(schedule: Schedule, **options: object) -> RecordedRun:
             calls.append(schedule.seed)
             if len(calls) == 3:
                 raise KeyboardInterrupt

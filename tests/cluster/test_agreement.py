@@ -21,9 +21,9 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from flip.config.values import ERA
 from flip.consensus import default_owners, successors
 from flip.consensus.acceptor_store import AGREEMENT, read
-from flip.consensus.paxos import Decision, Ruling
+from flip.consensus.paxos import Decision, Outcome
 from flip.consensus.revision import Revision, first, shared
-from flip.consensus.service import Agreement
+from flip.consensus.service import ConsensusService
 from flip.consensus.successors import with_file, with_new_seal, without_old_key
 from flip.errors import CannotAgree
 from flip.simulation import daemon
@@ -54,7 +54,7 @@ class AgreementCase(ClusterTestCase):
         world.run(SETTLING)
         return world
 
-    def agreement(self, world: World, id: str) -> Agreement:
+    def agreement(self, world: World, id: str) -> ConsensusService:
         """A node's part in it."""
         found = world[id].running_node.parts.agreement
         assert found is not None
@@ -72,7 +72,7 @@ class AgreementCase(ClusterTestCase):
     def successful(self, world: World, asked: Deferred[Decision]) -> None:
         """It is decided."""
         world.run(3)
-        assert_that(self.successResultOf(asked).outcome, equal_to(Ruling.DECIDED))
+        assert_that(self.successResultOf(asked).outcome, equal_to(Outcome.DECIDED))
 
     def decided(self, world: World, asked: Deferred[Decision]) -> None:
         """It is in force on all nodes."""
@@ -133,7 +133,7 @@ class ChangeTests(AgreementCase):
         world.run(5)
         asked = self.apply(world, "n0", larger(3, 8))
         world.run(120)
-        assert_that(self.successResultOf(asked).outcome, equal_to(Ruling.UNCHANGED))
+        assert_that(self.successResultOf(asked).outcome, equal_to(Outcome.UNCHANGED))
         world.heal()
         world.run(SETTLING)
         base = world.configure(larger(3, 7))
@@ -191,7 +191,7 @@ class ChangeTests(AgreementCase):
         asked = self.apply(world, "n0", larger(3, 7, ping_timeout=1600))
         world.run(30)
         decision = self.successResultOf(asked)
-        assert_that(decision.outcome, equal_to(Ruling.UNCHANGED))
+        assert_that(decision.outcome, equal_to(Outcome.UNCHANGED))
         assert_that(decision.complaints["n1"], contains_string("no space left"))
         world["n1"].disk.writable = True
         self.decided(world, self.apply(world, "n0", larger(3, 7, ping_timeout=1600)))
@@ -372,7 +372,7 @@ class MemberTests(AgreementCase):
         asked = self.apply(world, "n0", larger(3, 8))
         world.run(30)
         decision = self.successResultOf(asked)
-        assert_that(decision, equal_to(Decision(Ruling.UNCHANGED, ("n1", "n2"))))
+        assert_that(decision, equal_to(Decision(Outcome.UNCHANGED, ("n1", "n2"))))
         assert_that(self.agreement(world, "n0").without_vote, equal_to(["n2"]))
         world["n1"].start()
         world.run(5)
@@ -486,7 +486,7 @@ class LostMajorityTests(AgreementCase):
         asked = self.apply(world, "n2", larger(3, 8))
         world.run(60)
         decision = self.successResultOf(asked)
-        assert_that(decision.outcome, equal_to(Ruling.UNCHANGED))
+        assert_that(decision.outcome, equal_to(Outcome.UNCHANGED))
         assert_that(decision.missing, equal_to(("n0", "n1")))
 
     def test_one_of_two(self) -> None:
@@ -560,7 +560,7 @@ class ExclusiveTests(AgreementCase):
             del changed["servers"][id]
         asked = self.apply(world, "n1", changed)
         world.run(1)
-        assert_that(self.successResultOf(asked).outcome, equal_to(Ruling.DECIDED))
+        assert_that(self.successResultOf(asked).outcome, equal_to(Outcome.DECIDED))
         world["n0"].freeze()  # its guard serves on for a while, and two of three could grant
         world.run(5)
         assert_that(holdings(world)["n0"], equal_to(served))
@@ -610,7 +610,7 @@ class ExclusiveTests(AgreementCase):
         world["n3"].reboot()
         asked = self.apply(world, "n0", self.exclusive(3))
         world.run(30)
-        assert_that(self.successResultOf(asked).outcome, equal_to(Ruling.DECIDED))
+        assert_that(self.successResultOf(asked).outcome, equal_to(Outcome.DECIDED))
         assert_that(sum(map(len, holdings(world).values())), equal_to(4))
 
     def test_server(self) -> None:
@@ -665,5 +665,5 @@ class ExclusiveTests(AgreementCase):
             )
         world.run(3)
         assert_that(
-            told, contains_inanyorder(Decision(Ruling.DECIDED), contains_string("try again"))
+            told, contains_inanyorder(Decision(Outcome.DECIDED), contains_string("try again"))
         )

@@ -7,7 +7,7 @@ import copy
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.internet.defer import Deferred
 
-from flip.consensus.paxos import Ruling
+from flip.consensus.paxos import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import CannotAgree
 from flip.reconfiguration.reload import Reload
@@ -49,7 +49,7 @@ class RefusalTests(AgreementCase):
         world.cut(("n2",), ("n3",))
         asked = self.apply(world, "n2", larger(4, 6))
         world.run(60)
-        assert_that(self.successResultOf(asked).outcome, equal_to(Ruling.UNCHANGED))
+        assert_that(self.successResultOf(asked).outcome, equal_to(Outcome.UNCHANGED))
 
     def test_other_voters(self) -> None:
         """Two lists of which majorities need not meet never follow one another.

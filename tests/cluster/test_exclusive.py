@@ -21,7 +21,7 @@ from hamcrest import (
 from msgspec import structs
 
 from flip.exclusive.lease import DRIFT
-from flip.simulation.faults.detector import Mistrust
+from flip.simulation.faults.detector import BlindDetector
 from flip.simulation.world import World
 from flip.wire.claims import claims_hash
 from flip.wire.messages import Update
@@ -344,7 +344,7 @@ class VoterTests(ExclusiveTestCase):
             roster.merge((Update("flip1", bare, b""),), "flip1")
             assert_that(roster["flip1"].claims, equal_to({}))
         world.cut(["flip1"], world.others("flip1"))  # which could put that right
-        Mistrust.parse("flip@0").befall(world["flip"])
+        BlindDetector.parse("flip@0").befall(world["flip"])
         world.run(LEASE / 2)
         assert_that(self.owner(world, TWO), equal_to("flip1"))
         assert_that(self.granted(world, "flip2", TWO), equal_to("flip1"))

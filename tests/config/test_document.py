@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.document import MAX_SIZE, Unreadable, parse, read
+from flip.config.document import MAX_SIZE, UnparsableDocument, parse, read
 from tests.config.strategies import anything
 
 
@@ -21,7 +21,7 @@ def problem_in(content: bytes | str) -> str:
     """Why there is no JSON value in these bytes."""
     try:
         parse(content if isinstance(content, bytes) else content.encode())
-    except Unreadable as error:
+    except UnparsableDocument as error:
         return str(error.problem)
     return ""
 
@@ -35,7 +35,7 @@ class ReadTests(SynchronousTestCase):
     """`read` says why a file cannot be read, and what to do."""
 
     def problem(self, path: str) -> str:
-        with self.assertRaises(Unreadable) as caught:
+        with self.assertRaises(UnparsableDocument) as caught:
             read(path)
         return str(caught.exception.problem)
 

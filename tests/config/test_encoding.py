@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.encoding import NoText, decode
+from flip.config.encoding import UndecodableFile, decode
 
 TEXT = '{\n "größe": "日本"\n}'
 
@@ -20,7 +20,7 @@ class DecodeTests(SynchronousTestCase):
     """Files as editors save them."""
 
     def reason(self, content: bytes) -> str:
-        with self.assertRaises(NoText) as caught:
+        with self.assertRaises(UndecodableFile) as caught:
             decode(content)
         return str(caught.exception)
 

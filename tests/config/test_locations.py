@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import locations
-from flip.config.locations import MOST_GUESSES, Guesses, meant, place, shown
+from flip.config.locations import MOST_GUESSES, Suggestions, meant, place, shown
 from tests.matchers import is_not
 
 
@@ -81,7 +81,7 @@ class MeantTests(SynchronousTestCase):
         """However many names are wrong, only the first are compared with all that there are."""
         compared: list[str] = []
         self.patch(locations, "meant", lambda name, known: compared.append(name) or "; ?")
-        guesses = Guesses(["a"])
+        guesses = Suggestions(["a"])
         told = [guesses[f"node{number}"] for _ in range(3) for number in range(1000)]
         assert_that(compared, equal_to([f"node{number}" for number in range(MOST_GUESSES)]))
         assert_that(told.count("; ?"), equal_to(3 * MOST_GUESSES))

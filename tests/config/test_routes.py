@@ -7,7 +7,7 @@ from typing import Any
 from hamcrest import assert_that, contains_exactly, empty, equal_to, has_entries, has_length
 
 from flip.config.routes import former, outliving
-from flip.config.values import Companion
+from flip.config.values import RouteOrRule
 from tests.config.test_address_provider import PLACE, ProviderCase
 
 DATA = ["192.0.2.10", "FD00:0::10", {"id": "192.0.2.11/24", "config": {"interface": "eth1"}}]
@@ -21,7 +21,7 @@ class CompanionCase(ProviderCase):
         self.system["data"] = DATA
         self.config["interface"] = "eth0"
 
-    def read(self, setting: str, text: str) -> Companion:
+    def read(self, setting: str, text: str) -> RouteOrRule:
         """What a good one comes to."""
         self.config[setting] = [text]
         (found,) = self.addressing().companions
@@ -56,7 +56,7 @@ class CompanionTests(CompanionCase):
             "onlink": False,
         }
         assert_that(
-            found, equal_to(Companion("routes", words, frozenset({("eth1", "192.0.2.11")})))
+            found, equal_to(RouteOrRule("routes", words, frozenset({("eth1", "192.0.2.11")})))
         )
 
     def test_shared(self) -> None:
@@ -85,10 +85,12 @@ class CompanionTests(CompanionCase):
         """It is where the address is that it names; `ip rule` has other words for some."""
         found = self.read("rules", "from fd00::10 lookup 100")
         words = {"from": "fd00::10/128", "table": 100, "priority": 32765}
-        assert_that(found, equal_to(Companion("rules", words, frozenset({("eth0", "fd00::10")}))))
+        assert_that(found, equal_to(RouteOrRule("rules", words, frozenset({("eth0", "fd00::10")}))))
         found = self.read("rules", "from all to 192.0.2.10 table main pref 7")
         words = {"to": "192.0.2.10/32", "table": 254, "priority": 7}
-        assert_that(found, equal_to(Companion("rules", words, frozenset({("eth0", "192.0.2.10")}))))
+        assert_that(
+            found, equal_to(RouteOrRule("rules", words, frozenset({("eth0", "192.0.2.10")})))
+        )
 
     def test_outliving(self) -> None:
         """A route with `src` outside table main matters only if other traffic can reach it."""

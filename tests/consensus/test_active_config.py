@@ -12,7 +12,7 @@ import msgspec
 from hamcrest import assert_that, calling, equal_to, raises
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.consensus.acceptor_store import AGREEMENT, LedgerPage, serialized
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.active_config import read, start
 from flip.consensus.revision import Revision, encode, first, shared
 from flip.errors import ConfigError
@@ -34,7 +34,7 @@ class LoadedTests(SynchronousTestCase):
 
     def agree(self, revision: Revision) -> None:
         """The disk has a revision."""
-        page = LedgerPage("disk", revision.number, encode(revision))
+        page = AcceptorState("disk", revision.number, encode(revision))
         (self.directory / AGREEMENT).write_bytes(msgspec.json.encode(page))
 
     def test_start(self) -> None:
@@ -55,7 +55,7 @@ class LoadedTests(SynchronousTestCase):
         """Damage that leaves valid JSON is found: by the checksum, or in older files the digest."""
         self.write()
         revision = first(shared(self.description), {"flip1": "disk"})
-        page = LedgerPage("disk", 1, encode(revision))
+        page = AcceptorState("disk", 1, encode(revision))
         altered = msgspec.structs.replace(page, document=page.document.replace(b"0.2", b"0.7"))
         for content in (
             serialized(page).replace(b':"disk"', b':"dusk"'),
@@ -70,7 +70,7 @@ class LoadedTests(SynchronousTestCase):
         odd = {"big": 10**30, "float": 1e-7, "zero": -0.0, "text": "\u2028\U0001f600", "whole": 2.0}
         self.description["cluster"]["config"] = odd
         self.write()
-        page = LedgerPage("disk", 1, encode(first(shared(self.description), {"flip1": "disk"})))
+        page = AcceptorState("disk", 1, encode(first(shared(self.description), {"flip1": "disk"})))
         (self.directory / AGREEMENT).write_bytes(serialized(page))
         assert_that(start(str(self.path), "flip1", str)[1], equal_to(page))
 

@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred, execute
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.consensus import history
-from flip.consensus.history import MOST, History
+from flip.consensus.history import MOST, RevisionHistory
 from flip.consensus.revision import Revision, encode
 from flip.errors import NoSuchRevision
 
@@ -28,7 +28,7 @@ class HistoryTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp())
-        self.history = History(self.directory, execute)
+        self.history = RevisionHistory(self.directory, execute)
         self.file: Any = copy.deepcopy(FILE)
 
     def keep(self, number: int, **members: str) -> None:
@@ -108,7 +108,7 @@ class HistoryTests(SynchronousTestCase):
             begun.append(Deferred())
             return begun[-1]
 
-        slow = History(self.directory, elsewhere)
+        slow = RevisionHistory(self.directory, elsewhere)
         slow.keep(1, b"")
         slow.keep(2, b"")
         assert_that(begun, has_length(1))

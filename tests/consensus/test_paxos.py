@@ -13,10 +13,10 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.consensus.acceptor_store import Ledger, read
-from flip.consensus.paxos import Council, Decision, Members, Ruling
+from flip.consensus.acceptor_store import AcceptorStore, read
+from flip.consensus.paxos import Decision, Members, Outcome, Paxos
 from flip.errors import SyncFailed
-from flip.wire.messages import Ballot, CouncilAnswer, CouncilQuestion, Matter
+from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
 
 PATIENCE = 1.0  # seconds until a question has failed
 
@@ -28,7 +28,7 @@ class Host:
         self.world, self.id = world, id
         self.saved: bytes | None = None
         self.disks = self.lives = 0
-        self.council: Council | None = None
+        self.council: Paxos | None = None
 
     def start(self) -> None:
         """A new life of it."""
@@ -50,11 +50,11 @@ class Host:
             world.clock.callLater(world.rng.uniform(0, 0.02), finish)
             return done
 
-        def ask(to: str, question: CouncilQuestion) -> Deferred[CouncilAnswer]:
+        def ask(to: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
             return world.ask(self.id, to, question) if self.lives == life else Deferred()
 
-        self.ledger = Ledger(read(self.saved, self.name), save, elsewhere, lambda: 0.0)
-        self.council = Council(
+        self.ledger = AcceptorStore(read(self.saved, self.name), save, elsewhere, lambda: 0.0)
+        self.council = Paxos(
             self.id,
             rng.getrandbits(60),
             world.clock,
@@ -107,9 +107,11 @@ class World:
         if self.decided.setdefault(number, document) != document:
             self.broken.append(f"two revisions {number}: {self.decided[number]!r}, {document!r}")
 
-    def ask(self, source: str, target: str, question: CouncilQuestion) -> Deferred[CouncilAnswer]:
+    def ask(
+        self, source: str, target: str, question: ConsensusRequest
+    ) -> Deferred[ConsensusResponse]:
         """A question and its answer, either of which may be late or lost."""
-        done: Deferred[CouncilAnswer] = Deferred()
+        done: Deferred[ConsensusResponse] = Deferred()
 
         def fail() -> None:
             if not done.called:
@@ -121,7 +123,7 @@ class World:
                 answer = Deferred.fromCoroutine(council.answer(source, question))
                 answer.addCallbacks(back, lambda _: None)
 
-        def back(answer: CouncilAnswer) -> None:
+        def back(answer: ConsensusResponse) -> None:
             if not self.lost():
                 self.clock.callLater(self.delay(), lambda: done.called or done.callback(answer))
 
@@ -194,7 +196,7 @@ class CouncilTests(SynchronousTestCase):
         world.run(30)
         last = world.propose("a", 99)
         world.run(30)
-        assert_that(self.successResultOf(last).outcome, equal_to(Ruling.DECIDED), f"seed {seed}")
+        assert_that(self.successResultOf(last).outcome, equal_to(Outcome.DECIDED), f"seed {seed}")
         assert_that(world.broken, empty(), f"seed {seed}")
         tags = json.loads(world.decided[max(world.decided)])["tags"]
         for tag, decision in told:
@@ -205,8 +207,8 @@ class CouncilTests(SynchronousTestCase):
         """An administrator is told the truth; a proposer that died tells nothing."""
         heard: list[Decision] = []
         decision.addCallbacks(heard.append, lambda _: None)
-        if heard and heard[0].outcome is not Ruling.UNKNOWN:
-            expected = 1 if heard[0].outcome is Ruling.DECIDED else 0
+        if heard and heard[0].outcome is not Outcome.UNKNOWN:
+            expected = 1 if heard[0].outcome is Outcome.DECIDED else 0
             assert_that(tags.count(tag), equal_to(expected), f"{where}, change {tag}")
         assert_that(tags.count(tag) < 2, equal_to(True), f"{where}, change {tag} twice")
 
@@ -226,21 +228,23 @@ class RefusalTests(SynchronousTestCase):
         for id in "ab":
             member = world.hosts[id].council
             assert member is not None
-            question = CouncilQuestion(0, 0, Matter.PREPARE, 1, Ballot(9, 1, "a"))
+            question = ConsensusRequest(0, 0, RequestType.PREPARE, 1, Ballot(9, 1, "a"))
             Deferred.fromCoroutine(member.answer("a", question))
         world.run(1)
         tried: list[int] = []
         ask = world.ask
 
-        def see(source: str, target: str, question: CouncilQuestion) -> Deferred[CouncilAnswer]:
-            if question.matter is Matter.PREPARE:
+        def see(
+            source: str, target: str, question: ConsensusRequest
+        ) -> Deferred[ConsensusResponse]:
+            if question.matter is RequestType.PREPARE:
                 tried.append(question.ballot.number)
             return ask(source, target, question)
 
         self.patch(world, "ask", see)
         proposed = world.propose("c", 0)
         world.run(10)
-        assert_that(self.successResultOf(proposed).outcome, equal_to(Ruling.DECIDED))
+        assert_that(self.successResultOf(proposed).outcome, equal_to(Outcome.DECIDED))
         assert_that(tried, equal_to([1, 1, 10, 10]))
 
 
@@ -253,13 +257,13 @@ class LateDiskTests(SynchronousTestCase):
         member = world.hosts["b"]
         assert member.council is not None
         old, new, latest = (Ballot(number, 1, "a") for number in (1, 2, 3))
-        accept = CouncilQuestion(0, 0, Matter.ACCEPT, 1, old, b'"lost"')
+        accept = ConsensusRequest(0, 0, RequestType.ACCEPT, 1, old, b'"lost"')
         accepted = Deferred.fromCoroutine(member.council.answer("a", accept))
         world.run(1)
         assert_that(self.successResultOf(accepted).promised, equal_to(old))
-        prepare = CouncilQuestion(0, 0, Matter.PREPARE, 1, latest)
+        prepare = ConsensusRequest(0, 0, RequestType.PREPARE, 1, latest)
         promised = Deferred.fromCoroutine(member.council.answer("c", prepare))
-        told = CouncilQuestion(0, 0, Matter.TELL, 1, new, b'"decided"')
+        told = ConsensusRequest(0, 0, RequestType.TELL, 1, new, b'"decided"')
         self.successResultOf(Deferred.fromCoroutine(member.council.answer("a", told)))
         world.run(1)
         asker = world.hosts["c"].council
@@ -278,7 +282,7 @@ class BugTests(SynchronousTestCase):
         assert council is not None
         for error, told in ((SyncFailed("(no answer)"), 0), (ZeroDivisionError(), 1)):
             self.patch(world, "ask", lambda *_, error=error: fail(error))
-            question = CouncilQuestion(0, 0, Matter.TELL, 1, Ballot(0, 0, ""))
+            question = ConsensusRequest(0, 0, RequestType.TELL, 1, Ballot(0, 0, ""))
             answers = Deferred.fromCoroutine(council.ask_each(["b"], question))
             assert_that(self.successResultOf(answers), empty())
             assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(told))
@@ -308,5 +312,5 @@ class LostDiskTests(SynchronousTestCase):
         world.cut = set()
         asked = world.propose("c", 3)
         world.run(30)
-        assert_that(self.successResultOf(asked).outcome, equal_to(Ruling.UNCHANGED))
+        assert_that(self.successResultOf(asked).outcome, equal_to(Outcome.UNCHANGED))
         assert_that(world.broken, empty())

@@ -8,8 +8,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.consensus.acceptor import Acceptor
-from flip.consensus.acceptor_store import Ledger, LedgerPage
-from flip.consensus.proposer import Members, Proposer, Ruling
+from flip.consensus.acceptor_store import AcceptorState, AcceptorStore
+from flip.consensus.proposer import Members, Outcome, Proposer
 from flip.errors import SyncFailed
 from flip.wire.messages import Ballot
 
@@ -20,8 +20,8 @@ class ProposerTests(SynchronousTestCase):
     def setUp(self):
         self.clock, self.learnt, self.writes, self.absent = Clock(), [], [], {"c"}
         self.ledgers = {
-            id: Ledger(
-                LedgerPage(id, 1, b"1"),
+            id: AcceptorStore(
+                AcceptorState(id, 1, b"1"),
                 self.writes.append,
                 lambda work: succeed(work()),
                 lambda: 0.0,
@@ -69,12 +69,12 @@ class ProposerTests(SynchronousTestCase):
         self.accept("a", 1, b"2 superseded")
         self.accept("b", 2, b"2 chosen")
         self.accept("c", 2, b"2 chosen")
-        assert_that(self.outcome(self.proposer.decide(lambda _: None)), equal_to(Ruling.DECIDED))
+        assert_that(self.outcome(self.proposer.decide(lambda _: None)), equal_to(Outcome.DECIDED))
         assert_that(self.learnt[0], equal_to(b"2 chosen"))
 
     def test_confirm_writes_nothing(self):
         """A read of a quiet cluster needs no disk."""
-        assert_that(self.outcome(self.proposer.confirm()), equal_to(Ruling.DECIDED))
+        assert_that(self.outcome(self.proposer.confirm()), equal_to(Outcome.DECIDED))
         assert_that(self.writes, equal_to([]))
 
     def test_confirm_completes_a_chosen_value(self):
@@ -87,4 +87,4 @@ class ProposerTests(SynchronousTestCase):
     def test_confirm_needs_a_quorum(self):
         """A node on its own cannot know that its revision is the latest."""
         self.absent.add("b")
-        assert_that(self.outcome(self.proposer.confirm()), equal_to(Ruling.UNCHANGED))
+        assert_that(self.outcome(self.proposer.confirm()), equal_to(Outcome.UNCHANGED))

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.consensus.acceptor_set import Attendance
-from flip.consensus.acceptor_store import Ledger, LedgerPage
+from flip.consensus.acceptor_set import AcceptorSet
+from flip.consensus.acceptor_store import AcceptorState, AcceptorStore
 from flip.consensus.revision import encode, first
 from flip.consensus.steps import next_step
 from flip.consensus.successors import with_file, with_member
@@ -24,10 +24,12 @@ class NewcomerTests(SynchronousTestCase):
         before = first(FILE, dict.fromkeys("abc", "disk"))
         self.revision = with_member(before, encode(before), "d", "disk")
         self.document = encode(self.revision)
-        page = LedgerPage("disk", self.revision.number, self.document)
-        ledger = Ledger(page, lambda content: None, lambda work: succeed(work()), lambda: 0.0)
+        page = AcceptorState("disk", self.revision.number, self.document)
+        ledger = AcceptorStore(
+            page, lambda content: None, lambda work: succeed(work()), lambda: 0.0
+        )
         self.roster = Roster("a", "abcd", 3, {})
-        self.attendance = Attendance("a", ledger, self.roster)
+        self.attendance = AcceptorSet("a", ledger, self.roster)
 
     def hear(self, **revisions: int) -> None:
         """By which revision each of these says that it goes."""
@@ -72,8 +74,10 @@ class LeavingTests(SynchronousTestCase):
         servers |= {id: FILE["servers"][id] for id in "ab"}
         revision = with_file(before, encode(before), FILE | {"servers": servers})
         revision = replace(revision, members=revision.members | dict.fromkeys(joined, "disk"))
-        page = LedgerPage("disk", revision.number, encode(revision))
-        ledger = Ledger(page, lambda content: None, lambda work: succeed(work()), lambda: 0.0)
+        page = AcceptorState("disk", revision.number, encode(revision))
+        ledger = AcceptorStore(
+            page, lambda content: None, lambda work: succeed(work()), lambda: 0.0
+        )
         roster = Roster("a", [*revision.members], 2, {})
         for id in ("b", *joined):
             number = revision.number + (id not in behind)
@@ -81,7 +85,7 @@ class LeavingTests(SynchronousTestCase):
             roster.merge((Update(id, record, b""),), id)
         for id in "cd":
             roster.accuse(id, 0, "ab")
-        return next_step(revision, page.document, Attendance("a", ledger, roster))
+        return next_step(revision, page.document, AcceptorSet("a", ledger, roster))
 
     def test_half_is_not_enough(self):
         """No member leaves until a majority of the wanted servers runs the revision."""

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.control.events_page import LONGEST_WAIT, MOST_DATA, read_events
 from flip.errors import BadRequest
-from flip.journal.journal import About
+from flip.journal.journal import EventDetails
 from flip.monitoring.events import EventLog
 from tests.reconciler.bed import NOON, open_journal
 
@@ -57,7 +57,7 @@ class PageTests(SynchronousTestCase):
 
     def test_many_data_points(self) -> None:
         """An answer names a bounded number of them; the next one goes on there."""
-        about = About("ip", tuple(map(str, range(MOST_DATA))))
+        about = EventDetails("ip", tuple(map(str, range(MOST_DATA))))
         for text in "de":
             self.journal.note_event("taken", text, about)
         texts, after = self.ask(last=3)

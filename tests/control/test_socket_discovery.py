@@ -14,7 +14,7 @@ from twisted.internet.defer import inlineCallbacks
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from flip.control.server import ControlService
-from flip.control.socket_discovery import VARIABLE, Whereabouts, directories, leave_link, look
+from flip.control.socket_discovery import VARIABLE, DiscoveredSockets, directories, leave_link, look
 
 USER = os.geteuid()
 
@@ -56,7 +56,7 @@ class LookTests(SynchronousTestCase):
 
     def test_nothing(self) -> None:
         """No directory, no nodes."""
-        assert_that(look([self.directory], USER), equal_to(Whereabouts([], [])))
+        assert_that(look([self.directory], USER), equal_to(DiscoveredSockets([], [])))
 
     def test_sockets(self) -> None:
         """Both kinds are found, once; what nobody listens on is told apart."""
@@ -86,7 +86,7 @@ class LookTests(SynchronousTestCase):
         assert_that(len(look([self.directory], USER).answering), equal_to(1))
         if USER == 0:  # nobody else can give a directory away
             os.chown(self.directory, 12345, -1)
-            assert_that(look([self.directory], 7), equal_to(Whereabouts([], [])))
+            assert_that(look([self.directory], 7), equal_to(DiscoveredSockets([], [])))
 
 
 class ServiceLinkTests(TestCase):

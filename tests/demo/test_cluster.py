@@ -27,7 +27,7 @@ from flip.demo import workspace
 from flip.demo.cluster import PORT_TRIES, START_LIMIT, STOP_LIMIT, Cluster, environment
 from flip.demo.relay import HOST
 from flip.demo.scenario import IDS
-from flip.demo.workspace import Workplace
+from flip.demo.workspace import Workspace
 from flip.errors import CannotListen, DemoFailed
 
 
@@ -88,7 +88,7 @@ class ClusterTests(SynchronousTestCase):
         base = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, base)
         self.patch(workspace, "_places", lambda: iter((str(base),)))
-        self.place = Workplace.make()
+        self.place = Workspace.make()
         self.answering: set[str] = set(IDS)
         self.patch(module, "_status", self.status)
         self.reactor = Reactor(lambda process: None)

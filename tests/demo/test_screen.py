@@ -15,8 +15,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cli import demo
 from flip.cli.demo import Screen
 from flip.demo import scenario, session
-from flip.demo.reporting import Moment
-from flip.demo.session import Ending
+from flip.demo.reporting import DemoEvent
+from flip.demo.session import DemoOutcome
 from tests.demo.test_scenario import perfect
 from tests.matchers import is_not
 
@@ -41,11 +41,11 @@ class ScreenTests(SynchronousTestCase):
         screen.waiting("flip1 killed", 1.5)
         screen.waiting("flip1 killed", 1.6)
         screen.moments(
-            [Moment(1.5, "flip", "flip1 is down"), Moment(2.25, "flip", "alive a: done")]
+            [DemoEvent(1.5, "flip", "flip1 is down"), DemoEvent(2.25, "flip", "alive a: done")]
         )
         screen.row(scenario.FLIP1_KILLED, perfect(scenario.FLIP1_KILLED))
         screen.remark("Took 2 s.")
-        screen.end(Ending(seconds=20.4))
+        screen.end(DemoOutcome(seconds=20.4))
         return file.getvalue()
 
     def test_plain(self) -> None:
@@ -75,7 +75,7 @@ class ScreenTests(SynchronousTestCase):
     def test_stopped(self) -> None:
         """Ctrl-C is no success, and no failure of the story."""
         file = io.StringIO()
-        Screen(file).end(Ending(status=130))
+        Screen(file).end(DemoOutcome(status=130))
         assert_that(file.getvalue(), equal_to("\nStopped: all its processes are ended.\n"))
 
 
@@ -87,8 +87,8 @@ class RunTests(SynchronousTestCase):
         self.patch(sys, "stderr", io.StringIO())
         self.kept: list[bool] = []
 
-    def run_demo(self, outcome: Ending, *options: str) -> int:
-        def perform(theatre: Any, *, keep: bool) -> Ending:
+    def run_demo(self, outcome: DemoOutcome, *options: str) -> int:
+        def perform(theatre: Any, *, keep: bool) -> DemoOutcome:
             theatre.step("A step", "Some text.")
             self.kept.append(keep)
             return outcome
@@ -108,7 +108,7 @@ class RunTests(SynchronousTestCase):
 
     def test_good(self) -> None:
         """All went well: 0, and nothing on standard error."""
-        assert_that(self.run_demo(Ending()), equal_to(0))
+        assert_that(self.run_demo(DemoOutcome()), equal_to(0))
         out, err = self.output()
         assert_that(out, contains_string("1. A step"))
         assert_that(err, equal_to(""))
@@ -116,7 +116,7 @@ class RunTests(SynchronousTestCase):
 
     def test_differs(self) -> None:
         """Something differed: 1, with the error, the ends of the logs, and where they are."""
-        outcome = Ending(
+        outcome = DemoOutcome(
             1, "It failed.\nflip must hold a; it says b", {"flip": ["a line"]}, "/tmp/x"
         )
         assert_that(self.run_demo(outcome), equal_to(1))
@@ -133,7 +133,7 @@ class RunTests(SynchronousTestCase):
 
     def test_json(self) -> None:
         """With --json there is nothing else on standard output."""
-        assert_that(self.run_demo(Ending(kept="/tmp/x"), "--json", "--keep"), equal_to(0))
+        assert_that(self.run_demo(DemoOutcome(kept="/tmp/x"), "--json", "--keep"), equal_to(0))
         out, err = self.output()
         answer = json.loads(out)
         assert_that(

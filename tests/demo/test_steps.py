@@ -12,9 +12,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo import scenario
 from flip.demo.records import HookRun
-from flip.demo.reporting import Moment
+from flip.demo.reporting import DemoEvent
 from flip.demo.scenario import IDS, Observation, Row
-from flip.demo.steps import QUIET, ROW_LIMIT, Walk
+from flip.demo.steps import QUIET, ROW_LIMIT, ScenarioRunner
 from flip.errors import DemoFailed
 from tests.demo.test_scenario import perfect
 from tests.matchers import has_item, not_
@@ -29,7 +29,7 @@ class Listener:
         self.titles: list[str] = []
         self.remarks: list[str] = []
         self.rows: list[str] = []
-        self.told: list[Moment] = []
+        self.told: list[DemoEvent] = []
 
     def step(self, title: str, text: str) -> None:
         self.titles.append(title)
@@ -37,7 +37,7 @@ class Listener:
     def waiting(self, text: str, seconds: float) -> None:
         pass
 
-    def moments(self, moments: list[Moment]) -> None:
+    def moments(self, moments: list[DemoEvent]) -> None:
         self.told += moments
 
     def row(self, row: Row, seen: Observation) -> None:
@@ -153,7 +153,7 @@ class WalkTests(SynchronousTestCase):
         self.cluster = ScriptedCluster(self.clock)
         self.listener = Listener()
         cluster: Any = self.cluster
-        self.walk = Walk(self.clock, cluster, self.listener)
+        self.walk = ScenarioRunner(self.clock, cluster, self.listener)
 
     def go(self) -> Deferred[None]:
         done = Deferred.fromCoroutine(self.walk.all())

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config import load
 from flip.demo import workspace
 from flip.demo.scenario import IDS
-from flip.demo.workspace import HOOKS, Workplace
+from flip.demo.workspace import HOOKS, Workspace
 from flip.errors import DemoFailed
 
 
@@ -25,7 +25,7 @@ class WorkplaceTests(SynchronousTestCase):
         self.base = Path(tempfile.mkdtemp(prefix="it's here "))
         self.addCleanup(shutil.rmtree, self.base)
         self.patch(workspace, "_places", lambda: iter((str(self.base),)))
-        self.place = Workplace.make()
+        self.place = Workspace.make()
 
     def hook(self, name: str, node: str, datum: str) -> None:
         event = "alive" if name == "ip_up" else "down"
@@ -52,7 +52,7 @@ class WorkplaceTests(SynchronousTestCase):
         date.write_text("#!/bin/sh\necho 1700000000N\n")
         date.chmod(0o700)
         self.patch(os, "environ", {**os.environ, "PATH": f"{self.base}:{os.environ['PATH']}"})
-        self.place = Workplace.make()
+        self.place = Workspace.make()
         self.hook("ip_up", "flip", "a")
         (run,) = self.place.runs()
         assert_that(run.ended - run.began > 1000)
@@ -112,9 +112,9 @@ class ChoiceTests(SynchronousTestCase):
         self.good = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, self.good)
 
-    def make(self, *places: str | Path) -> Workplace:
+    def make(self, *places: str | Path) -> Workspace:
         self.patch(workspace, "_places", lambda: map(str, places))
-        return Workplace.make()
+        return Workspace.make()
 
     def passed_over(self, bad: Path) -> None:
         """The next one is taken, and nothing left in this one."""

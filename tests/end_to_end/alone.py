@@ -11,7 +11,7 @@ from typing import Any
 
 from flip.control.client import request
 from flip.demo.cluster import environment
-from flip.demo.workspace import Workplace
+from flip.demo.workspace import Workspace
 from flip.errors import ControlUnavailable
 from tests.end_to_end.processes import BIN, LOOPBACK, POLL, NotInTime, prepare, tail
 from tests.ports import free_ports
@@ -28,7 +28,7 @@ class Alone:
     """
 
     def __init__(self, *data: str) -> None:
-        self.workplace = Workplace.make()
+        self.workplace = Workspace.make()
         self.root = self.workplace.root
         self.log = self.root / "log"
         self.control = self.root / "control"

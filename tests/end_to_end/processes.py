@@ -23,7 +23,7 @@ from flip.control.client import request
 from flip.demo.cluster import environment
 from flip.demo.records import HookRun
 from flip.demo.scenario import CONFIGURATION, IDS, SYSTEM, Observation, Row
-from flip.demo.workspace import Workplace
+from flip.demo.workspace import Workspace
 from flip.errors import ControlUnavailable
 from tests.ports import free_ports
 
@@ -113,7 +113,7 @@ class Cluster:
         :param host: the address of all three.
         :param settings: of the configuration's top level, in place of the story's.
         """
-        self.workplace = Workplace.make()
+        self.workplace = Workspace.make()
         self.root = self.workplace.root
         self.nodes: dict[str, NodeProcess] = {}
         self.deaths: dict[str, list[int]] = {id: [] for id in IDS}

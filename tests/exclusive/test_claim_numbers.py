@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.claim_numbers import LEAP, Numbers
+from flip.exclusive.claim_numbers import LEAP, ClaimNumberSource
 from flip.wire.messages import INCARNATIONS, ClaimNumber
 
 
@@ -18,7 +18,7 @@ class NumbersTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.risen: list[int] = []
-        self.numbers = Numbers(100, random.Random(1), self.risen.append)
+        self.numbers = ClaimNumberSource(100, random.Random(1), self.risen.append)
 
     def test_next(self) -> None:
         """Each is above the one before it, and above all of an earlier life."""
@@ -59,7 +59,7 @@ class NumbersTests(SynchronousTestCase):
         """Two lives that rise above the same number do not use the same ones."""
         leaps = set()
         for seed in range(10):
-            numbers = Numbers(100, random.Random(seed), lambda generation: None)
+            numbers = ClaimNumberSource(100, random.Random(seed), lambda generation: None)
             numbers.rise_above(ClaimNumber(200, 5))
             leaps.add(numbers.last.generation)
         assert_that(len(leaps), greater_than(8))

@@ -10,13 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.claim_numbers import Numbers
+from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.claimant import FEWEST_TRIES, Claimant
-from flip.exclusive.lease import NOTICE, RENEWALS, Terms
+from flip.exclusive.lease import NOTICE, RENEWALS, LeaseTerms
 from flip.wire.messages import ClaimNumber
 
 VOTERS = ("v1", "v2", "v3")
-TERMS = Terms(VOTERS, 5.0, 1.3)
+TERMS = LeaseTerms(VOTERS, 5.0, 1.3)
 PATIENCE = 1.5
 FIRST, SECOND = ClaimNumber(100, 1), ClaimNumber(100, 2)
 
@@ -27,7 +27,7 @@ class ClaimantTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.now = 1000.0
         self.nonce = 0
-        self.numbers = Numbers(100, random.Random(1), lambda generation: None)
+        self.numbers = ClaimNumberSource(100, random.Random(1), lambda generation: None)
         self.claimant = Claimant(TERMS, "abc", self.numbers, random.Random(2), patience=PATIENCE)
         for datum in "abc":  # `down` has run for what an earlier life left
             self.claimant.relinquish(datum)
@@ -195,7 +195,7 @@ class ChangedLeaseTests(ClaimantTestCase):
 
     def change(self, lease: float) -> None:
         """The configuration has another lease."""
-        self.claimant.switch(Terms(VOTERS, lease, TERMS.margin), "abc", PATIENCE)
+        self.claimant.switch(LeaseTerms(VOTERS, lease, TERMS.margin), "abc", PATIENCE)
 
     def test_longer(self) -> None:
         """Voters forget it as early as they said; the longer one takes a quorum of new answers."""

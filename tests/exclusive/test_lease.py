@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import declarations
 from flip.config.exclusive import shortest_lease
-from flip.exclusive.lease import DRIFT, NOTICE, Terms, kept, majority, voters_hash
+from flip.exclusive.lease import DRIFT, NOTICE, LeaseTerms, kept, majority, voters_hash
 from flip.guard.interface import RESOLUTION
 from tests.configuration import system
 from tests.matchers import is_not
@@ -51,8 +51,10 @@ class TermsTests(SynchronousTestCase):
 
     def test_of(self) -> None:
         """The margin is a hook's time and the guard's; the rest permits, a quarter renews."""
-        terms = Terms.of(system(exclusive=True, lease=5.0, hook_timeout=1.0, voters=("a", "b")))
-        assert_that(terms, equal_to(Terms(("a", "b"), 5.0, 1.0 + RESOLUTION)))
+        terms = LeaseTerms.of(
+            system(exclusive=True, lease=5.0, hook_timeout=1.0, voters=("a", "b"))
+        )
+        assert_that(terms, equal_to(LeaseTerms(("a", "b"), 5.0, 1.0 + RESOLUTION)))
         assert_that(terms.permit, close_to(3.7, 1e-9))
         assert_that(terms.renewal, close_to(0.925, 1e-9))
         assert_that(terms.quorum, equal_to(2))
@@ -60,7 +62,7 @@ class TermsTests(SynchronousTestCase):
     @given(st.floats(0.01, 86_400))
     def test_asked_for(self, lease: float) -> None:
         """In milliseconds it is not shorter than it counts."""
-        terms = Terms(("a",), lease, 0.01)
+        terms = LeaseTerms(("a",), lease, 0.01)
         assert_that(terms.asked_for() / 1000, greater_than_or_equal_to(lease * (1 - 1e-12)))
 
     def test_guard(self) -> None:
@@ -72,6 +74,6 @@ class TermsTests(SynchronousTestCase):
         """The shortest lease bears a probe's silence, with the daemon's own notice."""
         described = {"hook_timeout": hook, "exclusive": True}
         lease = shortest_lease({"ping_timeout": ping}, described) / 1000
-        terms = Terms(("a",), lease, hook / 1000 + RESOLUTION)
+        terms = LeaseTerms(("a",), lease, hook / 1000 + RESOLUTION)
         assert_that(terms.permit, greater_than_or_equal_to(ping / 1000 - 1e-9))
         assert_that(terms.margin, greater_than(NOTICE))

@@ -12,11 +12,11 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.exclusive import lease_client
-from flip.exclusive.claim_numbers import Numbers
-from flip.exclusive.lease import NOTICE, Terms, claims_hash
-from flip.exclusive.lease_client import Asking
-from flip.exclusive.lease_permit import Right
-from flip.guard.interface import Condition, Deadline, LetGo, Point, Stage
+from flip.exclusive.claim_numbers import ClaimNumberSource
+from flip.exclusive.lease import NOTICE, LeaseTerms, claims_hash
+from flip.exclusive.lease_client import LeaseClient
+from flip.exclusive.lease_permit import LeasePermit
+from flip.guard.interface import Deadline, ForcedRelease, GuardHealth, Point, ReleaseStage
 from flip.programs.call import Hook, HookCall, HookResult
 from flip.wire.messages import (
     AllGranted,
@@ -45,8 +45,8 @@ class FakeGuard:
         self.deadlines: dict[Point, float] = {}
         self.disarmed: list[Point] = []
         self.killed: list[Point] = []
-        self.observers: list[Callable[[LetGo], None]] = []
-        self.condition = Condition(1, True, 0, 0, None)
+        self.observers: list[Callable[[ForcedRelease], None]] = []
+        self.condition = GuardHealth(1, True, 0, 0, None)
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
         raise AssertionError("no hook runs in these tests")
@@ -61,7 +61,7 @@ class FakeGuard:
     def kill(self, point: Point) -> None:
         self.killed.append(point)
 
-    def on_let_go(self, observer: Callable[[LetGo], None]) -> None:
+    def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
         self.observers.append(observer)
 
     def on_trouble(self, observer: Callable[[str | None], None]) -> None: ...
@@ -94,20 +94,20 @@ class AskingTestCase(SynchronousTestCase):
             data=self.data, exclusive=True, hook_timeout=1.0, lease=5.0, voters=self.voters
         )
         rng = random.Random(1)
-        self.asking = Asking(
+        self.asking = LeaseClient(
             config(exclusive),
             self.clock,
             rng,
             self.wire.post(room=self.room),
-            Numbers(100, rng, lambda generation: None),
+            ClaimNumberSource(100, rng, lambda generation: None),
             {"ip": self.guard},
             wall=lambda: self.wall_offset + self.clock.seconds(),
             note=lambda kind, text, about: self.notes.append(text),
         )
         self.addCleanup(self.asking.stop)
         self.asking.on_changed(lambda name, data: self.changed.extend(data))
-        self.right: Right = self.asking.rights["ip"]
-        self.terms = Terms.of(exclusive)
+        self.right: LeasePermit = self.asking.rights["ip"]
+        self.terms = LeaseTerms.of(exclusive)
         for datum in self.data:
             self.right.relinquish(datum)
         self.sent(GrantRelease)
@@ -326,20 +326,20 @@ class ReleaseTests(AskingTestCase):
     def test_earlier_life(self) -> None:
         """When `down` has run after a start all that an earlier life claimed is over."""
         self.setUp()
-        asking = Asking(
+        asking = LeaseClient(
             config(
                 system(data="a", exclusive=True, lease=5.0, hook_timeout=1.0, voters=("flip1",))
             ),
             self.clock,
             random.Random(1),
             self.wire.post(),
-            Numbers(100, random.Random(1), lambda generation: None),
+            ClaimNumberSource(100, random.Random(1), lambda generation: None),
             {"ip": self.guard},
             wall=self.clock.seconds,
             note=lambda kind, text, about: None,
         )
-        self.addCleanup(lease_client.stop)
-        lease_client.rights["ip"].relinquish("a")
+        self.addCleanup(asking.stop)
+        asking.rights["ip"].relinquish("a")
         ((to, release),) = self.sent(GrantRelease)
         assert_that([to, release.points], equal_to(["flip1", (("a", ClaimNumber(100, 0)),)]))
 
@@ -459,14 +459,14 @@ class GuardTests(AskingTestCase):
         """What the guard lets go of by itself is permitted no more, whatever was granted."""
         self.hold("a", "b")
         for observer in self.guard.observers:
-            observer(LetGo(("ip", "a"), Stage.BEGAN, "its deadline has passed"))
+            observer(ForcedRelease(("ip", "a"), ReleaseStage.BEGAN, "its deadline has passed"))
         assert_that(
             [self.right.lapsed("a"), self.right.lapsed("b"), self.changed],
             equal_to([True, False, ["a"]]),
         )
         assert_that(self.notes, equal_to(["ip: the guard lets go of a: its deadline has passed"]))
         for observer in self.guard.observers:
-            observer(LetGo(("ip", "a"), Stage.ENDED, "", 0.1))
+            observer(ForcedRelease(("ip", "a"), ReleaseStage.ENDED, "", 0.1))
         assert_that(self.changed, equal_to(["a", "a"]))
 
     def test_clock_step(self) -> None:

@@ -12,9 +12,9 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.hold_down import Silence
+from flip.exclusive.hold_down import VoterHoldDown
 from flip.exclusive.lease import Point, claims_hash, kept, voters_hash
-from flip.exclusive.lease_server import COMPLAINT_PAUSE, Granting
+from flip.exclusive.lease_server import COMPLAINT_PAUSE, LeaseServer
 from flip.exclusive.voter import Voter
 from flip.journal.grant_store import Grant
 from flip.wire.messages import (
@@ -52,7 +52,7 @@ class GrantingTestCase(SynchronousTestCase):
         voter = Voter(
             self.config, self.journal, patience=1.5, now=self.clock.seconds(), silent_until=0.0
         )
-        self.granting = Granting(self.clock, self.wire.post(), voter, self.keep)
+        self.granting = LeaseServer(self.clock, self.wire.post(), voter, self.keep)
         self.addCleanup(self.granting.stop)
 
     def keep(self, grants: Mapping[Point, Grant]) -> Deferred[bool]:
@@ -213,8 +213,8 @@ class AnswerTests(GrantingTestCase):
 class SilenceTests(GrantingTestCase):
     """E4: a voter that cannot know what it has granted."""
 
-    def silence(self) -> Silence:
-        silence = Silence(self.config, self.clock, self.journal)
+    def silence(self) -> VoterHoldDown:
+        silence = VoterHoldDown(self.config, self.clock, self.journal)
         silence.begin()
         self.addCleanup(silence.stop)
         return silence

@@ -6,7 +6,7 @@ import random
 
 from hamcrest import assert_that, equal_to, has_length
 
-from flip.exclusive.renewal_batches import NEVER, Lots
+from flip.exclusive.renewal_batches import NEVER, RenewalBatches
 from tests.exclusive.test_claimant import FIRST, SECOND, TERMS, VOTERS, ClaimantTestCase
 
 DATA = "abc"
@@ -61,7 +61,7 @@ class LotTests(ClaimantTestCase):
 
     def test_all_of_then(self) -> None:
         """What stood for all claims stands for none that came since, nor for one that went."""
-        lots = Lots()
+        lots = RenewalBatches()
         lots.add("a", FIRST)
         then = lots.claims(list(lots))
         lots.add("b", SECOND)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, close_to, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.hold_down import Steps
+from flip.exclusive.hold_down import ClockJumpDetector
 
 
 class StepsTests(SynchronousTestCase):
@@ -13,7 +13,7 @@ class StepsTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.monotonic, self.wall = 100.0, 1_000_000.0
-        self.steps = Steps(lambda: self.monotonic, lambda: self.wall)
+        self.steps = ClockJumpDetector(lambda: self.monotonic, lambda: self.wall)
 
     def run_for(self, seconds: float, wall: float | None = None) -> float:
         self.monotonic += seconds

@@ -9,7 +9,7 @@ from hamcrest import assert_that, close_to, empty, equal_to, has_length, none, n
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.exclusive.lease import Point, kept, voters_hash
-from flip.exclusive.voter import Award, Reply, Voter
+from flip.exclusive.voter import PendingGrant, Reply, Voter
 from flip.journal.grant_store import Grant
 from flip.wire.messages import ClaimNumber, GrantRequest
 from tests.configuration import config, system
@@ -33,7 +33,7 @@ class Disk:
     def grants(self) -> Mapping[Point, Grant]:
         return self.kept
 
-    def grant(self, awards: Iterable[Award]) -> bool:
+    def grant(self, awards: Iterable[PendingGrant]) -> bool:
         """Keep them; whether that is durable."""
         grants = {award.point: award.grant for award in awards}
         self.kept.update(grants)
@@ -98,7 +98,7 @@ class VoterTestCase(SynchronousTestCase):
             self.now,
         )
 
-    def keep(self, awards: list[Award]) -> list[Award]:
+    def keep(self, awards: list[PendingGrant]) -> list[PendingGrant]:
         """The disk takes new grants, or not; returns which of them are told."""
         durable = self.disk.grant(awards)
         wanted = self.voter.settle(awards, self.now)
@@ -110,7 +110,7 @@ class VoterTestCase(SynchronousTestCase):
         assert reply is not None
         return reply.granted == [(datum, number) for datum in data]
 
-    def release(self, sender: str, number: ClaimNumber, data: str = "a") -> list[Award]:
+    def release(self, sender: str, number: ClaimNumber, data: str = "a") -> list[PendingGrant]:
         points = tuple((datum, number) for datum in data)
         return self.keep(self.voter.release(sender, "ip", points, self.now))
 
@@ -241,7 +241,9 @@ class ReleaseTests(VoterTestCase):
         self.request("flip2", TWO)
         self.now += PATIENCE
         belated = self.release("flip1", ONE)
-        assert_that(belated, equal_to([Award(("ip", "a"), Grant("flip2", TWO, 5000), self.nonce)]))
+        assert_that(
+            belated, equal_to([PendingGrant(("ip", "a"), Grant("flip2", TWO, 5000), self.nonce)])
+        )
         assert_that(self.holder(), equal_to(("flip2", TWO)))
         assert_that(self.release("flip1", ONE), empty())
 
@@ -296,7 +298,7 @@ class ReleaseTests(VoterTestCase):
 class SlowDiskTests(VoterTestCase):
     """E1: a grant that is not on disk yet."""
 
-    def award(self, sender: str = "flip1", number: ClaimNumber = ONE) -> list[Award]:
+    def award(self, sender: str = "flip1", number: ClaimNumber = ONE) -> list[PendingGrant]:
         """A grant that the disk has taken, and not for sure."""
         reply = self.ask(sender, number)
         assert reply is not None

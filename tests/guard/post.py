@@ -7,10 +7,10 @@ from collections.abc import Mapping
 
 from twisted.internet.task import Clock
 
-from flip.guard.core import Sentry
-from flip.guard.interface import LetGo, Point, Stage
+from flip.guard.core import GuardCore
+from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.messages import Arm, Begin, Ended, Note, Report, Run
-from flip.guard.takeover import Left, PlaceInLine
+from flip.guard.takeover import LockWaiter, OrphanedHook
 from flip.programs.call import Hook, HookCall
 
 TIMEOUT = 1.0  # seconds of every hook; TERM comes after three quarters of it
@@ -57,12 +57,12 @@ class GivenTurn:
     def __init__(self) -> None:
         self.free = True
         self.held = False
-        self.left: dict[Point, Left] = {}
-        self.noted: dict[Point, Left] = {}
+        self.left: dict[Point, OrphanedHook] = {}
+        self.noted: dict[Point, OrphanedHook] = {}
         self.remaining: set[int] = set()
         self.evictions = 0
 
-    def take(self) -> Mapping[Point, Left] | None:
+    def take(self) -> Mapping[Point, OrphanedHook] | None:
         self.held = self.free
         return self.left if self.free else None
 
@@ -70,7 +70,7 @@ class GivenTurn:
         self.held = False
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
-        self.noted[point] = Left(until, pid)
+        self.noted[point] = OrphanedHook(until, pid)
 
     def remains(self, pid: int) -> bool:
         return pid in self.remaining
@@ -91,8 +91,8 @@ class Bed:
         self.hooks = RecordedHooks()
         self.turn = GivenTurn()
         self.told: list[Report] = []
-        self.sentry = Sentry(
-            self.clock.seconds, self.hooks, PlaceInLine(self.turn), self.told.append
+        self.sentry = GuardCore(
+            self.clock.seconds, self.hooks, LockWaiter(self.turn), self.told.append
         )
         self.sentry.receive(Begin(TIMEOUT))
         self._orders = 0
@@ -151,9 +151,9 @@ class Bed:
         """How an order has ended: nothing, or one reason, None when it is well."""
         return [r.failure for r in self.told if isinstance(r, Ended) and r.number == number]
 
-    def let_go(self) -> list[tuple[str, Stage]]:
+    def let_go(self) -> list[tuple[str, ReleaseStage]]:
         """What was told of letting go."""
-        return [(r.point[1], r.stage) for r in self.told if isinstance(r, LetGo)]
+        return [(r.point[1], r.stage) for r in self.told if isinstance(r, ForcedRelease)]
 
     def notes(self) -> list[str]:
         return [r.text for r in self.told if isinstance(r, Note)]

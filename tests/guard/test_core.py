@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.guard.core import BATCH
-from flip.guard.interface import LetGo, Stage
+from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.messages import Disarm, Ended, GuardPing, GuardPong, Kill, Run, Started
 from flip.guard.running import LONGEST, SLACK, extended
-from flip.guard.takeover import EVICTION, Left
+from flip.guard.takeover import EVICTION, OrphanedHook
 from tests.guard.post import TIMEOUT, A, B, Bed, call
 
 
@@ -202,8 +202,8 @@ class DeadlineTests(SentryTestCase):
             self.bed.told[-2:],
             equal_to(
                 [
-                    LetGo(A, Stage.BEGAN, "its deadline has passed"),
-                    LetGo(A, Stage.ENDED, "", 0.5),
+                    ForcedRelease(A, ReleaseStage.BEGAN, "its deadline has passed"),
+                    ForcedRelease(A, ReleaseStage.ENDED, "", 0.5),
                 ]
             ),
         )
@@ -274,7 +274,7 @@ class DeadlineTests(SentryTestCase):
         self.bed.wait(0.6)
         self.bed.end(failure="exit status 1")
         assert_that(self.bed.news(), equal_to(["down a", "down a"]))
-        assert_that(self.bed.let_go(), equal_to([("a", Stage.BEGAN)]))
+        assert_that(self.bed.let_go(), equal_to([("a", ReleaseStage.BEGAN)]))
 
     def test_shared(self) -> None:
         """A `down` that the daemon orders meanwhile is the one that runs."""
@@ -329,7 +329,9 @@ class DeadlineTests(SentryTestCase):
         self.bed.wait(100)
         assert_that(self.bed.news(), equal_to(["down a"]))
         stages = [stage for _, stage in self.bed.let_go()]
-        assert_that(stages, equal_to([Stage.BEGAN, *[Stage.FAILED] * 3, Stage.ENDED]))
+        assert_that(
+            stages, equal_to([ReleaseStage.BEGAN, *[ReleaseStage.FAILED] * 3, ReleaseStage.ENDED])
+        )
 
     def test_failing_and_ordered(self) -> None:
         """An order does not wait for the next try."""
@@ -517,7 +519,7 @@ class TurnTests(SentryTestCase):
 
     def test_left_running(self) -> None:
         """What a killed guard left running is waited for, and only that."""
-        self.bed.turn.left = {A: Left(self.bed.clock.seconds() + 0.7, None)}
+        self.bed.turn.left = {A: OrphanedHook(self.bed.clock.seconds() + 0.7, None)}
         self.bed.order("down", "a")
         self.bed.order("down", "b")
         assert_that(self.bed.news(), equal_to(["down b"]))
@@ -528,7 +530,7 @@ class TurnTests(SentryTestCase):
 
     def test_left_running_and_ended(self) -> None:
         """Where its process is known, its end is enough."""
-        self.bed.turn.left = {A: Left(self.bed.clock.seconds() + 0.7, 17)}
+        self.bed.turn.left = {A: OrphanedHook(self.bed.clock.seconds() + 0.7, 17)}
         self.bed.turn.remaining = {17}
         self.bed.order("down", "a")
         self.bed.wait(0.3)
@@ -539,7 +541,7 @@ class TurnTests(SentryTestCase):
 
     def test_left_running_before_a_reboot(self) -> None:
         """Times of another clock do not keep it for ever."""
-        self.bed.turn.left = {A: Left(1e9, 17)}
+        self.bed.turn.left = {A: OrphanedHook(1e9, 17)}
         self.bed.turn.remaining = {17}
         self.bed.order("down")
         self.bed.wait(LONGEST + EVICTION + 0.01)

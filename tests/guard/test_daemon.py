@@ -15,8 +15,8 @@ from flip.guard.interface import (
     PATIENCE,
     RESOLUTION,
     Deadline,
-    LetGo,
-    Stage,
+    ForcedRelease,
+    ReleaseStage,
 )
 from flip.guard.messages import (
     Arm,
@@ -31,7 +31,7 @@ from flip.guard.messages import (
     Run,
     Started,
 )
-from flip.guard.takeover import Left
+from flip.guard.takeover import OrphanedHook
 from flip.programs.call import HookCall, HookResult
 from tests.configuration import config, system
 from tests.guard.post import A, B, GivenTurn, call
@@ -96,7 +96,7 @@ class RemoteGuardTestCase(SynchronousTestCase):
         self.turn = GivenTurn()
         self.here: list[tuple[HookCall, Deferred[HookResult]]] = []
         self.guard = RemoteGuard(self.clock, self.connect, self, self.turn, longest=1.0)
-        self.steps: list[LetGo] = []
+        self.steps: list[ForcedRelease] = []
         self.troubles: list[str | None] = []
         self.guard.on_let_go(self.steps.append)
         self.guard.on_trouble(self.troubles.append)
@@ -193,7 +193,10 @@ class RemoteGuardTests(RemoteGuardTestCase):
         link = self.start()
         self.guard.arm({A: self.deadline(5.0)})
         link.news()
-        steps = [LetGo(A, Stage.BEGAN, "late"), LetGo(A, Stage.ENDED, "", 0.1)]
+        steps = [
+            ForcedRelease(A, ReleaseStage.BEGAN, "late"),
+            ForcedRelease(A, ReleaseStage.ENDED, "", 0.1),
+        ]
         for step in steps:
             link.say(step)
         assert_that(self.steps, equal_to(steps))
@@ -203,7 +206,7 @@ class RemoteGuardTests(RemoteGuardTestCase):
         """Whoever arms again knows of it, and so the guard is told that."""
         link = self.start()
         self.guard.arm({A: self.deadline(5.0)})
-        link.say(LetGo(A, Stage.ENDED, "", 0.1))
+        link.say(ForcedRelease(A, ReleaseStage.ENDED, "", 0.1))
         link.news()
         self.guard.arm({A: self.deadline(9.0), B: self.deadline(9.0, "b")})
         disarm, arm = link.news()
@@ -307,7 +310,7 @@ class RemoteGuardTests(RemoteGuardTestCase):
         link.die()
         number = self.links[1].pings[0]
         link.say(GuardPong(number))
-        link.say(LetGo(A, Stage.ENDED, ""))
+        link.say(ForcedRelease(A, ReleaseStage.ENDED, ""))
         link.die()
         assert_that(self.guard.condition.ready, equal_to(False))
         assert_that((self.steps, len(self.links)), equal_to(([], 2)))
@@ -404,7 +407,9 @@ class DeadlineTests(RemoteGuardTestCase):
         assert isinstance(run, Run)
         self.here[0][1].callback(HookResult(0.1))
         assert_that(self.successResultOf(down).duration, equal_to(0.1))
-        assert_that([step.stage for step in self.steps], equal_to([Stage.BEGAN, Stage.ENDED]))
+        assert_that(
+            [step.stage for step in self.steps], equal_to([ReleaseStage.BEGAN, ReleaseStage.ENDED])
+        )
         assert_that(self.links[1].news()[-1], equal_to(Disarm((A,))))
         assert_that((self.turn.held, self.guard.condition.armed), equal_to((False, 1)))
 
@@ -450,7 +455,7 @@ class DeadlineTests(RemoteGuardTestCase):
     def test_turn(self) -> None:
         """It waits for the end of the last guard and of its hooks."""
         self.turn.free = False
-        self.turn.left = {A: Left(1000.0, 17)}
+        self.turn.left = {A: OrphanedHook(1000.0, 17)}
         self.turn.remaining = {17}
         self.hold()
         self.guard.arm({A: self.deadline(2.0)})

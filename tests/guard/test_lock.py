@@ -11,7 +11,7 @@ from pathlib import Path
 from hamcrest import assert_that, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.guard.lock import FileTurn
+from flip.guard.lock import GuardLock
 from flip.journal.disk import DirectoryLock
 
 POINT = ("ip", "a\nb")
@@ -26,8 +26,8 @@ class FileTurnTests(SynchronousTestCase):
         self.path = directory / "guard"
         self.notes: list[str] = []
 
-    def turn(self) -> FileTurn:
-        return FileTurn(str(self.path), self.notes.append, os.getppid())
+    def turn(self) -> GuardLock:
+        return GuardLock(str(self.path), self.notes.append, os.getppid())
 
     def test_one_has_it(self) -> None:
         """The other gets it when the first gives it up."""

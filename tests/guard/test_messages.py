@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.guard.interface import LetGo, Stage
+from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.messages import (
     Arm,
     Begin,
@@ -54,7 +54,7 @@ REPORTS = st.one_of(
     st.builds(Started, NUMBER, NUMBER),
     st.builds(Said, TEXT, TEXT, TEXT, st.booleans(), TEXT),
     st.builds(Ended, NUMBER, st.none() | TEXT, SECONDS),
-    st.builds(LetGo, POINT, st.sampled_from(Stage), TEXT, SECONDS),
+    st.builds(ForcedRelease, POINT, st.sampled_from(ReleaseStage), TEXT, SECONDS),
     st.builds(GuardPong, NUMBER),
     st.builds(Note, TEXT),
 )

@@ -15,7 +15,7 @@ from hamcrest import assert_that, empty, equal_to, greater_than, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip.guard
-from flip.guard.interface import LetGo, Point, Stage
+from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.messages import (
     Arm,
     Begin,
@@ -247,13 +247,16 @@ class WatchTests(GuardTestCase):
         self.await_line("alive")
         deadline = now() + 0.3
         self.send(Arm(((POINT, deadline),), ()))
-        reports = self.until(LetGo)
+        reports = self.until(ForcedRelease)
         late = now() - deadline
-        assert_that(reports[-1], equal_to(LetGo(POINT, Stage.BEGAN, "its deadline has passed")))
+        assert_that(
+            reports[-1],
+            equal_to(ForcedRelease(POINT, ReleaseStage.BEGAN, "its deadline has passed")),
+        )
         assert_that(late, greater_than(-0.001))
-        *_, ended = self.until(LetGo)
-        assert isinstance(ended, LetGo)
-        assert_that(ended.stage, equal_to(Stage.ENDED))
+        *_, ended = self.until(ForcedRelease)
+        assert isinstance(ended, ForcedRelease)
+        assert_that(ended.stage, equal_to(ReleaseStage.ENDED))
         assert_that((self.ran(), _runs(pid)), equal_to((["alive", "down"], False)))
 
     def test_daemon_dies(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, close_to, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.guard.interface import Point, Stage
+from flip.guard.interface import Point, ReleaseStage
 from flip.guard.messages import Arm, Run
 from flip.guard.running import SLACK
 from flip.programs.call import Hook, HookCall
@@ -109,7 +109,7 @@ class GroupTests(SynchronousTestCase):
         self.bed.end("web")
         self.bed.end("web")
         assert_that(self.bed.news(), equal_to(["down b of web", "down a of web"]))
-        steps = [("web", Stage.BEGAN), ("web", Stage.ENDED)]
+        steps = [("web", ReleaseStage.BEGAN), ("web", ReleaseStage.ENDED)]
         assert_that(self.bed.let_go(), equal_to(steps))
 
     def test_deadline_while_undoing(self) -> None:

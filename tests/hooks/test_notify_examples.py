@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.journal.journal import About, Event
+from flip.journal.journal import Event, EventDetails
 from flip.monitoring.notify import variables
 from flip.programs.hooks import find_hook
 
@@ -36,7 +36,9 @@ class NotifyExampleTests(SynchronousTestCase):
     ) -> list[str]:
         """With what an example calls others when something has happened."""
         self.asked.write_text("")
-        event = Event(1.0, kind, "a sentence\nin two lines", 1, About("ip", DATA, source, target))
+        event = Event(
+            1.0, kind, "a sentence\nin two lines", 1, EventDetails("ip", DATA, source, target)
+        )
         done = subprocess.run(
             find_hook(f"notify/{name}", base=ETC, hook_dir=None, path="").argv,
             env={"PATH": f"{self.directory}:{os.environ['PATH']}", **variables(event, "me", 0)},

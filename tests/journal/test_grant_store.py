@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.disk import StateDirectory
-from flip.journal.grant_store import STUCK, Grant, Register
+from flip.journal.grant_store import STUCK, Grant, GrantStore
 from flip.wire.messages import INCARNATIONS, ClaimNumber
 
 A, B, C = (("ip", datum) for datum in "abc")
@@ -57,9 +57,11 @@ class RegisterTestCase(SynchronousTestCase):
         self.addCleanup(self.disk.unlock)
         self.register = self.open()
 
-    def open(self) -> Register:
+    def open(self) -> GrantStore:
         """The register of the next life."""
-        register = Register(self.disk, lambda: self.now, self.elsewhere, *[self.reports.append] * 2)
+        register = GrantStore(
+            self.disk, lambda: self.now, self.elsewhere, *[self.reports.append] * 2
+        )
         register.open()
         return register
 
@@ -305,7 +307,7 @@ class FailureTests(RegisterTestCase):
         def refuse(work: Callable[[], None]) -> Deferred[None]:
             raise RuntimeError("can't start new thread")
 
-        register = Register(self.disk, lambda: self.now, refuse, *[self.reports.append] * 2)
+        register = GrantStore(self.disk, lambda: self.now, refuse, *[self.reports.append] * 2)
         register.open()
         for _ in range(2):
             granted = register.grant({A: FIRST})

@@ -34,7 +34,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import StateDirectoryInUse
 from flip.journal.disk import StateDirectory
-from flip.journal.journal import About, Held, Journal
+from flip.journal.journal import EventDetails, Held, Journal
 from flip.journal.store import DOWNS_KEPT, EVENTS_KEPT, Store
 from flip.journal.writer import REPORT, RETRY
 from flip.wire.claims import Phase
@@ -196,13 +196,15 @@ class MemoryTests(JournalTestCase):
     def test_about(self) -> None:
         """What an event is about survives as well, and is no longer kept than the event."""
         journal = self.journal()
-        about = About("ip", ("a", "b"), source="one", target="two", reason="down", unserved=2.5)
+        about = EventDetails(
+            "ip", ("a", "b"), source="one", target="two", reason="down", unserved=2.5
+        )
         journal.note_event("taken", "text", about)
         journal.note_event("other", "text")
-        assert_that([event.about for event in journal.events(2)], equal_to([about, About()]))
+        assert_that([event.about for event in journal.events(2)], equal_to([about, EventDetails()]))
         heir = self.after_crash()
         first, second = heir.events_after(0, 9)
-        assert_that([first.about, second.about], equal_to([about, About()]))
+        assert_that([first.about, second.about], equal_to([about, EventDetails()]))
         assert_that(heir.events_after(first.id, 9), equal_to([second]))
         with heir.batch():
             for _ in range(EVENTS_KEPT):

@@ -14,7 +14,15 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import Clock
 
 from flip.errors import AddressError
-from flip.kernel.interface import Address, AddressObserver, Assigned, Link, Notice, Put, Remove
+from flip.kernel.interface import (
+    AddAddress,
+    Address,
+    AddressObserver,
+    AnnouncementKind,
+    Assigned,
+    Link,
+    RemoveAddress,
+)
 from flip.kernel.routing import Reroute, Route, Rule
 from flip.simulation.kernel import SimulatedRoutes
 from tests.kernel.scripted import MACS
@@ -75,9 +83,9 @@ class FakeKernel:
     """
 
     def __init__(self, clock: Clock) -> None:
-        self.batches: list[list[Put | Remove]] = []
+        self.batches: list[list[AddAddress | RemoveAddress]] = []
         self.announced: list[tuple[float, tuple[Address, ...]]] = []
-        self.notices: list[Notice | None] = []
+        self.notices: list[AnnouncementKind | None] = []
         self.probed: list[Address] = []
         self.refused: dict[Address, int] = {}
         self.slow = 0.0
@@ -106,7 +114,9 @@ class FakeKernel:
             if probe.active():
                 probe.cancel()
 
-    def apply(self, changes: Sequence[Put | Remove]) -> Deferred[list[AddressError | None]]:
+    def apply(
+        self, changes: Sequence[AddAddress | RemoveAddress]
+    ) -> Deferred[list[AddressError | None]]:
         self.batches.append(list(changes))
         errors = [self._change(change) for change in changes]
         done: Deferred[list[AddressError | None]] = Deferred()
@@ -126,9 +136,9 @@ class FakeKernel:
         return self._links
 
     def announce(
-        self, addresses: Iterable[Address], notice: Notice | None = None
+        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
     ) -> Deferred[None]:
-        if notice in (None, Notice.REQUEST):
+        if notice in (None, AnnouncementKind.REQUEST):
             self.announced.append((self._clock.seconds(), tuple(addresses)))
         self.notices += [notice] * len(tuple(addresses))
         return succeed(None)
@@ -158,7 +168,7 @@ class FakeKernel:
 
     # What the test does.
 
-    def news(self) -> list[Put | Remove]:
+    def news(self) -> list[AddAddress | RemoveAddress]:
         """What it was told since the last time, all batches together."""
         told = [change for batch in self.batches for change in batch]
         self.batches.clear()
@@ -201,13 +211,13 @@ class FakeKernel:
             for observer in self._observers:
                 observer.vanished(address)
 
-    def _change(self, change: Put | Remove) -> AddressError | None:
+    def _change(self, change: AddAddress | RemoveAddress) -> AddressError | None:
         address = change.address
         if address in self.refused:
             return AddressError(f"{address}: refused.", self.refused[address])
         if address.interface not in self._links:
             return AddressError("no such interface", ENODEV)
-        if isinstance(change, Remove):
+        if isinstance(change, RemoveAddress):
             if self._there.pop(address, None) is not None:
                 self._clock.callLater(0, self._vanish, address)
             return None

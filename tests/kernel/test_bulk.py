@@ -8,7 +8,7 @@ import socket
 from hamcrest import assert_that, empty, equal_to
 
 from flip.kernel import plans
-from flip.kernel.interface import Put, Remove, Renewal
+from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
 from flip.kernel.rtnetlink import ACK
 from tests.kernel.test_changes import ChangesTestCase
 
@@ -28,8 +28,8 @@ class BulkTests(ChangesTestCase):
 
     def test_as_one_by_one(self) -> None:
         """The kernel is asked for the same, but for no answers."""
-        puts = [Put(one, 5, "flip") for one in self.addresses]
-        removals = [Remove(one) for one in self.addresses]
+        puts = [AddAddress(one, 5, "flip") for one in self.addresses]
+        removals = [RemoveAddress(one) for one in self.addresses]
         for change in (*puts, *removals):
             self.apply(change)
         expected = [(kind, flags & ~ACK, payload) for kind, flags, payload in self.host.requests]
@@ -51,12 +51,12 @@ class BulkTests(ChangesTestCase):
                 self.host.remove(once.pop())
 
         requests.sent_to = meddle
-        self.apply(*map(Put, self.addresses))
+        self.apply(*map(AddAddress, self.addresses))
         assert_that(set(self.host.addresses), equal_to(set(PLACES)))
 
     def test_one_renewal(self) -> None:
         """Of what is tied to an anchor that alone is renewed."""
-        renewal = Renewal(Put(one, 5, anchor=ANCHOR) for one in self.addresses)
+        renewal = Renewal(AddAddress(one, 5, anchor=ANCHOR) for one in self.addresses)
         self.apply(*renewal)
         self.host.requests.clear()
         renewal.valid = 7
@@ -68,7 +68,9 @@ class BulkTests(ChangesTestCase):
         """It would keep all that is tied to it beyond their time, so it goes."""
         late = [2.0]
         self.host.working = lambda: self.bench.pass_time(late.pop() if late else 0.0)
-        done = self.kernel.apply([Put(one, 3, by=3.0, anchor=ANCHOR) for one in self.addresses])
+        done = self.kernel.apply(
+            [AddAddress(one, 3, by=3.0, anchor=ANCHOR) for one in self.addresses]
+        )
         self.bench.turn()
         assert_that({error.errno for error in self.successResultOf(done)}, equal_to({errno.ETIME}))
         assert_that(ANCHORED in self.host.addresses, equal_to(False))
@@ -76,5 +78,5 @@ class BulkTests(ChangesTestCase):
     def test_anchor_refused(self) -> None:
         """Without it they would have no end: that is no success."""
         self.host.refuse[ANCHORED[1]] = errno.EPERM, ""
-        errors = self.apply(*(Put(one, 3, anchor=ANCHOR) for one in self.addresses))
+        errors = self.apply(*(AddAddress(one, 3, anchor=ANCHOR) for one in self.addresses))
         assert_that({error.errno for error in errors}, equal_to({errno.EPERM}))

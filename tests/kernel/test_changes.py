@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.errors import AddressError
 from flip.kernel import plans
 from flip.kernel.exchange import ANSWER_LIMIT, ATTEMPTS
-from flip.kernel.interface import PROTOCOL, Address, Put, Remove
+from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress
 from flip.kernel.rtnetlink import ACK, HOST, REQUEST
 from tests.kernel.scripted import (
     DELETE_ADDRESS,
@@ -58,7 +58,7 @@ class ChangesTestCase(SynchronousTestCase):
         open_ones = [s for socks in self.host.opened.values() for s in socks if not s.closed]
         assert_that(open_ones, empty())
 
-    def apply(self, *changes: Put | Remove) -> Sequence[AddressError | None]:
+    def apply(self, *changes: AddAddress | RemoveAddress) -> Sequence[AddressError | None]:
         """Apply changes that need no waiting."""
         return self.successResultOf(self.kernel.apply(changes))
 
@@ -66,7 +66,7 @@ class ChangesTestCase(SynchronousTestCase):
         """The kinds of the requests, in order."""
         return [kind for kind, _, _ in self.host.requests]
 
-    def one_error(self, change: Put | Remove) -> AddressError:
+    def one_error(self, change: AddAddress | RemoveAddress) -> AddressError:
         """The error of a change that is refused."""
         (error,) = self.apply(change)
         assert_that(error, instance_of(AddressError))
@@ -79,7 +79,7 @@ class PutTests(ChangesTestCase):
 
     def test_there(self) -> None:
         """An address is there, with its lifetime and mark, when `apply` has fired."""
-        assert_that(self.apply(Put(ADDRESS, 3, "flip")), equal_to([None]))
+        assert_that(self.apply(AddAddress(ADDRESS, 3, "flip")), equal_to([None]))
         expected = Entry(3, 3, 0, b"eth0:flip", PROTOCOL, HOST)
         assert_that(self.host.addresses[PLACE], equal_to(expected))
         assert_that(
@@ -90,11 +90,11 @@ class PutTests(ChangesTestCase):
     def test_before_its_news(self) -> None:
         """IPv6 tells of an address later than it answers: it is known by the answer, too."""
         self.patch(self.host, "tell", lambda kind, payload: None)
-        self.apply(Put(ADDRESS6, 3), Put(ADDRESS, None, "flip"))
+        self.apply(AddAddress(ADDRESS6, 3), AddAddress(ADDRESS, None, "flip"))
         known = self.kernel.addresses()
         assert_that(known[ADDRESS6], has_properties(until=3.0, label=None, serving=True))
         assert_that(known[ADDRESS], has_properties(until=None, label="flip", serving=True))
-        self.apply(Remove(ADDRESS6), Remove(ADDRESS))
+        self.apply(RemoveAddress(ADDRESS6), RemoveAddress(ADDRESS))
         assert_that(known, empty())
 
     def test_others_meanwhile(self) -> None:
@@ -106,21 +106,21 @@ class PutTests(ChangesTestCase):
             put(place, entry)
 
         self.patch(self.host, "put", both)
-        self.apply(Put(ADDRESS))
+        self.apply(AddAddress(ADDRESS))
         assert_that(self.kernel.addresses(), has_length(2))
 
     def test_for_ever(self) -> None:
         """Without a lifetime it stays."""
-        self.apply(Put(ADDRESS))
+        self.apply(AddAddress(ADDRESS))
         assert_that(self.host.addresses[PLACE].valid, equal_to(FOR_EVER))
         assert_that(self.kernel.addresses()[ADDRESS].until, equal_to(None))
 
     def test_ipv6(self) -> None:
         """No detection of duplicates; a /128 has no route, and is the source of no packet."""
-        self.apply(Put(ADDRESS6, 3, "flip"))
+        self.apply(AddAddress(ADDRESS6, 3, "flip"))
         entry = self.host.addresses[PLACE6]
         assert_that(entry, equal_to(Entry(3, 0, 0x02 | 0x200, b"", PROTOCOL)))
-        self.apply(Put(Address("eth0", "fd00::2", 64), 3))
+        self.apply(AddAddress(Address("eth0", "fd00::2", 64), 3))
         entry = self.host.addresses[2, PLACE6[1][:-1] + b"\2", 64]
         assert_that(entry, equal_to(Entry(3, 3, 0x02, b"", PROTOCOL)))
 
@@ -135,28 +135,28 @@ class PutTests(ChangesTestCase):
             tell(kind, payload)
 
         self.patch(self.host, "tell", told)
-        assert_that(self.apply(Put(ADDRESS, 9, "flip")), equal_to([None]))
+        assert_that(self.apply(AddAddress(ADDRESS, 9, "flip")), equal_to([None]))
         expected = Entry(9, 9, 0, b"eth0:flip", PROTOCOL, HOST)
         assert_that(self.host.addresses, equal_to({PLACE: expected}))
         assert_that(min(seen), equal_to(1))
         self.host.requests.clear()
-        self.apply(Put(ADDRESS, 9), Put(Address("eth0", "10.0.0.9", 24)))
+        self.apply(AddAddress(ADDRESS, 9), AddAddress(Address("eth0", "10.0.0.9", 24)))
         assert_that(self.kinds(), equal_to([NEW_ADDRESS] * 2))
         assert_that(self.host.addresses[2, b"\x0a\0\0\x09", 24].scope, equal_to(0))
 
     def test_host_does_not_answer(self) -> None:
         """Where nobody would be answered for such an address it is of the widest scope."""
         self.patch(plans, "answers_for_host", lambda interface: False)
-        self.apply(Put(ADDRESS))
-        self.apply(Put(ADDRESS))
+        self.apply(AddAddress(ADDRESS))
+        self.apply(AddAddress(ADDRESS))
         assert_that(self.host.addresses[PLACE].scope, equal_to(0))
         assert_that(self.kinds(), equal_to([NEW_ADDRESS] * 2))
 
     def test_renewed(self) -> None:
         """An address that is there gets another lifetime, and keeps its label."""
-        self.apply(Put(ADDRESS, 3, "flip"))
+        self.apply(AddAddress(ADDRESS, 3, "flip"))
         self.bench.reactor.advance(2)
-        self.apply(Put(ADDRESS, 3))
+        self.apply(AddAddress(ADDRESS, 3))
         assert_that(
             self.kernel.addresses()[ADDRESS], has_properties(until=5.0, label="flip", marked=True)
         )
@@ -165,8 +165,12 @@ class PutTests(ChangesTestCase):
         """A lifetime is cut down to whole seconds before a moment, when the kernel is told."""
         self.bench.turn(0.5)
         late = Address("eth0", "10.0.0.3", 32)
-        changes = [Put(ADDRESS, 9, by=4.4), Put(OTHER, 2, by=4.4), Put(ADDRESS6, by=4.4)]
-        *results, error = self.apply(*changes, Put(late, 9, by=1.4))
+        changes = [
+            AddAddress(ADDRESS, 9, by=4.4),
+            AddAddress(OTHER, 2, by=4.4),
+            AddAddress(ADDRESS6, by=4.4),
+        ]
+        *results, error = self.apply(*changes, AddAddress(late, 9, by=1.4))
         assert_that(results, equal_to([None] * 3))
         assert error is not None
         assert_that(error.errno, equal_to(errno.ETIME))
@@ -178,13 +182,15 @@ class PutTests(ChangesTestCase):
         """A lifetime that began too late is an error, and it is known that the address is there."""
         self.host.working = lambda: self.bench.pass_time(slow)
         slow = 0.05
-        assert_that(self.apply(Put(ADDRESS, by=3.0)), equal_to([None]))
+        assert_that(self.apply(AddAddress(ADDRESS, by=3.0)), equal_to([None]))
         self.bench.turn(0.95)
         slow = 5.0
-        assert_that(self.one_error(Put(ADDRESS, by=3.0)).errno, equal_to(errno.ETIME))
+        assert_that(self.one_error(AddAddress(ADDRESS, by=3.0)).errno, equal_to(errno.ETIME))
         assert_that(self.kernel.addresses()[ADDRESS].until, equal_to(8.0))
         self.bench.turn()
-        assert_that(self.apply(Put(OTHER, 9)), equal_to([None]))  # nothing is said of its end
+        assert_that(
+            self.apply(AddAddress(OTHER, 9)), equal_to([None])
+        )  # nothing is said of its end
 
     def test_in_time_at_the_end_of_many(self) -> None:
         """Time that the first batches take is not given to the last ones."""
@@ -198,7 +204,7 @@ class PutTests(ChangesTestCase):
             put(place, entry)
 
         self.patch(self.host, "put", timed)
-        pending = self.kernel.apply([Put(self.host.address(p), 9, by=2.0) for p in places])
+        pending = self.kernel.apply([AddAddress(self.host.address(p), 9, by=2.0) for p in places])
         while not pending.called:
             self.bench.one_turn()
             self.bench.pass_time(0.05)
@@ -210,8 +216,14 @@ class PutTests(ChangesTestCase):
 
     def test_order(self) -> None:
         """Changes of one address are made in their order."""
-        changes: list[Put | Remove]
-        changes = [Put(ADDRESS), Remove(ADDRESS), Put(ADDRESS, 9), Put(OTHER), Remove(OTHER)]
+        changes: list[AddAddress | RemoveAddress]
+        changes = [
+            AddAddress(ADDRESS),
+            RemoveAddress(ADDRESS),
+            AddAddress(ADDRESS, 9),
+            AddAddress(OTHER),
+            RemoveAddress(OTHER),
+        ]
         assert_that(self.apply(*changes), equal_to([None] * 5))
         assert_that(self.host.addresses, equal_to({PLACE: self.host.addresses[PLACE]}))
         assert_that(self.host.addresses[PLACE].valid, equal_to(9))
@@ -225,7 +237,7 @@ class PutTests(ChangesTestCase):
             (errno.EINVAL, "ipv4: Invalid scope value", "10.0.0.1/32 on eth0: ipv4: Invalid scope"),
         ):
             self.host.refuse[PLACE[1]] = number, text
-            error = self.one_error(Put(ADDRESS))
+            error = self.one_error(AddAddress(ADDRESS))
             assert_that(error.errno, equal_to(number))
             assert_that(str(error), contains_string(word))
         assert_that(self.kernel.addresses(), empty())
@@ -233,28 +245,28 @@ class PutTests(ChangesTestCase):
     def test_ipv6_disabled(self) -> None:
         """The kernel's word for it would be "permission denied"."""
         self.host.refuse[PLACE6[1]] = errno.EACCES, "IPv6 is disabled on this device"
-        error = self.one_error(Put(ADDRESS6))
+        error = self.one_error(AddAddress(ADDRESS6))
         assert_that(str(error), contains_string("sysctl -w net.ipv6.conf.eth0.disable_ipv6=0"))
 
     def test_exists(self) -> None:
         """That it is there already is success if it is."""
         self.host.put(PLACE)
         self.host.refuse[PLACE[1]] = errno.EEXIST, ""
-        assert_that(self.apply(Put(ADDRESS)), equal_to([None]))
+        assert_that(self.apply(AddAddress(ADDRESS)), equal_to([None]))
         self.host.refuse[PLACE6[1]] = errno.EEXIST, ""
-        assert_that(self.one_error(Put(ADDRESS6)).errno, equal_to(errno.EEXIST))
+        assert_that(self.one_error(AddAddress(ADDRESS6)).errno, equal_to(errno.EEXIST))
 
     def test_other_prefix(self) -> None:
         """IPv6 has an address once: the kernel would say yes and do nothing."""
         self.host.put((*PLACE6[:2], 64))
-        error = self.one_error(Put(ADDRESS6))
+        error = self.one_error(AddAddress(ADDRESS6))
         assert_that(str(error), contains_string("fd00::1/64 on eth0 is in the way"))
         assert_that(self.host.requests, empty())
 
     def test_former_prefix(self) -> None:
         """What flip itself has put there gives way."""
         self.host.put((*PLACE6[:2], 64), Entry(protocol=PROTOCOL))
-        assert_that(self.apply(Put(ADDRESS6)), equal_to([None]))
+        assert_that(self.apply(AddAddress(ADDRESS6)), equal_to([None]))
         assert_that(list(self.host.addresses), equal_to([PLACE6]))
         assert_that(self.kernel.places("fd00::1"), equal_to((ADDRESS6,)))
 
@@ -263,19 +275,19 @@ class PutTests(ChangesTestCase):
         self.host.put(PLACE6, Entry(flags=0x08 | 0x40))
         self.bench.turn()
         assert_that(self.kernel.addresses()[ADDRESS6].serving, equal_to(False))
-        assert_that(self.apply(Put(ADDRESS6, 3)), equal_to([None]))
+        assert_that(self.apply(AddAddress(ADDRESS6, 3)), equal_to([None]))
         assert_that(self.kinds(), equal_to([DELETE_ADDRESS, NEW_ADDRESS]))
         assert_that(self.kernel.addresses()[ADDRESS6].serving, equal_to(True))
 
     def test_impossible(self) -> None:
         """What the kernel cannot have is said per change, and the others are made."""
-        changes: list[Put | Remove] = [
-            Put(Address("eth0", "10.0.0", 32)),
-            Put(Address("eth0", "10.0.0.1", 33)),
-            Put(ADDRESS, 0),
-            Put(ADDRESS, 2**32),
-            Put(ADDRESS, None, "a-long-label"),
-            Put(OTHER),
+        changes: list[AddAddress | RemoveAddress] = [
+            AddAddress(Address("eth0", "10.0.0", 32)),
+            AddAddress(Address("eth0", "10.0.0.1", 33)),
+            AddAddress(ADDRESS, 0),
+            AddAddress(ADDRESS, 2**32),
+            AddAddress(ADDRESS, None, "a-long-label"),
+            AddAddress(OTHER),
         ]
         *errors, last = self.apply(*changes)
         words = ["is no address", "prefix length", "lifetime of 0", "lifetime of", "15 bytes"]
@@ -287,11 +299,11 @@ class PutTests(ChangesTestCase):
     def test_neighbours_in_the_subnet(self) -> None:
         """Before a change with a subnet, once per interface: let the others outlive the first."""
         self.host.set_link(2, Interface("eth0", promotes=False))
-        self.apply(Put(ADDRESS, 3), Put(ADDRESS6, 3))
+        self.apply(AddAddress(ADDRESS, 3), AddAddress(ADDRESS6, 3))
         assert_that(self.kinds(), not_(has_item(SET_LINK)))
         wide = Address("eth0", "10.0.0.9", 24)
-        self.apply(Put(wide, 3), Put(Address("eth0", "10.0.0.10", 24), 3))
-        self.apply(Remove(wide))
+        self.apply(AddAddress(wide, 3), AddAddress(Address("eth0", "10.0.0.10", 24), 3))
+        self.apply(RemoveAddress(wide))
         assert_that(self.host.links[2].promotes, equal_to(True))
         expected = [NEW_ADDRESS] * 2 + [SET_LINK, NEW_ADDRESS, NEW_ADDRESS, DELETE_ADDRESS]
         assert_that(self.kinds(), equal_to(expected))
@@ -303,14 +315,14 @@ class RemoveTests(ChangesTestCase):
     def test_gone(self) -> None:
         """An address is gone when `apply` has fired, with whatever lifetime and label."""
         self.host.put(PLACE, Entry(30, 30, 0, b"eth0:x"))
-        assert_that(self.apply(Remove(ADDRESS)), equal_to([None]))
+        assert_that(self.apply(RemoveAddress(ADDRESS)), equal_to([None]))
         assert_that(self.host.addresses, empty())
         assert_that(self.kernel.addresses(), empty())
 
     def test_not_there(self) -> None:
         """What is not there is removed already, also where the whole interface is not."""
         assert_that(
-            self.apply(Remove(ADDRESS), Remove(Address("eth7", "10.0.0.1", 32))),
+            self.apply(RemoveAddress(ADDRESS), RemoveAddress(Address("eth7", "10.0.0.1", 32))),
             equal_to([None, None]),
         )
 
@@ -321,22 +333,22 @@ class RemoveTests(ChangesTestCase):
             *(errno.EINVAL, errno.ENOENT, errno.ESRCH, errno.ENETDOWN),
         ):
             self.host.refuse[PLACE6[1]] = number, "not here"
-            assert_that(self.apply(Remove(ADDRESS6)), equal_to([None]))
+            assert_that(self.apply(RemoveAddress(ADDRESS6)), equal_to([None]))
 
     def test_unknown(self) -> None:
         """While it is not known what is there, nobody says that it is gone."""
         self.host.put(PLACE)
         self.host.refuse[PLACE[1]] = errno.EPERM, ""
         self.host.lose_news()
-        assert_that(self.one_error(Remove(ADDRESS)).errno, equal_to(errno.EPERM))
+        assert_that(self.one_error(RemoveAddress(ADDRESS)).errno, equal_to(errno.EPERM))
         self.bench.turn(2)
-        assert_that(self.one_error(Remove(ADDRESS)).errno, equal_to(errno.EPERM))
+        assert_that(self.one_error(RemoveAddress(ADDRESS)).errno, equal_to(errno.EPERM))
 
     def test_refused(self) -> None:
         """Then it is still there."""
         self.host.put(PLACE)
         self.host.refuse[PLACE[1]] = errno.EPERM, ""
-        assert_that(self.one_error(Remove(ADDRESS)).errno, equal_to(errno.EPERM))
+        assert_that(self.one_error(RemoveAddress(ADDRESS)).errno, equal_to(errno.EPERM))
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
 
 
@@ -345,47 +357,49 @@ class InterfaceTests(ChangesTestCase):
 
     def test_unknown(self) -> None:
         """It is said which ones there are."""
-        error = self.one_error(Put(Address("eth7", "10.0.0.1", 32)))
+        error = self.one_error(AddAddress(Address("eth7", "10.0.0.1", 32)))
         assert_that(error.errno, equal_to(errno.ENODEV))
         assert_that(str(error), contains_string("no such interface here, only: eth0, eth1, lo"))
 
     def test_vanished_unheard(self) -> None:
         """It goes while it is asked about: the kernel refuses."""
         del self.host.links[2]  # and its news have not come
-        error = self.one_error(Put(ADDRESS))
+        error = self.one_error(AddAddress(ADDRESS))
         assert_that(error.errno, equal_to(errno.ENODEV))
         assert_that(str(error), contains_string("eth0 has gone away"))
-        assert_that(self.apply(Remove(ADDRESS)), equal_to([None]))
+        assert_that(self.apply(RemoveAddress(ADDRESS)), equal_to([None]))
 
     def test_returned(self) -> None:
         """It comes back with another number: that is the one that is used, at once."""
-        self.apply(Put(ADDRESS))
+        self.apply(AddAddress(ADDRESS))
         self.host.remove_link(2)
         self.host.set_link(9, Interface("eth0"))
-        assert_that(self.apply(Put(ADDRESS)), equal_to([None]))
+        assert_that(self.apply(AddAddress(ADDRESS)), equal_to([None]))
         assert_that(list(self.host.addresses), equal_to([(9, *PLACE[1:])]))
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
         assert_that(self.kernel.links()["eth0"].number, equal_to(9))
 
     def test_renamed(self) -> None:
         """What was put on an interface goes with it to its new name, and is removed there."""
-        self.apply(Put(ADDRESS), Put(ADDRESS6))
+        self.apply(AddAddress(ADDRESS), AddAddress(ADDRESS6))
         self.host.set_link(2, Interface("lan"))
-        assert_that(self.apply(Remove(ADDRESS), Remove(ADDRESS6)), equal_to([None, None]))
+        assert_that(
+            self.apply(RemoveAddress(ADDRESS), RemoveAddress(ADDRESS6)), equal_to([None, None])
+        )
         assert_that(self.host.addresses, empty())
 
     def test_renamed_and_succeeded(self) -> None:
         """It is removed there as well as from the next one of the old name; until it is gone."""
-        self.apply(Put(ADDRESS))
+        self.apply(AddAddress(ADDRESS))
         self.host.set_link(2, Interface("lan"))
         self.host.set_link(7, Interface("eth0"))
-        self.apply(Put(ADDRESS))
+        self.apply(AddAddress(ADDRESS))
         assert_that(self.host.addresses, has_length(2))
-        assert_that(self.apply(Remove(ADDRESS)), equal_to([None]))
+        assert_that(self.apply(RemoveAddress(ADDRESS)), equal_to([None]))
         assert_that(self.host.addresses, empty())
         self.host.remove_link(2)
         self.host.requests.clear()
-        self.apply(Remove(ADDRESS))
+        self.apply(RemoveAddress(ADDRESS))
         assert_that(self.kinds(), equal_to([DELETE_ADDRESS]))
 
 
@@ -403,7 +417,7 @@ class BatchTests(ChangesTestCase):
             self.host.refuse[place[1]] = errno.EINVAL, "no"
         requests = self.host.sock("requests")
         sends = len(requests.sent)
-        pending = self.kernel.apply([Put(self.host.address(place), 5) for place in places])
+        pending = self.kernel.apply([AddAddress(self.host.address(place), 5) for place in places])
         self.bench.turn()
         results = self.successResultOf(pending)
         failed = {place for place, error in zip(places, results, strict=True) if error}
@@ -419,7 +433,7 @@ class BatchTests(ChangesTestCase):
         requests = self.host.sock("requests")
         slow = 0.001  # seconds for each
         self.host.working = lambda: self.bench.pass_time(slow)
-        changes = [Put(self.host.address(place)) for place in self.places(200)]
+        changes = [AddAddress(self.host.address(place)) for place in self.places(200)]
         pending, turns, longest = self.bench.turns(lambda: self.kernel.apply(changes))
         assert_that(self.successResultOf(pending), equal_to([None] * 200))
         assert_that(longest < 0.015, f"{longest} s in one turn")
@@ -430,9 +444,11 @@ class BatchTests(ChangesTestCase):
         """What is asked for later happens later, though the earlier takes many batches."""
         self.host.working = lambda: self.bench.pass_time(0.001)
         places = self.places(100)
-        first = self.kernel.apply([Put(self.host.address(place), 5) for place in places])
-        later = self.kernel.apply([Remove(self.host.address(place)) for place in places[:40:-1]])
-        again = self.kernel.apply([Put(self.host.address(places[99]), 7)])
+        first = self.kernel.apply([AddAddress(self.host.address(place), 5) for place in places])
+        later = self.kernel.apply(
+            [RemoveAddress(self.host.address(place)) for place in places[:40:-1]]
+        )
+        again = self.kernel.apply([AddAddress(self.host.address(places[99]), 7)])
         self.assertNoResult(first)
         for _ in range(200):
             self.bench.one_turn()
@@ -450,10 +466,10 @@ class BatchTests(ChangesTestCase):
             done.append(n)
 
         self.host.answers = lambda datagram: []  # the first one waits for its answer
-        first = self.kernel.apply([Put(ADDRESS)])
+        first = self.kernel.apply([AddAddress(ADDRESS)])
         self.host.answers = lambda datagram: [datagram]
         for n, place in enumerate(self.places(1000)):
-            self.kernel.apply([Put(self.host.address(place))]).addCallback(ended, n)
+            self.kernel.apply([AddAddress(self.host.address(place))]).addCallback(ended, n)
         self.bench.reactor.advance(ANSWER_LIMIT)
         for _ in range(2000):
             self.bench.one_turn()
@@ -482,7 +498,9 @@ class UnreliableTests(ChangesTestCase):
             return [] if lost[0] in (2, 3) else [datagram]
 
         self.host.answers = lose
-        pending = self.kernel.apply([Put(ADDRESS, 5), Put(OTHER, 5), Put(ADDRESS6, 5)])
+        pending = self.kernel.apply(
+            [AddAddress(ADDRESS, 5), AddAddress(OTHER, 5), AddAddress(ADDRESS6, 5)]
+        )
         self.bench.turn()
         assert_that(self.successResultOf(pending), equal_to([None, None, None]))
         assert_that(set(self.kernel.addresses()), equal_to({ADDRESS, OTHER, ADDRESS6}))
@@ -492,7 +510,7 @@ class UnreliableTests(ChangesTestCase):
     def test_silence(self) -> None:
         """A kernel that does not answer is asked a few times, then the change has failed."""
         self.host.answers = lambda datagram: []
-        pending = self.kernel.apply([Put(ADDRESS)])
+        pending = self.kernel.apply([AddAddress(ADDRESS)])
         for _ in range(ATTEMPTS - 1):
             self.bench.turn(ANSWER_LIMIT)
             self.assertNoResult(pending)
@@ -520,7 +538,7 @@ class UnreliableTests(ChangesTestCase):
             return [datagram]
 
         self.host.answers = answers
-        assert_that(self.apply(Put(ADDRESS)), equal_to([None]))
+        assert_that(self.apply(AddAddress(ADDRESS)), equal_to([None]))
 
     def test_garbage(self) -> None:
         """Answers that cannot be parsed, or say nonsense, are asked for again."""
@@ -545,7 +563,7 @@ class UnreliableTests(ChangesTestCase):
                 return twist(datagram) if twist else [datagram]
 
             self.host.answers = answers
-            pending = self.kernel.apply([Put(ADDRESS, 5)])
+            pending = self.kernel.apply([AddAddress(ADDRESS, 5)])
             self.bench.turn()
             assert_that(self.successResultOf(pending), equal_to([None]))
 
@@ -553,12 +571,12 @@ class UnreliableTests(ChangesTestCase):
         """A kernel without memory is asked again a little later; in vain, all changes fail."""
         requests = self.host.sock("requests")
         requests.refusals.append(OSError(errno.ENOBUFS, "No buffer space available"))
-        pending = self.kernel.apply([Put(ADDRESS)])
+        pending = self.kernel.apply([AddAddress(ADDRESS)])
         self.assertNoResult(pending)
         self.bench.turn(0.1)
         assert_that(self.successResultOf(pending), equal_to([None]))
         requests.refusals.extend([OSError(errno.EAGAIN, "not now")] * 100_000)
-        pending = self.kernel.apply([Put(ADDRESS), Remove(OTHER)])
+        pending = self.kernel.apply([AddAddress(ADDRESS), RemoveAddress(OTHER)])
         for _ in range(100):
             self.bench.turn(0.1)
         requests.refusals.clear()
@@ -568,6 +586,6 @@ class UnreliableTests(ChangesTestCase):
 
     def test_flags(self) -> None:
         """Every change asks for an answer."""
-        self.apply(Put(ADDRESS), Remove(ADDRESS))
+        self.apply(AddAddress(ADDRESS), RemoveAddress(ADDRESS))
         flags = [flags & (REQUEST | ACK) for _, flags, _ in self.host.requests]
         assert_that(flags, contains_exactly(REQUEST | ACK, REQUEST | ACK))

@@ -10,7 +10,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from flip.kernel import connection_reset
 from flip.kernel.connections import MOST
-from flip.kernel.interface import Put, Remove
+from flip.kernel.interface import AddAddress, RemoveAddress
 from tests.kernel.diagnosis import LISTEN
 from tests.kernel.scripted import DELETE_ADDRESS, DELETE_ROUTE, NEW_ADDRESS, parse
 from tests.kernel.test_changes import ADDRESS, ADDRESS6, OTHER, PLACE, ChangesTestCase
@@ -24,7 +24,10 @@ class FarewellTests(ChangesTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.diagnosed = self.host.diagnosed
-        assert_that(self.apply(Put(ADDRESS), Put(ADDRESS6), Put(OTHER)), equal_to([None] * 3))
+        assert_that(
+            self.apply(AddAddress(ADDRESS), AddAddress(ADDRESS6), AddAddress(OTHER)),
+            equal_to([None] * 3),
+        )
         self.host.requests.clear()
 
     def test_reset(self) -> None:
@@ -32,7 +35,9 @@ class FarewellTests(ChangesTestCase):
         self.diagnosed.have("10.0.0.1", OTHER.ip, "fd00::1", "10.0.0.11")
         self.diagnosed.have("10.0.0.1", mapped=True)
         self.diagnosed.have("10.0.0.1", state=LISTEN)
-        assert_that(self.apply(Remove(ADDRESS, True), Remove(OTHER)), equal_to([None, None]))
+        assert_that(
+            self.apply(RemoveAddress(ADDRESS, True), RemoveAddress(OTHER)), equal_to([None, None])
+        )
         assert_that(self.diagnosed.ended, equal_to([("10.0.0.1", False)] * 2))
         wanted = [NEW_ADDRESS, DELETE_ROUTE, DELETE_ADDRESS, DELETE_ADDRESS]
         assert_that(self.kinds(), equal_to(wanted))
@@ -40,7 +45,7 @@ class FarewellTests(ChangesTestCase):
     def test_both_families(self) -> None:
         """One listing covers all addresses; a second confirms that no connection is left."""
         self.diagnosed.have("fd00::1", "10.0.0.2", "10.0.0.1")
-        self.apply(*(Remove(one, True) for one in (ADDRESS, ADDRESS6, OTHER)))
+        self.apply(*(RemoveAddress(one, True) for one in (ADDRESS, ADDRESS6, OTHER)))
         assert_that(self.diagnosed.there, empty())
         assert_that(self.diagnosed.deaf, equal_to({"10.0.0.1", "fd00::1", "10.0.0.2"}))
         assert_that(self.diagnosed.questions, equal_to(2))
@@ -48,19 +53,19 @@ class FarewellTests(ChangesTestCase):
     def test_ends_by_itself(self) -> None:
         """What receives nothing any more would not stay, should this process end right then."""
         self.diagnosed.have("10.0.0.1")
-        self.apply(Remove(ADDRESS, True))
+        self.apply(RemoveAddress(ADDRESS, True))
         lifetimes = parse(self.host.requests[0][2][8:])[6]
         assert_that(struct.unpack("=IIII", lifetimes)[1], equal_to(1))
 
     def test_nobody(self) -> None:
         """Where nobody is connected an address is removed, no more."""
-        self.apply(Remove(ADDRESS, True))
+        self.apply(RemoveAddress(ADDRESS, True))
         assert_that(self.kinds(), equal_to(GONE))
 
     def test_unasked(self) -> None:
         """Nothing is reset that nobody asked for."""
         self.diagnosed.have("10.0.0.1")
-        self.apply(Remove(ADDRESS))
+        self.apply(RemoveAddress(ADDRESS))
         assert_that([self.kinds(), self.diagnosed.questions], equal_to([GONE, 0]))
 
     def test_stays(self) -> None:
@@ -68,30 +73,30 @@ class FarewellTests(ChangesTestCase):
         self.host.put((2, PLACE[1], 24))
         self.bench.turn()
         self.diagnosed.have("10.0.0.1")
-        self.apply(Remove(ADDRESS, True))
+        self.apply(RemoveAddress(ADDRESS, True))
         assert_that([self.kinds(), self.diagnosed.ended], equal_to([GONE, []]))
 
     def test_put_again(self) -> None:
         """Nor where another data point takes it in the same moment."""
         self.diagnosed.have("10.0.0.1")
-        self.apply(Remove(ADDRESS, True), Put(ADDRESS))
+        self.apply(RemoveAddress(ADDRESS, True), AddAddress(ADDRESS))
         assert_that(self.diagnosed.ended, empty())
 
     def test_not_removed(self) -> None:
         """What the kernel did not remove is made anew when it is taken again, or it is deaf."""
         self.diagnosed.have("10.0.0.1")
         self.host.refuse[PLACE[1]] = errno.ENOBUFS, ""
-        self.one_error(Remove(ADDRESS, True))
+        self.one_error(RemoveAddress(ADDRESS, True))
         self.host.refuse.clear()
         for wanted in ([DELETE_ADDRESS, NEW_ADDRESS], [NEW_ADDRESS]):
             self.host.requests.clear()
-            self.apply(Put(ADDRESS))
+            self.apply(AddAddress(ADDRESS))
             assert_that(self.kinds(), equal_to(wanted))
 
     def test_many(self) -> None:
         """All connections are reset, in as many rounds as needed."""
         self.diagnosed.have(*["10.0.0.1"] * (2 * MOST + 7), "10.0.0.2")
-        self.apply(Remove(ADDRESS, True), Remove(OTHER, True))
+        self.apply(RemoveAddress(ADDRESS, True), RemoveAddress(OTHER, True))
         assert_that(self.diagnosed.there, empty())
         assert_that([ip for ip, receiving in self.diagnosed.ended if receiving], empty())
 
@@ -100,7 +105,7 @@ class FarewellTests(ChangesTestCase):
         self.patch(connection_reset, "TIME_LIMIT", 0)
         self.diagnosed.have(*["10.0.0.1"] * (MOST + 7))
         with capturedLogs() as events:
-            assert_that(self.apply(Remove(ADDRESS, True)), equal_to([None]))
+            assert_that(self.apply(RemoveAddress(ADDRESS, True)), equal_to([None]))
         assert_that(len(self.diagnosed.there), equal_to(7))
         assert_that(formatEvent(events[0]), contains_string("not all connections to 10.0.0.1"))
 
@@ -108,7 +113,7 @@ class FarewellTests(ChangesTestCase):
         """Connections that the kernel refuses to reset do not block the removal."""
         self.diagnosed.resets = errno.EPERM
         self.diagnosed.have("10.0.0.1")
-        assert_that(self.apply(Remove(ADDRESS, True)), equal_to([None]))
+        assert_that(self.apply(RemoveAddress(ADDRESS, True)), equal_to([None]))
 
     def test_no_lists(self) -> None:
         """A kernel that tells of no connections is not asked again."""
@@ -124,7 +129,10 @@ class FarewellTests(ChangesTestCase):
         """That is said once, and addresses go all the same."""
         self.diagnosed.have("10.0.0.1", "10.0.0.1", "10.0.0.2")
         with capturedLogs() as events:
-            ended = [*self.apply(Remove(ADDRESS, True)), *self.apply(Remove(OTHER, True))]
+            ended = [
+                *self.apply(RemoveAddress(ADDRESS, True)),
+                *self.apply(RemoveAddress(OTHER, True)),
+            ]
         assert_that(ended, equal_to([None, None]))
         assert_that([self.diagnosed.questions, self.diagnosed.ended], equal_to([1, []]))
         assert_that([event["log_level"] for event in events], equal_to([LogLevel.warn]))

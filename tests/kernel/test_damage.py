@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
 from flip.kernel.exchange import ATTEMPTS
-from flip.kernel.interface import PROTOCOL, Address, Put, Remove
+from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress
 from tests.kernel.scripted import Bench, Entry
 
 ADDRESSES = [Address("eth0", "10.0.0.1", 32), Address("eth0", "fd00::1", 128)]
@@ -49,7 +49,7 @@ class DamageTests(SynchronousTestCase):
         queue.append((damaged(queue.pop()[0], news), (0, 0)))  # type: ignore[index]
         left = [*answers]
         bench.host.answers = lambda datagram: [damaged(datagram, left.pop() if left else [])]
-        changes = [*map(Put, ADDRESSES), *map(Remove, ADDRESSES)]
+        changes = [*map(AddAddress, ADDRESSES), *map(RemoveAddress, ADDRESSES)]
         done: Deferred[list[AddressError | None]] = bench.kernel.apply(changes)
         for _ in range(3 * ATTEMPTS):
             bench.turn(1.1)

@@ -85,14 +85,14 @@ class InfinibandTests(SynchronousTestCase):
     def test_arp(self) -> None:
         """Hardware type 32; to the interface's broadcast group."""
         frame = frames.gratuitous_reply(self.mac, ADDRESS, self.everybody)
-        assert isinstance(frame, frames.Headless)
+        assert isinstance(frame, frames.CookedFrame)
         body = bytes.fromhex("0020 0800 14 04 0002") + (self.mac + ADDRESS) * 2
         assert_that(frame.parts, equal_to((self.everybody, 0x0806, body)))
 
     def test_advertisement(self) -> None:
         """To the group of all nodes in the interface's partition; the option is padded to 24."""
         frame = frames.unsolicited_advertisement(self.mac, ADDRESS6, False, self.everybody)
-        assert isinstance(frame, frames.Headless)
+        assert isinstance(frame, frames.CookedFrame)
         to, ethertype, packet = frame.parts
         assert_that(to.hex(), equal_to("00ffffffff12601b800100000000000000000001"))
         assert_that((ethertype, packet[-24:]), equal_to((0x86DD, b"\2\3\0\0" + self.mac)))

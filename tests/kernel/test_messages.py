@@ -156,7 +156,7 @@ class AnswerTests(SynchronousTestCase):
             "02 20 00 00 02000000 0800 0100 0a000001 0800 0200 0a000001 0b00 0300 657468303a7800 00"
             "0800 0800 80000000 1400 0600 03000000 03000000 41420000 41420000"
         )
-        expected = rtnetlink.AddressNews(2, "10.0.0.1", 32, 0x80, 3, "eth0:x", False)
+        expected = rtnetlink.AddressMessage(2, "10.0.0.1", 32, 0x80, 3, "eth0:x", False)
         assert_that(rtnetlink.read_address(memoryview(payload)), equal_to(expected))
 
     def test_point_to_point(self) -> None:

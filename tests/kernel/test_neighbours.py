@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
 from flip.kernel import announcement, cooked_socket, frames, probe
-from flip.kernel.interface import Address, Notice
+from flip.kernel.interface import Address, AnnouncementKind
 from flip.kernel.linux import PROBE_LIMIT
 from flip.kernel.sockets import ICMPV6_FILTER, SO_ATTACH_FILTER
 from tests.kernel.scripted import MACS, NO_ARP, RUNNING, UP, Bench, Interface
@@ -106,7 +106,7 @@ class AnnounceTests(NeighboursTestCase):
     def test_one_kind(self) -> None:
         """One kind for all, or all kinds: the first for each before the second for any."""
         other = ADDRESS._replace(ip="192.0.2.8")
-        self.successResultOf(self.kernel.announce([ADDRESS, other], Notice.REPLY))
+        self.successResultOf(self.kernel.announce([ADDRESS, other], AnnouncementKind.REPLY))
         own = (OWN, bytes((192, 0, 2, 8)))
         replies = [("eth0", frames.gratuitous_reply(MAC, one)) for one in own]
         assert_that(self.sent(), equal_to(replies))

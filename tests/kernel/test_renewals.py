@@ -9,7 +9,7 @@ from hamcrest import assert_that, equal_to, has_length, same_instance
 
 from flip.errors import AddressError
 from flip.kernel.exchange import ANSWER_LIMIT
-from flip.kernel.interface import Put, Remove, Renewal
+from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
 from flip.kernel.rtnetlink import ACK, REQUEST
 from tests.kernel.scripted import ERROR, HEADER, NEW_ADDRESS, Entry, Interface, message
 from tests.kernel.test_changes import ADDRESS, ADDRESS6, OTHER, PLACE, PLACE6, ChangesTestCase
@@ -24,9 +24,9 @@ class RenewalTests(ChangesTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.apply(Put(ADDRESS, 3, "flip"), Put(ADDRESS6, 3))
+        self.apply(AddAddress(ADDRESS, 3, "flip"), AddAddress(ADDRESS6, 3))
         self.bench.turn()
-        self.renewal = Renewal([Put(ADDRESS, 9, "flip"), Put(ADDRESS6, 9)])
+        self.renewal = Renewal([AddAddress(ADDRESS, 9, "flip"), AddAddress(ADDRESS6, 9)])
         self.host.requests.clear()
 
     def renew(self) -> list[AddressError | None]:
@@ -113,7 +113,7 @@ class RenewalTests(ChangesTestCase):
 
     def test_in_time(self) -> None:
         """What the kernel is told late lasts for as much less, as when it is put."""
-        self.renewal = Renewal(Put(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
+        self.renewal = Renewal(AddAddress(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
         self.renew()
         self.bench.turn(0.4)
         self.renew()
@@ -124,7 +124,7 @@ class RenewalTests(ChangesTestCase):
 
     def test_stood_still(self) -> None:
         """What was told too late, for this process stood still meanwhile, is told anew."""
-        self.renewal = Renewal(Put(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
+        self.renewal = Renewal(AddAddress(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
         self.renew()
         send, late = self.host.sock("requests").sent_to, [5.0]
 
@@ -142,8 +142,11 @@ class RenewalTests(ChangesTestCase):
         """What is removed while it is renewed stays away."""
         answered = self.host.answers
         self.host.answers = lambda datagram: []
-        before = self.kernel.apply([Put(OTHER)])  # the kernel takes its time over this
-        renewed, removed = self.kernel.apply(self.renewal), self.kernel.apply([Remove(ADDRESS)])
+        before = self.kernel.apply([AddAddress(OTHER)])  # the kernel takes its time over this
+        renewed, removed = (
+            self.kernel.apply(self.renewal),
+            self.kernel.apply([RemoveAddress(ADDRESS)]),
+        )
         self.host.answers = answered
         self.bench.turn(ANSWER_LIMIT)
         for done in (before, renewed, removed):

@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel.interface import PROTOCOL, Address, Assigned, Link, Put, Remove
+from flip.kernel.interface import PROTOCOL, AddAddress, Address, Assigned, Link, RemoveAddress
 from tests.kernel.scripted import (
     DELETE_LINK,
     GET_ADDRESS,
@@ -124,11 +124,11 @@ class StartTests(SynchronousTestCase):
         bench = Bench()
         self.successResultOf(bench.kernel.start())
         bench.host.answers = lambda datagram: []
-        waiting = bench.kernel.apply([Put(ADDRESS)])
+        waiting = bench.kernel.apply([AddAddress(ADDRESS)])
         bench.host.put(PLACE)
         bench.kernel.stop()
         results = [self.successResultOf(waiting)]
-        results.append(self.successResultOf(bench.kernel.apply([Put(ADDRESS)])))
+        results.append(self.successResultOf(bench.kernel.apply([AddAddress(ADDRESS)])))
         for (error,) in results:
             assert_that(str(error), contains_string("stopping"))
         bench.turn(10)
@@ -170,7 +170,7 @@ class NewsTests(NewsTestCase):
 
     def test_oneself(self) -> None:
         """What flip does is told, too, but not from inside of doing it."""
-        self.successResultOf(self.kernel.apply([Put(ADDRESS)]))
+        self.successResultOf(self.kernel.apply([AddAddress(ADDRESS)]))
         assert_that(self.heard, empty())
         self.bench.turn()
         assert_that(self.heard, equal_to([("appeared", "10.0.0.1/32 on eth0")]))
@@ -200,7 +200,7 @@ class NewsTests(NewsTestCase):
         self.bench.turn()
         self.heard.clear()
         self.host.remove(PLACE)  # the news of it wait in the socket
-        self.successResultOf(self.kernel.apply([Put(ADDRESS)]))
+        self.successResultOf(self.kernel.apply([AddAddress(ADDRESS)]))
         assert_that(list(self.kernel.addresses()), equal_to([ADDRESS]))
         self.bench.turn()
         assert_that(self.heard, empty())
@@ -355,7 +355,7 @@ class OverrunTests(NewsTestCase):
             reader.connectionLost(Failure(ConnectionDone()))
             self.bench.turn()
             assert_that(
-                self.successResultOf(self.kernel.apply([Remove(ADDRESS)])), equal_to([None])
+                self.successResultOf(self.kernel.apply([RemoveAddress(ADDRESS)])), equal_to([None])
             )
             self.host.put(PLACE)
             self.bench.turn()
@@ -524,7 +524,7 @@ class HistoryTests(SynchronousTestCase):
             elif what == "turn":
                 bench.turn()
             elif what == "apply":
-                bench.kernel.apply([Put(Address(name, f"10.0.0.{host_number}", 32), 9)])
+                bench.kernel.apply([AddAddress(Address(name, f"10.0.0.{host_number}", 32), 9)])
         bench.turn()
         told: set[object] = set()
         for kind, item, *_ in bench.observer.heard:

@@ -6,9 +6,9 @@ import random
 
 from hamcrest import assert_that, empty, equal_to, has_length, is_in
 
-from flip.membership.anti_entropy import RECHECK, Reconciliation
+from flip.membership.anti_entropy import RECHECK, AntiEntropy
 from flip.membership.health import Health
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Roster
 from flip.wire.claims import Phase
 from flip.wire.messages import Update
@@ -38,12 +38,12 @@ class ReconciliationTests(ClockTestCase):
         self.failing: set[str] = set()
         self.reconciliation = self.build(roster())
 
-    def build(self, members: Roster) -> Reconciliation:
+    def build(self, members: Roster) -> AntiEntropy:
         """One that knows of these members."""
         self.roster = members
-        self.contact = Contact(members, 1.5, self.clock.seconds)
+        self.contact = QuorumTracker(members, 1.5, self.clock.seconds)
         self.health = Health(self.clock.seconds)
-        return Reconciliation(
+        return AntiEntropy(
             self.clock,
             random.Random(1),
             members,

@@ -9,7 +9,7 @@ from hamcrest import assert_that, calling, equal_to, raises
 from flip.errors import CannotConfirm
 from flip.membership.confirmations import REPEATS, Confirmations
 from flip.membership.member import OPERATOR
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import State
 from flip.wire.messages import Status, Update
 from tests.membership.samples import ClockTestCase, record, roster, votes
@@ -21,7 +21,7 @@ class ConfirmationsTests(ClockTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.roster = roster("a")
-        self.contact = Contact(self.roster, 1.5, self.clock.seconds)
+        self.contact = QuorumTracker(self.roster, 1.5, self.clock.seconds)
         self.confirmations = Confirmations(self.roster, self.contact)
         self.contact.missed("b", self.clock.seconds())
 

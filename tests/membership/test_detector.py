@@ -22,7 +22,7 @@ from flip.membership.detector import Detector
 from flip.membership.health import WORST, Health
 from flip.membership.member import WITNESS
 from flip.membership.probe import Probe
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import State
 from flip.wire.messages import Status, Update
 from tests.matchers import is_not
@@ -80,7 +80,7 @@ class DetectorTestCase(ClockTestCase):
     ) -> Detector:
         """A detector that has not started."""
         self.roster = roster("a", servers)
-        self.contact = Contact(self.roster, TIMEOUT, self.clock.seconds)
+        self.contact = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
         self.health = Health(self.clock.seconds)
         self.network = Network(self)
         self.detector = Detector(
@@ -668,7 +668,7 @@ class WitnessTests(DetectorTestCase):
         self.newest = -1.0
         self.asked: list[float] = []
         self.roster = roster("a", ("a", "b"))
-        self.contact = Contact(
+        self.contact = QuorumTracker(
             self.roster, TIMEOUT, self.clock.seconds, lambda since: self.newest >= since
         )
         self.health = Health(self.clock.seconds)

@@ -10,7 +10,7 @@ from hamcrest import assert_that, contains_inanyorder, empty, equal_to, has_leng
 from flip.membership.datagram import GossipProtocol
 from flip.membership.exchange import ERRANDS, Exchange
 from flip.membership.probe import TRIES, Probe
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq, Update
 from tests.membership.samples import ClockTestCase, record, roster
 
@@ -51,7 +51,7 @@ class ExchangeTestCase(ClockTestCase):
         self.roster = roster()
         for member in self.roster:
             self.roster.merge((Update(member.id, record(member.id)),), member.id)
-        self.contact = Contact(self.roster, TIMEOUT, self.clock.seconds)
+        self.contact = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
         self.sent = Sent()
         self.asked_about: list[str] = []
         self.signs: list[str] = []

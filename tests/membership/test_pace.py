@@ -12,7 +12,7 @@ from hamcrest import (
     less_than,
 )
 
-from flip.membership.triggered_probes import BURST, RATE, RISE, Pace
+from flip.membership.triggered_probes import BURST, RATE, RISE, ProbeRateLimiter
 from tests.membership.samples import ClockTestCase
 
 
@@ -27,7 +27,7 @@ class PaceTests(ClockTestCase):
         super().setUp()
         self.started: list[str] = []
         self.free: set[str] = set()
-        self.pace = Pace(self.clock, self.start)
+        self.pace = ProbeRateLimiter(self.clock, self.start)
         self.addCleanup(self.pace.stop)
 
     def start(self, member: str) -> bool:
@@ -76,7 +76,7 @@ class PaceTests(ClockTestCase):
             pace.add((f"{member}'",))
             return True
 
-        pace = Pace(self.clock, start)
+        pace = ProbeRateLimiter(self.clock, start)
         self.addCleanup(pace.stop)
         pace.add(("n",))
         assert_that(self.started, has_length(BURST))
@@ -124,7 +124,7 @@ class PaceTests(ClockTestCase):
                 raise ZeroDivisionError
             return self.start(member)
 
-        pace = Pace(self.clock, start)
+        pace = ProbeRateLimiter(self.clock, start)
         self.addCleanup(pace.stop)
         with self.assertRaises(ZeroDivisionError):
             pace.add(named(3))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hamcrest import assert_that, close_to, empty, equal_to, has_length
 
-from flip.membership.health import Pulse
+from flip.membership.health import LagMonitor
 from flip.membership.repeat import repeating
 from tests.matchers import contains_exactly
 from tests.membership.samples import ClockTestCase
@@ -18,7 +18,7 @@ class PulseTests(ClockTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.late: list[float] = []
-        self.pulse = Pulse(self.clock, PERIOD, self.late.append)
+        self.pulse = LagMonitor(self.clock, PERIOD, self.late.append)
         self.pulse.start()
         self.addCleanup(self.pulse.stop)
 
@@ -84,7 +84,7 @@ class PulseTests(ClockTestCase):
             self.late.append(silence)
             raise ZeroDivisionError
 
-        pulse = Pulse(self.clock, PERIOD, late)
+        pulse = LagMonitor(self.clock, PERIOD, late)
         pulse.start()
         self.addCleanup(pulse.stop)
         self.late.clear()

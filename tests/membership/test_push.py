@@ -6,7 +6,7 @@ import random
 
 from hamcrest import assert_that, contains_inanyorder, empty, equal_to, has_items, has_length
 
-from flip.membership.dissemination import FANOUT, RELAY_PAUSE, SMALL, Push
+from flip.membership.dissemination import FANOUT, RELAY_PAUSE, SMALL, GossipBatcher
 from flip.wire.messages import Status, Update
 from tests.membership.samples import FIVE, ClockTestCase, record, roster
 
@@ -17,10 +17,10 @@ NOBODY: frozenset[str] = frozenset()
 class PushTests(ClockTestCase):
     """Node a."""
 
-    def push(self, servers: tuple[str, ...]) -> Push:
+    def push(self, servers: tuple[str, ...]) -> GossipBatcher:
         self.told: list[str] = []
         self.roster = roster("a", servers)
-        push = Push(self.clock, random.Random(1), self.roster, self.told.append)
+        push = GossipBatcher(self.clock, random.Random(1), self.roster, self.told.append)
         self.addCleanup(push.stop)
         return push
 

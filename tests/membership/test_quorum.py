@@ -5,7 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, contains_inanyorder, empty, equal_to, is_
 
 from flip.membership.member import OPERATOR
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.wire.messages import Status, Update
 from tests.membership.samples import FIVE, ClockTestCase, record, roster
 
@@ -16,19 +16,19 @@ GRACE = 1.5
 class ContactTestCase(ClockTestCase):
     """Node a of a cluster."""
 
-    def contact(self, servers: tuple[str, ...] = FIVE, quorum: int | None = None) -> Contact:
+    def contact(self, servers: tuple[str, ...] = FIVE, quorum: int | None = None) -> QuorumTracker:
         self.roster = roster("a", servers, quorum)
-        contact = Contact(self.roster, GRACE, self.clock.seconds)
+        contact = QuorumTracker(self.roster, GRACE, self.clock.seconds)
         self.clock.advance(1)
         return contact
 
-    def acked(self, contact: Contact, *members: str) -> None:
+    def acked(self, contact: QuorumTracker, *members: str) -> None:
         """Pings sent now are answered."""
         for member in members:
             contact.acked(member, self.clock.seconds())
         contact.judge()
 
-    def settle(self, contact: Contact) -> None:
+    def settle(self, contact: QuorumTracker) -> None:
         """All answer and agree."""
         self.acked(contact, *self.roster.others)
         for member in self.roster.others:
@@ -36,7 +36,7 @@ class ContactTestCase(ClockTestCase):
         contact.judge()
         assert_that((contact.in_touch, contact.settled), equal_to((True, True)))
 
-    def missed(self, contact: Contact, *members: str) -> None:
+    def missed(self, contact: QuorumTracker, *members: str) -> None:
         """Probes that began now fail."""
         for member in members:
             contact.missed(member, self.clock.seconds())
@@ -291,17 +291,17 @@ class SignTests(ContactTestCase):
 class WitnessTests(ContactTestCase):
     """A witness is one more that is reached."""
 
-    def two(self, quorum: int | None = None) -> Contact:
+    def two(self, quorum: int | None = None) -> QuorumTracker:
         """One of two nodes; `answered` is when what a witness answered was asked."""
         self.answered = -1.0
         self.roster = roster("a", ("a", "b"), quorum)
-        contact = Contact(
+        contact = QuorumTracker(
             self.roster, GRACE, self.clock.seconds, lambda since: self.answered >= since
         )
         self.clock.advance(1)
         return contact
 
-    def judged(self, contact: Contact) -> tuple[bool, bool]:
+    def judged(self, contact: QuorumTracker) -> tuple[bool, bool]:
         contact.judge()
         return contact.in_touch, contact.settled
 

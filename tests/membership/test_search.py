@@ -6,7 +6,7 @@ from hamcrest import assert_that, equal_to, has_length, less_than
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.membership.triggered_probes import PERIOD, Search
+from flip.membership.triggered_probes import PERIOD, PeerSearch
 from tests.cluster.case import ClusterTestCase
 
 
@@ -16,7 +16,7 @@ class SearchTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.asked: list[float] = []
-        self.search = Search(self.clock, lambda: self.asked.append(self.clock.seconds()))
+        self.search = PeerSearch(self.clock, lambda: self.asked.append(self.clock.seconds()))
 
     def test_out_of_touch(self) -> None:
         """It asks until the node is in touch, however often it is told the same."""

@@ -44,8 +44,8 @@ from flip.membership.sync import (
 from flip.wire.claims import Phase, data_digest
 from flip.wire.messages import (
     Ballot,
-    CouncilQuestion,
-    Matter,
+    ConsensusRequest,
+    RequestType,
     SyncRequest,
     SyncResponse,
     Update,
@@ -256,7 +256,7 @@ class FailureTests(SyncTestCase):
 
     def test_unknown(self) -> None:
         """Who has come in may ask before this node has heard of it: it cannot be asked back."""
-        question = CouncilQuestion(0, 0, Matter.TELL, 1, Ballot(0, 0, ""))
+        question = ConsensusRequest(0, 0, RequestType.TELL, 1, Ballot(0, 0, ""))
         self.failureResultOf(Peer("a").sync.ask("d", question), SyncFailed)
 
     def test_dead(self) -> None:

@@ -8,7 +8,7 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.journal.journal import About, Event
+from flip.journal.journal import Event, EventDetails
 from flip.monitoring.events import PAGE, EventLog, plain
 from tests.reconciler.bed import open_journal
 
@@ -117,7 +117,9 @@ class PlainTests(SynchronousTestCase):
         event = Event(1.5, "left", "one left", 7)
         common = {"id": 7, "time": 1.5, "kind": "left", "text": "one left"}
         assert_that(plain(event), equal_to(common))
-        about = About("ip", ("a",), source="one", target="two", reason="down", unserved=0.12345)
+        about = EventDetails(
+            "ip", ("a",), source="one", target="two", reason="down", unserved=0.12345
+        )
         fields = {"system": "ip", "data": ["a"], "from": "one", "to": "two", "reason": "down"}
         assert_that(
             plain(event._replace(about=about)), equal_to(common | fields | {"unserved": 0.123})

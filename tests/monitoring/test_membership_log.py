@@ -9,11 +9,11 @@ from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.journal.journal import About
+from flip.journal.journal import EventDetails
 from flip.membership.member import OPERATOR, WITNESS
-from flip.monitoring.membership_log import Chronicle
+from flip.monitoring.membership_log import MembershipLogger
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 from tests.configuration import config
 from tests.reconciler.bed import Others, StandIn, open_journal
@@ -29,7 +29,9 @@ class ChronicleTests(SynchronousTestCase):
         self.others = Others(self.config, self.membership.roster)
         self.journal = open_journal(Path(self.mktemp()), clock)
         self.addCleanup(self.journal.close)
-        self.chronicle = Chronicle(self.config, self.membership.as_membership(), self.journal)
+        self.chronicle = MembershipLogger(
+            self.config, self.membership.as_membership(), self.journal
+        )
         for other in ("flip1", "flip2"):
             self.others.say(other)
         self.told = len(self.journal.events(100))
@@ -54,18 +56,18 @@ class ChronicleTests(SynchronousTestCase):
     def test_about(self) -> None:
         """Programs need not read sentences to know which member, and which system."""
         self.others.accuse("flip1", "me", "flip2")
-        self.others.say("flip2", ineligible=("ip",), standing=Standing.UNFIT)
+        self.others.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
         about = {event.kind: event.about for event in self.journal.events(9)}
-        assert_that(about["down"], equal_to(About(source="flip1")))
-        assert_that(about["standing"], equal_to(About("ip", source="flip2")))
+        assert_that(about["down"], equal_to(EventDetails(source="flip1")))
+        assert_that(about["standing"], equal_to(EventDetails("ip", source="flip2")))
 
     def test_standing(self) -> None:
         """Why a member gets no data of a system, and when that is over."""
-        self.others.say("flip1", ineligible=("ip",), standing=Standing.UNFIT)
+        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.others.say(
-            "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=Standing.UNFIT
+            "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
-        self.others.say("flip1", ineligible=("ip",), standing=Standing.RETURNED)
+        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
         self.others.say("flip1")
         texts = [
             "ip: flip1 is unfit (before: fit)",
@@ -76,11 +78,11 @@ class ChronicleTests(SynchronousTestCase):
 
     def test_first_check(self) -> None:
         """That a check has not ended yet, and then ends well, is nothing to tell."""
-        self.others.say("flip1", ineligible=("ip",), standing=Standing.UNKNOWN)
+        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
         self.others.say("flip1")
         assert_that(self.news(), empty())
-        self.others.say("flip1", ineligible=("ip",), standing=Standing.UNKNOWN)
-        self.others.say("flip1", ineligible=("ip",), standing=Standing.UNFIT)
+        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
+        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
         text = "ip: flip1 is unfit (before: unknown)"
         assert_that(self.news(), equal_to([("standing", text)]))
 
@@ -114,7 +116,7 @@ class ChronicleTests(SynchronousTestCase):
         everybody = config(servers=("me", "flip1", *voters))
         membership = StandIn(everybody)
         others = Others(everybody, membership.roster)
-        Chronicle(everybody, membership.as_membership(), self.journal)
+        MembershipLogger(everybody, membership.as_membership(), self.journal)
         others.say("flip1")
         self.news()
         for voter in voters:

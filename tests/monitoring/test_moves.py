@@ -12,10 +12,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config import Config
 from flip.journal.journal import Event, Held
 from flip.membership.roster import Claims
-from flip.monitoring.moves import LATE, PAUSE, Moves
+from flip.monitoring.moves import LATE, PAUSE, MoveTracker
 from flip.reconciler.cluster_view import ClusterView
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 from tests.configuration import config, system
 from tests.reconciler.bed import Others, StandIn, open_journal
@@ -51,7 +51,7 @@ class MovesCase(SynchronousTestCase):
         view = ClusterView(config, roster, {})
         roster.subscribe(view.learn)
         self.others = Others(config, roster)
-        self.moves = Moves(
+        self.moves = MoveTracker(
             config,
             self.clock,
             self.membership.as_membership(),
@@ -107,9 +107,9 @@ class MovesTests(MovesCase):
     def test_handoff(self) -> None:
         """What an operator, a check or a stop makes a member let go of."""
         causes: tuple[tuple[str, dict[str, Any]], ...] = (
-            ("drained", {"ineligible": ("ip",), "standing": Standing.DRAINED}),
-            ("unfit", {"ineligible": ("ip",), "standing": Standing.UNFIT}),
-            ("failing", {"ineligible": ("ip",), "standing": Standing.FAILING}),
+            ("drained", {"ineligible": ("ip",), "standing": EligibilityState.DRAINED}),
+            ("unfit", {"ineligible": ("ip",), "standing": EligibilityState.UNFIT}),
+            ("failing", {"ineligible": ("ip",), "standing": EligibilityState.FAILING}),
             ("stopped", {"status": Status.LEAVING}),
         )
         for reason, says in causes:
@@ -128,7 +128,7 @@ class MovesTests(MovesCase):
         self.membership.amend(claims=ip(), status=Status.ACTIVE)
         self.news()
         self.reasons["ip"] = "link down: eth0"
-        self.membership.amend(ineligible=("ip",), standings=bytes([Standing.UNFIT]))
+        self.membership.amend(ineligible=("ip",), standings=bytes([EligibilityState.UNFIT]))
         self.membership.amend(claims={})
         self.others.say("flip1", ip())
         assert_that(self.events()[0].text, contains_string("moved from me to flip1: me: link down"))

@@ -12,7 +12,7 @@ from twisted.logger import LogLevel, capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import HookFailed
-from flip.journal.journal import About
+from flip.journal.journal import EventDetails
 from flip.journal.store import NOTHING
 from flip.monitoring.events import EventLog
 from flip.monitoring.notify import LAST_WORDS, MOST_RUNNING, MOST_WAITING, PAUSE, Notifier
@@ -71,7 +71,7 @@ class NotifierTests(SynchronousTestCase):
     def by_system(self, programs: dict[str, Hook]) -> dict[str, Hook]:
         return {name.replace("all", ""): program for name, program in programs.items()}
 
-    def note(self, *texts: str, about: About = NOTHING) -> None:
+    def note(self, *texts: str, about: EventDetails = NOTHING) -> None:
         for text in texts:
             self.journal.note_event("kind", text, about)
 
@@ -104,11 +104,11 @@ class NotifierTests(SynchronousTestCase):
     def test_systems(self) -> None:
         """A system's program hears of that system; who is there for all, too, is told once."""
         self.start(all=MAIL, ip=ROUTE, web=MAIL)
-        self.note("of ip", about=About("ip"))
+        self.note("of ip", about=EventDetails("ip"))
         assert_that(self.told(), equal_to([("mail", "of ip"), ("route", "of ip")]))
         self.programs.end()
         self.programs.end()
-        self.note("of web", about=About("web"))
+        self.note("of web", about=EventDetails("web"))
         self.note("of none")
         assert_that(self.told(), equal_to([("mail", "of web")]))
         self.programs.end()
@@ -145,7 +145,7 @@ class NotifierTests(SynchronousTestCase):
         self.start(**programs)
         for _ in range(2):
             for name in programs:
-                self.note("x", about=About(name))
+                self.note("x", about=EventDetails(name))
         assert_that([self.told(), self.told()], equal_to([[(str(n), "x") for n in range(4)], []]))
         assert_that(self.programs.running, has_length(MOST_RUNNING))
         self.programs.end()
@@ -208,7 +208,7 @@ class NotifierTests(SynchronousTestCase):
     def test_content(self) -> None:
         """The event, for scripts and for programs."""
         self.start(ip=MAIL)
-        about = About("ip", ("192.0.2.1", "x y"), "flip", "flip1", "down", 2.0)
+        about = EventDetails("ip", ("192.0.2.1", "x y"), "flip", "flip1", "down", 2.0)
         self.note("moved", about=about)
         self.told()
         (call,) = self.programs.calls
@@ -231,7 +231,7 @@ class NotifierTests(SynchronousTestCase):
         """What is too long for the environment is only on standard input."""
         data = tuple(f"{number:099}" for number in range(1000))
         self.start(ip=MAIL)
-        self.note("moved", about=About("ip", data))
+        self.note("moved", about=EventDetails("ip", data))
         self.told()
         (call,) = self.programs.calls
         assert_that(call.variables["FLIP_DATA"], equal_to(""))

@@ -7,7 +7,7 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
-from flip.journal.journal import About
+from flip.journal.journal import EventDetails
 from flip.monitoring.ownership import where
 from flip.simulation.world import World
 from tests.cluster.case import ONE, TWO, ClusterTestCase, system
@@ -55,7 +55,7 @@ class WhereTests(ClusterTestCase):
         world = self.story()
         node = world["flip2"].node
         assert node is not None
-        about = About("ip", (TWO,), None, "flip", "down")
+        about = EventDetails("ip", (TWO,), None, "flip", "down")
         node.parts.journal.note_event("taken", "flip took it", about)
         (point,) = ask(world, "flip2", TWO)["points"]
         assert_that(point["since"], equal_to(None))

@@ -27,7 +27,7 @@ from twisted.protocols.basic import LineOnlyReceiver
 
 from flip.errors import AddressError
 from flip.kernel.capabilities import missing
-from flip.kernel.interface import Address, Assigned, Link, Put, Remove, Renewal
+from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress, Renewal
 from flip.kernel.linux import LinuxKernel
 from flip.kernel.route_plan import plan_changes
 from flip.kernel.routing import Route, Rule
@@ -105,7 +105,9 @@ class Session(LineOnlyReceiver):
         label: str | None = None,
         anchor: str | None = None,
     ) -> list[str | None]:
-        changes = [Put(Address(*address), valid, label, anchor=anchor) for address in addresses]
+        changes = [
+            AddAddress(Address(*address), valid, label, anchor=anchor) for address in addresses
+        ]
         return texts(await self.kernel.apply(changes))
 
     async def do_renew(
@@ -114,12 +116,12 @@ class Session(LineOnlyReceiver):
         """The same ones, each time."""
         if self.renewal is None:
             self.renewal = Renewal(
-                Put(Address(*address), valid, anchor=anchor) for address in addresses
+                AddAddress(Address(*address), valid, anchor=anchor) for address in addresses
             )
         return texts(await self.kernel.apply(self.renewal))
 
     async def do_remove(self, addresses: list[list[Any]]) -> list[str | None]:
-        changes = [Remove(Address(*address)) for address in addresses]
+        changes = [RemoveAddress(Address(*address)) for address in addresses]
         return texts(await self.kernel.apply(changes))
 
     async def do_addresses(self) -> dict[str, Any]:

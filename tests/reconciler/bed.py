@@ -12,22 +12,22 @@ from twisted.internet.task import Clock
 
 from flip.config import Config
 from flip.errors import HookFailed
-from flip.exclusive.claim_numbers import Numbers
-from flip.exclusive.lease_client import Asking
-from flip.exclusive.transport import Post
+from flip.exclusive.claim_numbers import ClaimNumberSource
+from flip.exclusive.lease_client import LeaseClient
+from flip.exclusive.transport import LeaseTransport
 from flip.guard.interface import Guard
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import Journal
 from flip.membership.datagram import GossipProtocol
 from flip.membership.health import Health
 from flip.membership.own_record import OwnRecord
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Claims, Roster
 from flip.membership.service import Membership
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookCall, HookResult
 from flip.wire.claims import claims_hash, data_digest, encode_claims
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Datagram, GrantMessage, Record, Status, Update
 from tests.configuration import DIGEST
 
@@ -57,7 +57,7 @@ class Others:
         status: Status = Status.ACTIVE,
         incarnation: int = 1,
         ineligible: tuple[str, ...] = (),
-        standing: Standing = Standing.FAILING,
+        standing: EligibilityState = EligibilityState.FAILING,
         digest: bytes = DIGEST,
         config_version: int = 0,
         boot: int = 1,
@@ -151,20 +151,20 @@ class Wire:
         """A message arrives."""
         self.answers[type(message)](sender, message)
 
-    def post(self, me: str = "me", room: int = 1100) -> Post:
+    def post(self, me: str = "me", room: int = 1100) -> LeaseTransport:
         """The node's end of it."""
-        return Post(me, cast(GossipProtocol, self), room)
+        return LeaseTransport(me, cast(GossipProtocol, self), room)
 
 
-def asking(config: Config, clock: Clock, wire: Wire, guard: Guard | None = None) -> Asking:
+def asking(config: Config, clock: Clock, wire: Wire, guard: Guard | None = None) -> LeaseClient:
     """This node as a claimant, whose wall clock runs with the other one."""
     rng = random.Random(1)
-    return Asking(
+    return LeaseClient(
         config,
         clock,
         rng,
         wire.post(),
-        Numbers(5, rng, lambda generation: None),
+        ClaimNumberSource(5, rng, lambda generation: None),
         {} if guard is None else dict.fromkeys(config.me.systems, guard),
         wall=lambda: NOON + clock.seconds(),
         note=lambda kind, text, about: None,
@@ -192,7 +192,7 @@ class StandIn:
     def __init__(self, config: Config) -> None:
         self.in_touch = self.settled = False
         self.roster = roster_of(config)
-        self.contact = Contact(self.roster, config.ping_timeout, lambda: 0.0)
+        self.contact = QuorumTracker(self.roster, config.ping_timeout, lambda: 0.0)
         self.contact.reachable.update(dict.fromkeys(self.roster.others, True))
         self.health = Health(lambda: 0.0)
         self.concerned: list[str] = []

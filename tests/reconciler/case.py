@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config import Config
 from flip.journal.journal import Held, Journal
 from flip.programs.hooks import Hook
-from flip.reconciler.reconciler import Keeper
+from flip.reconciler.reconciler import Reconciler
 from flip.wire.messages import Status
 from tests.configuration import config, system
 from tests.reconciler.bed import HOOKS, Hooks, Others, StandIn, Wire, asking, open_journal
@@ -52,7 +52,7 @@ class KeeperTestCase(SynchronousTestCase):
         self.addCleanup(self.journal.close)
         self.wire = Wire()
         names = self.config.me.systems
-        self.keeper = Keeper(
+        self.keeper = Reconciler(
             self.config,
             self.clock,
             self.membership.as_membership(),

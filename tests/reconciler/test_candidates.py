@@ -7,16 +7,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.cluster_view import Candidates, Way, candidates, stays_with
+from flip.reconciler.cluster_view import Candidates, PlacementMode, candidates, stays_with
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 
-FIT, RETURNED, DRAINED, FAILING, UNFIT, UNKNOWN = Standing
+FIT, RETURNED, DRAINED, FAILING, UNFIT, UNKNOWN = EligibilityState
 SERVERS = ("a", "b", "c")
-standings = st.dictionaries(st.sampled_from(SERVERS), st.sampled_from(Standing))
+standings = st.dictionaries(st.sampled_from(SERVERS), st.sampled_from(EligibilityState))
 
 
-def among(*words: Standing, all_unfit: str = "stay") -> Candidates:
+def among(*words: EligibilityState, all_unfit: str = "stay") -> Candidates:
     """Among the servers a, b and c that say this."""
     return candidates(dict(zip(SERVERS, words, strict=False)), all_unfit)
 
@@ -45,23 +45,23 @@ class CandidatesTests(SynchronousTestCase):
     def test_all_failing(self) -> None:
         """Where hooks fail all may try again, whatever is done about failed health checks."""
         for all_unfit in ("stay", "divide", "release"):
-            expected = Candidates(frozenset("abc"), Way.DIVIDE, nobody_fit=True)
+            expected = Candidates(frozenset("abc"), PlacementMode.DIVIDE, nobody_fit=True)
             assert_that(among(FAILING, FAILING, FAILING, all_unfit=all_unfit), equal_to(expected))
 
     def test_all_unfit(self) -> None:
         """Where health checks fail the configuration says what is done."""
         for all_unfit, servers in (("stay", "abc"), ("divide", "abc"), ("release", "")):
-            expected = Candidates(frozenset(servers), Way(all_unfit), nobody_fit=True)
+            expected = Candidates(frozenset(servers), PlacementMode(all_unfit), nobody_fit=True)
             assert_that(among(UNFIT, FAILING, UNFIT, all_unfit=all_unfit), equal_to(expected))
 
     @given(standings, st.sampled_from(("stay", "divide", "release")))
-    def test_law(self, words: dict[str, Standing], all_unfit: str) -> None:
+    def test_law(self, words: dict[str, EligibilityState], all_unfit: str) -> None:
         """A worse server is never chosen beside, or instead of, one that could serve."""
         chosen = candidates(words, all_unfit)
         best = min(words.values(), default=UNKNOWN)
         if best < FAILING:
             assert_that({words[id] for id in chosen.servers}, equal_to({best}))
-            assert_that(chosen.way, equal_to(Way.DIVIDE))
+            assert_that(chosen.way, equal_to(PlacementMode.DIVIDE))
         if UNKNOWN in words.values() or best < FAILING:
             assert_that(chosen.nobody_fit, equal_to(False))
 
@@ -69,7 +69,7 @@ class CandidatesTests(SynchronousTestCase):
 class StaysWithTests(SynchronousTestCase):
     """Who goes on with a data point while no server is fit."""
 
-    def owner(self, claims: dict[str, Phase], **words: Standing) -> str | None:
+    def owner(self, claims: dict[str, Phase], **words: EligibilityState) -> str | None:
         return stays_with(claims, dict.fromkeys(SERVERS, UNFIT) | words, SERVERS)
 
     def test_nearness(self) -> None:
@@ -96,7 +96,7 @@ class StaysWithTests(SynchronousTestCase):
         assert_that(self.owner({"a": Phase.HELD}, a=FAILING), equal_to("a"))
 
     @given(st.dictionaries(st.sampled_from(SERVERS), st.sampled_from(Phase)), standings)
-    def test_law(self, claims: dict[str, Phase], words: dict[str, Standing]) -> None:
+    def test_law(self, claims: dict[str, Phase], words: dict[str, EligibilityState]) -> None:
         """It is always somebody who is here and claims it."""
         owner = stays_with(claims, words, SERVERS)
         assert_that(owner, is_in([None, *(claims.keys() & words.keys())]))

@@ -6,8 +6,8 @@ from hamcrest import assert_that, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.claim_batcher import PAUSE, Bulletin
-from flip.reconciler.hook_queue import NextTurn
+from flip.reconciler.claim_batcher import PAUSE, ClaimBatcher
+from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.claims import Phase
 
 TOLD = {"ip": {"a": Phase.TAKING, "b": Phase.TAKING}}
@@ -19,8 +19,8 @@ class BulletinTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock, self.turns = Clock(), []
-        turn = NextTurn(self.clock, lambda: self.turns.append(self.due(HELD)))
-        self.bulletin = Bulletin(self.clock, turn)
+        turn = PassScheduler(self.clock, lambda: self.turns.append(self.due(HELD)))
+        self.bulletin = ClaimBatcher(self.clock, turn)
         self.bulletin.is_due({}, TOLD, ["ip"])
 
     def due(self, claims, crowded=("ip",)) -> bool:

@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler import claim_conflicts
-from flip.reconciler.claim_conflicts import Hearing, Question
+from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
 from flip.reconciler.cluster_view import ClusterView
 from flip.wire.messages import Status
 from tests.configuration import config
@@ -39,9 +39,9 @@ class HearingTestCase(SynchronousTestCase):
         self.candidates("me", "flip1", "flip2")
         self.clock.advance(LATELY + 1)
 
-    def begin(self) -> Hearing:
+    def begin(self) -> ClaimConflictCheck:
         """What a node that starts has."""
-        return Hearing(self.cluster_view, self.clock, LATELY)
+        return ClaimConflictCheck(self.cluster_view, self.clock, LATELY)
 
     def look(self) -> None:
         """A turn begins."""

@@ -14,7 +14,7 @@ from flip.config.values import Point
 from flip.membership.roster import Change, Claims
 from flip.reconciler.cluster_view import ClusterView
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 from tests.configuration import config, system
 from tests.reconciler.bed import Others, roster_of
@@ -198,7 +198,7 @@ class EligibilityTests(ClusterViewTestCase):
         ready = []
         for phase in (Phase.TAKING, Phase.HELD):
             claims = {"ip": {"a": phase}}
-            self.others.say("flip1", claims, ineligible=("ip",), standing=Standing.UNKNOWN)
+            self.others.say("flip1", claims, ineligible=("ip",), standing=EligibilityState.UNKNOWN)
             ready.append(self.cluster_view.ready("flip1", "ip", "a"))
         assert_that(ready, equal_to([False, True]))
 
@@ -213,12 +213,14 @@ class EligibilityTests(ClusterViewTestCase):
     def test_standings(self) -> None:
         """What servers say of themselves, as soon as they say it; who leaves says nothing."""
         seen = []
-        for word in (Standing.UNFIT, Standing.DRAINED):
+        for word in (EligibilityState.UNFIT, EligibilityState.DRAINED):
             self.others.say("flip1", ineligible=("ip",), standing=word)
             seen.append(self.cluster_view.standings("ip")["flip1"])
         self.others.say("flip1")
         seen.append(self.cluster_view.standings("ip")["flip1"])
-        assert_that(seen, equal_to([Standing.UNFIT, Standing.DRAINED, Standing.FIT]))
+        assert_that(
+            seen, equal_to([EligibilityState.UNFIT, EligibilityState.DRAINED, EligibilityState.FIT])
+        )
         self.others.say("flip2")
         self.others.say("flip1", status=Status.LEAVING)
         assert_that(sorted(self.cluster_view.standings("ip")), equal_to(["flip2", "me"]))

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.hook_queue import SHARE, Due, NextTurn
+from flip.reconciler.hook_queue import SHARE, PassScheduler, UniqueQueue
 
 
 class DueTests(SynchronousTestCase):
@@ -17,8 +17,8 @@ class DueTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.shares: list[list[str]] = []
-        self.turn = NextTurn(self.clock, lambda: self.shares.append(self.due.take()))
-        self.due = Due(self.turn)
+        self.turn = PassScheduler(self.clock, lambda: self.shares.append(self.due.take()))
+        self.due = UniqueQueue(self.turn)
 
     def taken(self) -> list[str]:
         """All that has been taken when no turn is asked for any more."""

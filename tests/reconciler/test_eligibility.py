@@ -7,9 +7,9 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.eligibility import Fitness
-from flip.reconciler.hook_queue import NextTurn
-from flip.wire.eligibility import Standing, standing
+from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.hook_queue import PassScheduler
+from flip.wire.eligibility import EligibilityState, standing
 from tests.configuration import config, system
 from tests.reconciler.bed import StandIn
 
@@ -22,9 +22,9 @@ class FitnessTests(SynchronousTestCase):
         self.turns = 0
         one = config(system("ip"), system("web"))
         self.membership = StandIn(one)
-        self.fitness = Fitness(
+        self.fitness = Eligibility(
             self.clock,
-            NextTurn(self.clock, self.take_turn),
+            PassScheduler(self.clock, self.take_turn),
             self.membership.as_membership(),
             one.systems,
         )
@@ -84,19 +84,19 @@ class FitnessTests(SynchronousTestCase):
         self.fitness.admit("behind", "ip")
         assert_that(self.fitness.ineligible, equal_to(("web",)))
 
-    def said(self) -> list[Standing]:
+    def said(self) -> list[EligibilityState]:
         """What the record says of both systems."""
         return [standing(self.membership.own.record, name) for name in ("ip", "web")]
 
     def test_declared(self) -> None:
         """The worst is said at once, what is better only when it is declared."""
-        self.fitness.exclude("drained", None, ("web",), Standing.DRAINED)
-        self.fitness.exclude("failing", None, ("web",), Standing.FAILING)
-        assert_that(self.said(), equal_to([Standing.FIT, Standing.FAILING]))
+        self.fitness.exclude("drained", None, ("web",), EligibilityState.DRAINED)
+        self.fitness.exclude("failing", None, ("web",), EligibilityState.FAILING)
+        assert_that(self.said(), equal_to([EligibilityState.FIT, EligibilityState.FAILING]))
         self.fitness.admit("failing")
-        assert_that(self.said(), equal_to([Standing.FIT, Standing.FAILING]))
+        assert_that(self.said(), equal_to([EligibilityState.FIT, EligibilityState.FAILING]))
         self.fitness.declare()
-        assert_that(self.said(), equal_to([Standing.FIT, Standing.DRAINED]))
+        assert_that(self.said(), equal_to([EligibilityState.FIT, EligibilityState.DRAINED]))
 
     def test_stop(self) -> None:
         """No timer is left but that of the keeper's turn."""

@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from flip.journal.journal import Held
 from flip.reconciler.failback import DRAINED, RETURNED
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing, standing
+from flip.wire.eligibility import EligibilityState, standing
 from flip.wire.messages import Status
 from tests.reconciler.case import KeeperTestCase
 
@@ -21,7 +21,7 @@ EVENLY = {"a": "me", "b": "flip1", "c": "flip2"}
 class FailbackCase(KeeperTestCase):
     """What the node says of itself."""
 
-    def word(self) -> Standing:
+    def word(self) -> EligibilityState:
         """What everybody hears."""
         return standing(self.membership.own.record, "ip")
 
@@ -55,10 +55,10 @@ class ManualTests(FailbackCase):
         self.hold_own()
         self.fall_ill()
         self.recover()
-        assert_that([self.word(), self.reasons()], equal_to([Standing.RETURNED, RETURNED]))
+        assert_that([self.word(), self.reasons()], equal_to([EligibilityState.RETURNED, RETURNED]))
         assert_that(self.events()[-1], equal_to("returned"))
         self.keeper.failback.undrain(("ip",))
-        assert_that([self.word(), self.reasons()], equal_to([Standing.FIT, ""]))
+        assert_that([self.word(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
 
     def test_never_fit_in_between(self) -> None:
         """No record says that it is fit before the one that says that it was away."""
@@ -71,23 +71,23 @@ class ManualTests(FailbackCase):
             )
         )
         self.recover()
-        assert_that(set(said), equal_to({Standing.RETURNED}))
+        assert_that(set(said), equal_to({EligibilityState.RETURNED}))
 
     def test_nobody_else(self) -> None:
         """While nobody else serves there is nothing that could move back."""
         self.hold_own()
         self.keeper.fitness.exclude(UNFIT, None, ("ip",))
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",), standing=Standing.UNFIT)
+            self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.recover()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_voted_down(self) -> None:
         """To be voted down is to be away."""
         self.hold_own()
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.find_down()
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
 
     def test_keepers_gone(self) -> None:
         """When those who kept it out are gone it serves again, and stays."""
@@ -97,10 +97,10 @@ class ManualTests(FailbackCase):
         self.others.say("flip2", {"ip": {"c": Phase.HELD}})
         self.others.accuse("flip1", "me", "flip2", incarnation=1)
         self.wait()
-        assert_that([self.word(), self.events()[-1]], equal_to([Standing.FIT, "undrained"]))
+        assert_that([self.word(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"]))
         self.others.say("flip1", incarnation=2)
         self.wait()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_flap_while_away(self) -> None:
         """To become unfit and fit once more changes nothing."""
@@ -108,9 +108,9 @@ class ManualTests(FailbackCase):
         self.fall_ill()
         for _ in range(2):
             self.recover()
-            assert_that(self.word(), equal_to(Standing.RETURNED))
+            assert_that(self.word(), equal_to(EligibilityState.RETURNED))
             self.fall_ill()
-            assert_that(self.word(), equal_to(Standing.UNFIT))
+            assert_that(self.word(), equal_to(EligibilityState.UNFIT))
 
     def test_third_node(self) -> None:
         """Another server's change moves nothing back either."""
@@ -135,13 +135,13 @@ class StartTests(FailbackCase):
     def test_cold(self) -> None:
         """Whoever serves nothing, or started at the same time, keeps nobody out."""
         self.act()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_returned(self) -> None:
         """Others acted before it came, and serve: nothing moves to it."""
         self.others.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
         assert_that(self.keeper.systems["ip"].wanted, empty())
 
     def test_together(self) -> None:
@@ -149,7 +149,7 @@ class StartTests(FailbackCase):
         self.build(failback=math.inf, hear=Status.JOINING)
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_out_of_touch(self) -> None:
         """Who serves when it is first heard of acted before, though it is out of touch now."""
@@ -157,7 +157,7 @@ class StartTests(FailbackCase):
         self.others.say("flip1", {"ip": {"b": Phase.HELD}}, status=Status.JOINING)
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
 
     def test_unsure(self) -> None:
         """Who only may have something, from an earlier life, starts with this node."""
@@ -165,7 +165,7 @@ class StartTests(FailbackCase):
         self.others.say("flip1", {"ip": {"b": Phase.UNSURE}}, status=Status.JOINING)
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_settles_again(self) -> None:
         """To settle once more is not to start."""
@@ -173,26 +173,26 @@ class StartTests(FailbackCase):
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.become(in_touch=False, settled=False)
         self.act()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_checked_early(self) -> None:
         """Nor does one that ends well before this node has heard everybody out."""
         self.build(failback=math.inf, hear=Status.JOINING)
-        self.keeper.fitness.exclude("unknown", None, ("ip",), Standing.UNKNOWN)
+        self.keeper.fitness.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
         self.keeper.fitness.admit("unknown")
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_checked_late(self) -> None:
         """A check that ends well after the others began to serve makes no difference."""
         self.build(failback=math.inf, hear=Status.JOINING)
-        self.keeper.fitness.exclude("unknown", None, ("ip",), Standing.UNKNOWN)
+        self.keeper.fitness.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
         self.act()
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.keeper.fitness.admit("unknown")
         self.wait()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_unfit_from_the_start(self) -> None:
         """What is repaired after the others began to serve was away."""
@@ -201,7 +201,7 @@ class StartTests(FailbackCase):
         self.act()
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.recover()
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
 
 
 class UnknownTests(FailbackCase):
@@ -211,7 +211,7 @@ class UnknownTests(FailbackCase):
         self.clock = Clock()
         left = Held("ip", "a", Phase.HELD, ("/hooks/down",), '{"interface": "lo0"}', ("a",))
         self.build(left=(left,))
-        self.keeper.fitness.exclude("unknown", None, ("ip",), Standing.UNKNOWN)
+        self.keeper.fitness.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
 
     def test_rests(self) -> None:
         """It neither takes nor lets go of anything, not even of what it may have left."""
@@ -245,9 +245,9 @@ class AfterTests(FailbackCase):
         self.fall_ill()
         self.recover()
         self.clock.advance(29.9)
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
         self.clock.advance(0.2)
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_again(self) -> None:
         """The time begins anew when it fails once more."""
@@ -258,7 +258,7 @@ class AfterTests(FailbackCase):
         self.fall_ill()
         self.recover()
         self.clock.advance(20)
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
 
 
 class StallTests(FailbackCase):
@@ -283,24 +283,26 @@ class StallTests(FailbackCase):
     def test_taken_over(self) -> None:
         """What was its own others serve by now: it waits, for as long as is configured."""
         self.stand_still()
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.settle()
-        assert_that([self.word(), self.events()[-1]], equal_to([Standing.RETURNED, "returned"]))
+        assert_that(
+            [self.word(), self.events()[-1]], equal_to([EligibilityState.RETURNED, "returned"])
+        )
         self.clock.advance(29.9)
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
         self.clock.advance(0.2)
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_other_keeper(self) -> None:
         """Who served before it stood still is gone, and another one serves instead."""
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.stand_still()
-        self.others.say("flip1", ineligible=("ip",), standing=Standing.RETURNED)
+        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
         self.clock.advance(0)
         self.others.say("flip2", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.settle()
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
 
     def test_old_keepers(self) -> None:
         """Of those who kept it out before, too, it hears old news first."""
@@ -309,9 +311,9 @@ class StallTests(FailbackCase):
         self.membership.become(in_touch=False, settled=False)
         self.others.say("flip1", status=Status.LEAVING)
         self.clock.advance(0)
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
         self.settle()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_nobody_serves(self) -> None:
         """Where nobody took over there is nothing that could move back."""
@@ -319,11 +321,11 @@ class StallTests(FailbackCase):
         self.stand_still()
         self.others.say("flip1")
         self.settle()
-        assert_that([self.word(), self.reasons()], equal_to([Standing.FIT, ""]))
+        assert_that([self.word(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.become(in_touch=False, settled=False)
         self.settle()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_check_ends_well(self) -> None:
         """A check that ends well before it has heard anybody changes nothing."""
@@ -333,7 +335,7 @@ class StallTests(FailbackCase):
         self.recover()
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.settle()
-        assert_that(self.word(), equal_to(Standing.RETURNED))
+        assert_that(self.word(), equal_to(EligibilityState.RETURNED))
 
     def test_undrain(self) -> None:
         """What an operator says meanwhile counts."""
@@ -341,7 +343,7 @@ class StallTests(FailbackCase):
         self.keeper.failback.undrain(("ip",))
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.settle()
-        assert_that([self.word(), self.events()[-1]], equal_to([Standing.FIT, "undrained"]))
+        assert_that([self.word(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"]))
 
 
 class AutoTests(FailbackCase):
@@ -352,14 +354,14 @@ class AutoTests(FailbackCase):
         self.hold_own()
         self.fall_ill()
         self.recover()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_stall(self) -> None:
         """After a stall, too."""
         self.hold_own()
         self.membership.become(in_touch=False, settled=False)
         self.membership.find_down()
-        assert_that(self.word(), equal_to(Standing.FIT))
+        assert_that(self.word(), equal_to(EligibilityState.FIT))
 
 
 class DrainTests(FailbackCase):
@@ -369,7 +371,7 @@ class DrainTests(FailbackCase):
         """Others get the data; this node keeps it until they can."""
         self.hold_own()
         self.keeper.failback.drain(("ip",))
-        assert_that([self.word(), self.reasons()], equal_to([Standing.DRAINED, DRAINED]))
+        assert_that([self.word(), self.reasons()], equal_to([EligibilityState.DRAINED, DRAINED]))
         assert_that(self.wait(0.06), equal_to(["down a"]))
 
     def test_last_resort(self) -> None:
@@ -377,10 +379,10 @@ class DrainTests(FailbackCase):
         self.hold_own()
         self.keeper.failback.drain(("ip",))
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",), standing=Standing.UNFIT)
+            self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.clock.advance(1)
         assert_that(self.keeper.systems["ip"].wanted, equal_to(frozenset("abc")))
-        assert_that(self.word(), equal_to(Standing.DRAINED))
+        assert_that(self.word(), equal_to(EligibilityState.DRAINED))
 
     def test_restart(self) -> None:
         """It is drained in its next life, too, and not any more after that was taken back."""
@@ -395,7 +397,7 @@ class DrainTests(FailbackCase):
         self.journal.drain("ip")
         self.keeper.failback.start()
         self.wait()
-        assert_that(self.word(), equal_to(Standing.DRAINED))
+        assert_that(self.word(), equal_to(EligibilityState.DRAINED))
 
     def test_told_once(self) -> None:
         """To say the same twice is one event."""
@@ -415,9 +417,9 @@ class DistressTests(FailbackCase):
         self.hold_own()
         self.keeper.fitness.exclude(UNFIT, None, ("ip",))
         self.others.say(
-            "flip1", {"ip": {"b": Phase.HELD}}, ineligible=("ip",), standing=Standing.UNFIT
+            "flip1", {"ip": {"b": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
-        self.others.say("flip2", ineligible=("ip",), standing=Standing.UNFIT)
+        self.others.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.clock.advance(0)
 
     def test_stay(self) -> None:
@@ -438,9 +440,9 @@ class DistressTests(FailbackCase):
     def test_moved_data_stays(self) -> None:
         """Where it is, not where it belongs."""
         self.others.say(
-            "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=Standing.UNFIT
+            "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
-        self.others.say("flip2", ineligible=("ip",), standing=Standing.UNFIT)
+        self.others.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.keeper.fitness.exclude(UNFIT, None, ("ip",))
         self.act()
         assert_that(self.keeper.systems["ip"].owners["a"], equal_to("flip1"))
@@ -487,12 +489,12 @@ class ReplicateTests(FailbackCase):
         """When no server is fit each keeps what it has."""
         self.hold_own()
         for other in ("flip1", "flip2"):
-            self.others.say(other, ineligible=("ip",), standing=Standing.UNFIT)
+            self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.keeper.fitness.exclude(UNFIT, None, ("ip",))
         assert_that(self.wait(5), empty())
 
     def test_flapping(self) -> None:
         """That it was voted down changes nothing here."""
         self.hold_own()
-        self.keeper.fitness.exclude("flapping", None, ("ip",), Standing.FAILING)
+        self.keeper.fitness.exclude("flapping", None, ("ip",), EligibilityState.FAILING)
         assert_that(self.wait(5), empty())

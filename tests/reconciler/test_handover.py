@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler.handover import PATIENCE, SLOW, Handover
-from flip.reconciler.hook_queue import NextTurn
+from flip.reconciler.hook_queue import PassScheduler
 
 
 class HandoverTests(SynchronousTestCase):
@@ -16,7 +16,7 @@ class HandoverTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.turns: list[float] = []
-        turn = NextTurn(self.clock, lambda: self.turns.append(self.clock.seconds()))
+        turn = PassScheduler(self.clock, lambda: self.turns.append(self.clock.seconds()))
         self.taken: set[str] = set()
         self.handover = Handover(self.clock, turn, self.taken.__contains__)
 

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.hook_queue import TURN, HookQueue, NextTurn, Urgency
+from flip.reconciler.hook_queue import TURN, HookPriority, HookQueue, PassScheduler
 
 
 class HookQueueTests(SynchronousTestCase):
@@ -28,7 +28,7 @@ class HookQueueTests(SynchronousTestCase):
 
     def queue(self, limit: int, patience: float | None = None) -> HookQueue:
         """A queue whose hooks the test ends."""
-        self.turn = NextTurn(self.clock, self.take_turn)
+        self.turn = PassScheduler(self.clock, self.take_turn)
         self.hook_queue = HookQueue(self.clock, self.turn, limit, patience)
         return self.hook_queue
 
@@ -57,7 +57,7 @@ class HookQueueTests(SynchronousTestCase):
         """Only so many run at once; the end of one lets the next begin."""
         hook_queue = self.queue(2)
         for datum in "abc":
-            hook_queue.add(datum, Urgency.ALIVE)
+            hook_queue.add(datum, HookPriority.ALIVE)
         self.take_turn()
         assert_that([self.begun, hook_queue.outstanding], equal_to([["a", "b"], 3]))
         self.end("b")
@@ -69,12 +69,12 @@ class HookQueueTests(SynchronousTestCase):
     def test_lapsed(self) -> None:
         """What has lapsed waits for nobody; the others wait for it, too."""
         hook_queue = self.queue(1)
-        hook_queue.add("serves", Urgency.ALIVE)
-        hook_queue.add("waits", Urgency.DOWN)
+        hook_queue.add("serves", HookPriority.ALIVE)
+        hook_queue.add("waits", HookPriority.DOWN)
         self.take_turn()
         for datum in ("waits", "late"):
-            hook_queue.add(datum, Urgency.LAPSED)
-        hook_queue.add("last", Urgency.ALIVE)
+            hook_queue.add(datum, HookPriority.LAPSED)
+        hook_queue.add("last", HookPriority.ALIVE)
         self.take_turn()
         assert_that(self.begun, equal_to(["serves", "waits", "late"]))
         for datum in ("waits", "late", "serves"):
@@ -85,11 +85,11 @@ class HookQueueTests(SynchronousTestCase):
         """What serves goes first, tidying last; among equals the first come."""
         hook_queue = self.queue(1)
         for datum, urgency in (
-            ("tidy", Urgency.CLEANING),
-            ("down 1", Urgency.DOWN),
-            ("alive 1", Urgency.ALIVE),
-            ("down 2", Urgency.DOWN),
-            ("alive 2", Urgency.ALIVE),
+            ("tidy", HookPriority.CLEANING),
+            ("down 1", HookPriority.DOWN),
+            ("alive 1", HookPriority.ALIVE),
+            ("down 2", HookPriority.DOWN),
+            ("alive 2", HookPriority.ALIVE),
         ):
             hook_queue.add(datum, urgency)
         self.take_turn()
@@ -99,10 +99,10 @@ class HookQueueTests(SynchronousTestCase):
     def test_more_urgent(self) -> None:
         """What is queued again more urgently runs once, at the better place."""
         hook_queue = self.queue(1)
-        hook_queue.add("tidy", Urgency.CLEANING)
-        hook_queue.add("late", Urgency.CLEANING)
-        hook_queue.add("late", Urgency.ALIVE)
-        hook_queue.add("late", Urgency.DOWN)
+        hook_queue.add("tidy", HookPriority.CLEANING)
+        hook_queue.add("late", HookPriority.CLEANING)
+        hook_queue.add("late", HookPriority.ALIVE)
+        hook_queue.add("late", HookPriority.DOWN)
         self.take_turn()
         self.end_all()
         assert_that(self.begun, equal_to(["late", "tidy"]))
@@ -111,8 +111,8 @@ class HookQueueTests(SynchronousTestCase):
         """What is no longer needed takes no slot."""
         hook_queue = self.queue(1)
         self.idle.add("a")
-        hook_queue.add("a", Urgency.ALIVE)
-        hook_queue.add("b", Urgency.DOWN)
+        hook_queue.add("a", HookPriority.ALIVE)
+        hook_queue.add("b", HookPriority.DOWN)
         self.take_turn()
         assert_that([self.begun, hook_queue.outstanding], equal_to([["a", "b"], 1]))
 
@@ -121,7 +121,7 @@ class HookQueueTests(SynchronousTestCase):
         self.patch(self, "run_hook", lambda datum: succeed(None))
         hook_queue = self.queue(4)
         for number in range(10_000):
-            hook_queue.add(str(number), Urgency.ALIVE)
+            hook_queue.add(str(number), HookPriority.ALIVE)
         self.take_turn()
         assert_that([len(self.begun), hook_queue.outstanding], equal_to([10_000, 0]))
 
@@ -130,7 +130,7 @@ class HookQueueTests(SynchronousTestCase):
         self.slowness = TURN / 2
         hook_queue = self.queue(9)
         for number in range(7):
-            hook_queue.add(str(number), Urgency.ALIVE)
+            hook_queue.add(str(number), HookPriority.ALIVE)
         self.take_turn()
         assert_that(len(self.begun), equal_to(3))
         self.clock.advance(0)
@@ -140,7 +140,7 @@ class HookQueueTests(SynchronousTestCase):
         """A hook that does not end gives its slot to others, once."""
         hook_queue = self.queue(1, patience=25)
         for datum in "abc":
-            hook_queue.add(datum, Urgency.ALIVE)
+            hook_queue.add(datum, HookPriority.ALIVE)
         self.take_turn()
         self.clock.advance(24)
         assert_that(self.begun, equal_to(["a"]))
@@ -158,8 +158,8 @@ class HookQueueTests(SynchronousTestCase):
     def test_clear(self) -> None:
         """After `clear` what runs ends and nothing else begins."""
         hook_queue = self.queue(1)
-        hook_queue.add("a", Urgency.ALIVE)
-        hook_queue.add("b", Urgency.ALIVE)
+        hook_queue.add("a", HookPriority.ALIVE)
+        hook_queue.add("b", HookPriority.ALIVE)
         self.take_turn()
         hook_queue.clear()
         self.end("a")
@@ -168,10 +168,10 @@ class HookQueueTests(SynchronousTestCase):
     @given(
         limit=st.integers(1, 4),
         steps=st.lists(
-            st.tuples(st.sampled_from("abcdef"), st.sampled_from(Urgency), st.booleans())
+            st.tuples(st.sampled_from("abcdef"), st.sampled_from(HookPriority), st.booleans())
         ),
     )
-    def test_law(self, limit: int, steps: list[tuple[str, Urgency, bool]]) -> None:
+    def test_law(self, limit: int, steps: list[tuple[str, HookPriority, bool]]) -> None:
         """Whatever is added and ended when: never over the limit, and all that was added runs.
 
         What has lapsed is no part of the limit, and runs at once.
@@ -184,7 +184,7 @@ class HookQueueTests(SynchronousTestCase):
             if datum not in self.running:
                 added.add(datum)
                 hook_queue.add(datum, urgency)
-                (lapsed.add if urgency is Urgency.LAPSED else lapsed.discard)(datum)
+                (lapsed.add if urgency is HookPriority.LAPSED else lapsed.discard)(datum)
             self.take_turn()
             added.difference_update(self.begun)
             self.begun.clear()

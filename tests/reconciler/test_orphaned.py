@@ -12,8 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.journal import Held
 from flip.programs.runner import HookCall, HookResult
-from flip.reconciler.hook_queue import SHARE, NextTurn
-from flip.reconciler.orphaned import Leftovers
+from flip.reconciler.hook_queue import SHARE, PassScheduler
+from flip.reconciler.orphaned import OrphanedResources
 from flip.wire.claims import Phase
 from tests.reconciler.bed import Hooks, open_journal, phases
 
@@ -29,10 +29,10 @@ class LeftoversTests(SynchronousTestCase):
         self.clock = Clock()
         self.hooks = Hooks()
         self.turns = 0
-        self.turn = NextTurn(self.clock, self.take_turn)
+        self.turn = PassScheduler(self.clock, self.take_turn)
         self.journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(self.journal.close)
-        self.leftovers = Leftovers("me", self.clock, self.turn, self.journal, self.hooks)
+        self.leftovers = OrphanedResources("me", self.clock, self.turn, self.journal, self.hooks)
         for datum in "ab":
             self.journal.hold(held(datum))
         self.leftovers.remember(self.journal.held())
@@ -154,7 +154,7 @@ class LeftoversTests(SynchronousTestCase):
             def run(self, call: HookCall) -> Deferred[HookResult]:
                 return succeed(HookResult(0.0))
 
-        leftovers = Leftovers("me", self.clock, self.turn, self.journal, Quick())
+        leftovers = OrphanedResources("me", self.clock, self.turn, self.journal, Quick())
         with capturedLogs() as logs:
             leftovers.remember(held(str(number)) for number in range(2000))
         assert_that(logs, has_length(21))

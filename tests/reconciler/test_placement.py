@@ -12,11 +12,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.roster import Change
 from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.hook_queue import NextTurn
-from flip.reconciler.placement import Division
-from flip.reconciler.resource_table import Book, Holding
+from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.placement import SystemPlacement
+from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 from tests.configuration import config, system
 from tests.reconciler.bed import HOOKS, Others, open_journal, roster_of
@@ -40,9 +40,9 @@ class DivisionTestCase(SynchronousTestCase):
         cluster_view = ClusterView(self.config, roster, dict.fromkeys(roster.others, True))
         journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(journal.close)
-        self.book = Book("me", self.config.systems["ip"], HOOKS, journal)
-        turn = NextTurn(self.clock, self.take_turn)
-        self.division = Division(self.config, self.book, self.clock, turn, cluster_view)
+        self.book = ResourceTable("me", self.config.systems["ip"], HOOKS, journal)
+        turn = PassScheduler(self.clock, self.take_turn)
+        self.division = SystemPlacement(self.config, self.book, self.clock, turn, cluster_view)
 
         def learn(change: Change) -> None:
             cluster_view.learn(change)
@@ -85,12 +85,12 @@ class TimingTests(DivisionTestCase):
 
     def test_unfit(self) -> None:
         """Who cannot serve any more loses his data at once."""
-        self.others.say("flip1", ineligible=("ip",), standing=Standing.UNFIT)
+        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
         assert_that(self.latest(), has_entries(b="me"))
 
     def test_drained(self) -> None:
         """Who makes room for others, and could serve, is in no hurry."""
-        self.others.say("flip1", ineligible=("ip",), standing=Standing.DRAINED)
+        self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.DRAINED)
         assert_that(self.divisions, empty())
         self.clock.advance(DELAY)
         assert_that(self.latest(), has_entries(b="me"))
@@ -154,7 +154,7 @@ class StayTests(DivisionTestCase):
     def all_unfit(self) -> None:
         self.division.update()
         for id, claims in (("flip1", {"a": Phase.HELD}), ("flip2", {}), ("me", {})):
-            unfit = {"ineligible": ("ip",), "standing": Standing.UNFIT}
+            unfit = {"ineligible": ("ip",), "standing": EligibilityState.UNFIT}
             self.others.say(id, {"ip": claims}, **unfit)  # type: ignore[arg-type]
 
     def test_stays(self) -> None:

@@ -8,7 +8,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_key
 from twisted.internet.defer import Deferred, fail, succeed
 
 from flip.errors import HookFailed
-from flip.journal.journal import Held, Trust
+from flip.journal.journal import Held, QuarantineRecord
 from flip.programs.hooks import Hook
 from flip.reconciler.quarantine import CALM, LOSSES, PROVEN
 from flip.wire.claims import Phase
@@ -171,7 +171,9 @@ class QuarantineTests(KeeperTestCase):
 
     def test_trial_after_a_start(self) -> None:
         """Who is kept out from its start on tries as well."""
-        self.journal.remember_trust("ip", Trust(-5, self.keeper.systems["ip"].quarantine._version))
+        self.journal.remember_trust(
+            "ip", QuarantineRecord(-5, self.keeper.systems["ip"].quarantine._version)
+        )
         self.keeper.systems["ip"].quarantine.start(())
         self.serve()
         outcomes: list[Deferred[None]] = [fail(HookFailed("(no IPv6)"))]
@@ -203,7 +205,7 @@ class TrustTests(KeeperTestCase):
     def trust(self, level: int, version: int = 0) -> None:
         """A node starts whose journal says this."""
         self.build()
-        self.journal.remember_trust("ip", Trust(level, version))
+        self.journal.remember_trust("ip", QuarantineRecord(level, version))
 
     def start(self, left: tuple[Held, ...] = ()) -> bool:
         """Start; returns whether it may be given data."""

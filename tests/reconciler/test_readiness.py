@@ -6,8 +6,8 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.eligibility import Fitness
-from flip.reconciler.hook_queue import NextTurn
+from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.readiness import CANNOT_SETTLE, INDULGENCE, Readiness
 from flip.wire.messages import Status
 from tests.configuration import config
@@ -22,7 +22,7 @@ class ReadinessTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.membership = StandIn(config())
-        self.turn = NextTurn(self.clock, self.take_turn)
+        self.turn = PassScheduler(self.clock, self.take_turn)
         self.changes: list[tuple[bool, bool]] = []
         self.unsettled: list[bool] = []
         self.readiness = self.build()
@@ -38,7 +38,7 @@ class ReadinessTests(SynchronousTestCase):
 
     def build(self, *, new: bool = False, large: bool = False) -> Readiness:
         membership = self.membership.as_membership()
-        self.fitness = Fitness(self.clock, self.turn, membership, ("ip",))
+        self.fitness = Eligibility(self.clock, self.turn, membership, ("ip",))
         return Readiness(
             self.clock,
             membership,

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config import System
 from flip.journal.journal import Held
 from flip.programs.hooks import Hook
-from flip.reconciler.resource_table import Book, Holding
+from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 from tests.addresses.case import ADDRESS, addresses
 from tests.configuration import system
@@ -28,10 +28,10 @@ STAYS, AGAIN, MOVES = "stays", "alive runs again", "is let go of first"
 class BookTests(SynchronousTestCase):
     """A node that holds the data point a."""
 
-    def book(self, one: System, hooks: Mapping[str, Hook]) -> Book:
+    def book(self, one: System, hooks: Mapping[str, Hook]) -> ResourceTable:
         journal = open_journal(Path(self.mktemp()), Clock())
         self.addCleanup(journal.close)
-        return Book("me", one, hooks, journal)
+        return ResourceTable("me", one, hooks, journal)
 
     def switched(self, before: System, after: System, hooks: Mapping[str, Hook]) -> str:
         """What becomes of a when the system is described anew."""

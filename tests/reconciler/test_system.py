@@ -21,18 +21,18 @@ from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import Config, System
-from flip.exclusive.permit import Free, Permit
+from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.journal.journal import Held
 from flip.programs.runner import HookCall, HookResult
 from flip.reconciler.attempts import Attempts
-from flip.reconciler.claim_conflicts import Hearing
+from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.handover import FEWEST, LINGER, PATIENCE
-from flip.reconciler.hook_queue import SHARE, NextTurn
-from flip.reconciler.placement import Division
+from flip.reconciler.hook_queue import SHARE, PassScheduler
+from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.resource_table import Book
-from flip.reconciler.system import SystemKeeper
+from flip.reconciler.resource_table import ResourceTable
+from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.addresses.case import addresses
@@ -95,7 +95,7 @@ class SystemTestCase(SynchronousTestCase):
         self.clock = Clock()
         self.hooks = Hooks()
         self.acting = True
-        self.permit: Permit = Free()
+        self.permit: Permit = UnrestrictedPermit()
         self.build()
 
     def build(self, one: Config | System | None = None, **settings: Any) -> None:
@@ -108,16 +108,16 @@ class SystemTestCase(SynchronousTestCase):
         self.others = Others(self.config, self.roster)
         self.journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(self.journal.close)
-        self.hearing = Hearing(self.cluster_view, self.clock, 2.0)
-        self.turn = NextTurn(self.clock, self.take_turn)
+        self.hearing = ClaimConflictCheck(self.cluster_view, self.clock, 2.0)
+        self.turn = PassScheduler(self.clock, self.take_turn)
         self.plan, self.doctor = Plan(), Doctor()
-        self.keeper = SystemKeeper(
-            Book("me", self.config.systems["ip"], self.found, self.journal),
+        self.keeper = SystemReconciler(
+            ResourceTable("me", self.config.systems["ip"], self.found, self.journal),
             self.clock,
             self.turn,
             self.cluster_view,
             self.journal,
-            cast(Division, self.plan),
+            cast(SystemPlacement, self.plan),
             cast(Quarantine, self.doctor),
             self.hearing,
             self.permit,

@@ -17,7 +17,7 @@ from hamcrest import (
 )
 from twisted.internet.defer import Deferred, maybeDeferred
 
-from flip.consensus.active_config import Loaded, read
+from flip.consensus.active_config import ActiveConfig, read
 from flip.consensus.revision import first, shared
 from flip.errors import CannotListen, ConfigError
 from flip.reconfiguration.reload import Reload
@@ -37,7 +37,7 @@ class ReloadTests(ClusterTestCase):
         self.path = self.directory / "flip.json"
         self.description = system() | {"key": "a" * 43 + "="}
         self.description["state_dir"] = "/nowhere"
-        self.switched: list[Loaded] = []
+        self.switched: list[ActiveConfig] = []
         self.refusal: Exception | None = None
 
     def write(self, **changes: Any) -> None:
@@ -71,7 +71,7 @@ class ReloadTests(ClusterTestCase):
         self.write(state_dir="/elsewhere")
         assert_that(self.refused(), contains_string("until it is restarted"))
 
-    async def switch(self, loaded: Loaded) -> None:
+    async def switch(self, loaded: ActiveConfig) -> None:
         if self.refusal is not None:
             raise self.refusal
         self.switched.append(loaded)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from flip.addresses.announcer import Announcer
-from flip.addresses.lease_wait import Orphans
+from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.links import Links
-from flip.addresses.maintainer import Upkeep
+from flip.addresses.links import LinkMonitor
+from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.repair import Repair
 from flip.checks.health import HealthCheck
 from flip.exclusive import lease
@@ -17,7 +17,7 @@ from flip.programs.groups import GroupCall
 from flip.reconciler import cluster_view as cluster_view
 from flip.reconciler.cluster_view import Candidates, candidates
 from flip.reconciler.failback import Failback
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from tests.simulation.rule import Rule, Settings, false, nothing
 
 LONGER = 3  # seconds
@@ -74,11 +74,11 @@ def _always_fit(self: HealthCheck, reason: str | None) -> None:
     _judge(self, None)
 
 
-def _all_are_fit(standings: Mapping[str, Standing], all_unfit: str) -> Candidates:
+def _all_are_fit(standings: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
     return Candidates(frozenset(standings))
 
 
-def _all_unfit_divide(standings: Mapping[str, Standing], all_unfit: str) -> Candidates:
+def _all_unfit_divide(standings: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
     return candidates(standings, "divide")
 
 
@@ -102,17 +102,17 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "A-renew": Rule(
         "A lifetime is renewed well before it ends.",
-        [(Upkeep, "renew", nothing), (Upkeep, "renew_together", nothing)],
+        [(AddressMaintainer, "renew", nothing), (AddressMaintainer, "renew_together", nothing)],
         _leased,
     ),
     "A-wait": Rule(
         "Where it is asked for, the lease of a dead owner is waited for.",
-        [(Orphans, "obstacle", nothing)],
+        [(LeaseWait, "obstacle", nothing)],
         _waits,
     ),
     "A-run-out": Rule(
         "What ran out while this process stood still is not put back by itself.",
-        [(Upkeep, "has_run_out", false)],
+        [(AddressMaintainer, "has_run_out", false)],
         _leased,
     ),
     "A-repair": Rule(
@@ -120,7 +120,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "A-link": Rule(
         "Whose link is down hands over.",
-        [(Links, "link_changed", nothing)],
+        [(LinkMonitor, "link_changed", nothing)],
         _ordinary,
     ),
     "A-back": Rule(
@@ -140,7 +140,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     "AE-late": Rule("Nor when the kernel is late.", [(lease, "KERNEL_DELAY", 0)], _exclusive),
     "AE-renew": Rule(
         "An exclusive address is renewed with its grants.",
-        [(Upkeep, "renew", nothing), (Upkeep, "renew_together", nothing)],
+        [(AddressMaintainer, "renew", nothing), (AddressMaintainer, "renew_together", nothing)],
         _exclusive,
     ),
     "AE-by": Rule(

@@ -21,38 +21,38 @@ import flip.reconciler.eligibility
 from flip.config import Config
 from flip.exclusive import hold_down, lease, voter
 from flip.exclusive.claimant import Claimant
-from flip.exclusive.hold_down import Silence
-from flip.exclusive.lease import Terms
-from flip.exclusive.lease_server import Granting
-from flip.exclusive.transport import Post
-from flip.exclusive.voter import Award, Voter
-from flip.guard.core import Sentry
-from flip.guard.fallback import StandIn
-from flip.guard.handle import Shift
-from flip.guard.takeover import PlaceInLine
+from flip.exclusive.hold_down import VoterHoldDown
+from flip.exclusive.lease import LeaseTerms
+from flip.exclusive.lease_server import LeaseServer
+from flip.exclusive.transport import LeaseTransport
+from flip.exclusive.voter import PendingGrant, Voter
+from flip.guard.core import GuardCore
+from flip.guard.fallback import FallbackGuard
+from flip.guard.handle import GuardHandle
+from flip.guard.takeover import LockWaiter
 from flip.journal.journal import Journal
 from flip.journal.store import Held
-from flip.membership.anti_entropy import Reconciliation
+from flip.membership.anti_entropy import AntiEntropy
 from flip.membership.datagram import GossipProtocol
 from flip.membership.detector import Detector
 from flip.membership.dissemination import Dissemination
 from flip.membership.member import Member
 from flip.membership.own_record import OwnRecord
-from flip.membership.quorum import Contact
+from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Change, Roster
 from flip.membership.service import Membership
 from flip.membership.triggered_probes import Sweep
 from flip.reconciler import shutdown
-from flip.reconciler.attempts import Attempts, End
-from flip.reconciler.claim_conflicts import Hearing
+from flip.reconciler.attempts import AttemptResult, Attempts
+from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import NO_RIVALS, ClusterView
-from flip.reconciler.orphaned import Leftovers
-from flip.reconciler.placement import Division
+from flip.reconciler.orphaned import OrphanedResources
+from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
-from flip.reconciler.reannouncer import LastWord
-from flip.reconciler.reconciler import Keeper
-from flip.reconciler.resource_table import Book, Holding
+from flip.reconciler.reannouncer import Reannouncer
+from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.reconciler.situations import Situations
 from flip.wire.claims import Phase
 from flip.wire.messages import ClaimNumber, GrantRequest, Record, Status, Update
@@ -102,28 +102,28 @@ def _accuse_present(self: Detector, suspect: str, incarnation: int, witnessed: b
         self._roster.accuse(suspect, self._roster[suspect].incarnation, (self._roster.me,))
 
 
-def _ack_of_any_age(self: Contact, member: str, sent: float) -> None:
+def _ack_of_any_age(self: QuorumTracker, member: str, sent: float) -> None:
     _acked(self, member, self._seconds())
 
 
-_acked = Contact.acked
+_acked = QuorumTracker.acked
 
 
 def _no_epoch_after_stall(self: Membership, silence: float) -> None:
     self.health.worsen(f"nothing ran for {silence:.1f} s")
 
 
-_judge = Contact.judge
+_judge = QuorumTracker.judge
 
 
-def _nobody_is_silent(self: Contact) -> bool:
+def _nobody_is_silent(self: QuorumTracker) -> bool:
     silent, self._silent = self._silent, set()
     changed = _judge(self)
     self._silent = silent
     return changed
 
 
-def _settled_in_touch(self: Contact, needed: int) -> bool:
+def _settled_in_touch(self: QuorumTracker, needed: int) -> bool:
     return self._has_quorum(needed)
 
 
@@ -142,7 +142,7 @@ def _the_dead_claim(self: ClusterView, system: str, datum: str) -> dict[str, Pha
     return {**self.claimants(system, datum), **_claims(self, system, datum)}
 
 
-def _hooks_before_claims(self: Keeper) -> None:
+def _hooks_before_claims(self: Reconciler) -> None:
     postponed: list[dict[str, Any]] = []
     with patch.object(self._membership, "amend", lambda **kw: postponed.append(kw)):
         _take_turn(self)
@@ -150,42 +150,42 @@ def _hooks_before_claims(self: Keeper) -> None:
         self._membership.amend(**changes)
 
 
-_take_turn = Keeper._take_turn
+_take_turn = Reconciler._take_turn
 
 
 _after_down = Attempts._after_down
 
 
-def _failed_down_is_done(self: Attempts, holding: Holding, error: Any) -> End:
+def _failed_down_is_done(self: Attempts, holding: Holding, error: Any) -> AttemptResult:
     end = _after_down(self, holding, error)
-    return End.GONE if end is End.FAILED else end
+    return AttemptResult.GONE if end is AttemptResult.FAILED else end
 
 
-_remember, _record = Book.remember, Book._record
+_remember, _record = ResourceTable.remember, ResourceTable._record
 
 
-def _journal_complete(self: Book, recorded: Iterable[Held], *, complete: bool) -> None:
+def _journal_complete(self: ResourceTable, recorded: Iterable[Held], *, complete: bool) -> None:
     _remember(self, recorded, complete=True)
 
 
-def _journal_forgotten(self: Book, recorded: Iterable[Held], *, complete: bool) -> None:
+def _journal_forgotten(self: ResourceTable, recorded: Iterable[Held], *, complete: bool) -> None:
     _remember(self, (), complete=True)
 
 
-def _kept_without_alive(self: Book, recorded: Iterable[Held], *, complete: bool) -> None:
+def _kept_without_alive(self: ResourceTable, recorded: Iterable[Held], *, complete: bool) -> None:
     _remember(self, recorded, complete=complete)
     for datum, holding in self.holdings.items():
         if holding.phase is Phase.UNSURE and holding.recorded:
             self.hold(datum)
 
 
-def _recorded_when_held(self: Book, datum: str, phase: Phase) -> None:
+def _recorded_when_held(self: ResourceTable, datum: str, phase: Phase) -> None:
     self._changed[datum] = self.holdings[datum].phase
     if phase is not Phase.TAKING:
         _record(self, datum, phase)
 
 
-async def _leave_anyway(clock: Any, membership: Membership, keeper: Keeper) -> bool:
+async def _leave_anyway(clock: Any, membership: Membership, keeper: Reconciler) -> bool:
     clean = await shutdown.leave(clock, membership, keeper)
     if not clean:
         membership.amend(status=Status.LEFT)
@@ -258,10 +258,10 @@ def _grants_are_old(self: Voter, config: Config, store: Journal, **kw: Any) -> N
     self._answered = dict.fromkeys(self._answered, -math.inf)
 
 
-_silence_begins = Silence.__init__
+_silence_begins = VoterHoldDown.__init__
 
 
-def _never_silent(self: Silence, config: Config, clock: Any, journal: Journal) -> None:
+def _never_silent(self: VoterHoldDown, config: Config, clock: Any, journal: Journal) -> None:
     _silence_begins(self, config, clock, journal)
     self._seconds, self.until = 0.0, clock.seconds()
 
@@ -282,16 +282,16 @@ def _once_granted(self: Claimant, datum: str, now: float) -> bool:
     return len(self.grants(datum)) >= self.terms.quorum
 
 
-_requested = Granting._requested
+_requested = LeaseServer._requested
 
 
-def _told_at_once(self: Granting, awards: Sequence[Award]) -> None:
+def _told_at_once(self: LeaseServer, awards: Sequence[PendingGrant]) -> None:
     if awards:
         self._keep({award.point: award.grant for award in awards})
         self._kept(True, awards)
 
 
-def _records_release(self: Granting, sender: str, request: GrantRequest) -> None:
+def _records_release(self: LeaseServer, sender: str, request: GrantRequest) -> None:
     for (system, datum), (grant, _) in self.voter.granted().items():
         claims = self._post._protocol._roster[grant.node].claims
         if claims is not None and datum not in claims.get(system, {}):
@@ -300,7 +300,7 @@ def _records_release(self: Granting, sender: str, request: GrantRequest) -> None
     _requested(self, sender, request)
 
 
-def _whole_lease_permits(self: Terms) -> float:
+def _whole_lease_permits(self: LeaseTerms) -> float:
     return self.lease
 
 
@@ -329,7 +329,7 @@ def _by_hooks(settings: Settings) -> bool:
     return "provider" not in settings
 
 
-def _time_passes(self: Sentry, point: Any, post: Any, why: str) -> None:
+def _time_passes(self: GuardCore, point: Any, post: Any, why: str) -> None:
     post.at = None
 
 
@@ -350,7 +350,7 @@ def _never_withdrawn(self: Claimant, now: float) -> list[tuple[str, ClaimNumber]
     return _expire(self, now)
 
 
-def _renewed_with_the_lease(self: Terms) -> float:
+def _renewed_with_the_lease(self: LeaseTerms) -> float:
     return self.lease
 
 
@@ -368,11 +368,11 @@ def _no_age(self: Claimant, datum: str) -> float | None:
 RULES: Mapping[str, Rule] = {
     "R1": Rule(
         "A node acts only while it is in touch with a quorum.",
-        [(Contact, "_has_quorum", _true), (Contact, "judge", _nobody_is_silent)],
+        [(QuorumTracker, "_has_quorum", _true), (QuorumTracker, "judge", _nobody_is_silent)],
     ),
     "R1+": Rule(
         "One that starts or is back hears everybody out first.",
-        [(Contact, "_has_settled", _settled_in_touch)],
+        [(QuorumTracker, "_has_settled", _settled_in_touch)],
     ),
     "D5": Rule(
         "After a stall only fresh answers count.",
@@ -380,7 +380,8 @@ RULES: Mapping[str, Rule] = {
     ),
     "R2": Rule("Nobody takes what a present member claims.", [(ClusterView, "rivals", _no_rivals)]),
     "R2-heard": Rule(
-        "Whoever may be taking the same is heard before `alive` runs.", [(Hearing, "over", _true)]
+        "Whoever may be taking the same is heard before `alive` runs.",
+        [(ClaimConflictCheck, "over", _true)],
     ),
     "R2-first": Rule(
         "Of several that have only claimed the same one goes first.",
@@ -396,11 +397,11 @@ RULES: Mapping[str, Rule] = {
     ),
     "R3-first": Rule(
         "A claim and the journal come before the hook.",
-        [(Keeper, "_take_turn", _hooks_before_claims)],
+        [(Reconciler, "_take_turn", _hooks_before_claims)],
     ),
     "R3-journal": Rule(
         "What is being taken is in the journal before its hook runs.",
-        [(Book, "_record", _recorded_when_held)],
+        [(ResourceTable, "_record", _recorded_when_held)],
     ),
     "R3-down": Rule(
         "A claim ends when `down` has ended well.",
@@ -408,21 +409,21 @@ RULES: Mapping[str, Rule] = {
     ),
     "R4-unclean": Rule(
         "Without a whole journal everything may be there.",
-        [(Book, "remember", _journal_complete)],
+        [(ResourceTable, "remember", _journal_complete)],
     ),
     "R4-journal": Rule(
-        "What the journal names may be there.", [(Book, "remember", _journal_forgotten)]
+        "What the journal names may be there.", [(ResourceTable, "remember", _journal_forgotten)]
     ),
     "K1": Rule(
         "What is kept after a start is made live again.",
-        [(Book, "remember", _kept_without_alive)],
+        [(ResourceTable, "remember", _kept_without_alive)],
     ),
     "R5": Rule(
         "With a claim left nobody says that it left.", [(flip.node, "leave", _leave_anyway)]
     ),
     "R6": Rule(
         "Who keeps what another one held has the last word to the neighbours.",
-        [(LastWord, "heed", nothing), (LastWord, "repeat", nothing)],
+        [(Reannouncer, "heed", nothing), (Reannouncer, "repeat", nothing)],
     ),
     "R7": Rule(
         "The higher configuration plans.",
@@ -434,14 +435,14 @@ RULES: Mapping[str, Rule] = {
     ),
     "R7-deputies": Rule(
         "What nobody has and is due to who is behind, those who plan serve.",
-        [(Division, "_stand_in", nothing)],
+        [(SystemPlacement, "_stand_in", nothing)],
     ),
     "R4-newcomer": Rule(
         "What only a missing journal speaks for goes to whoever wants it.",
         [(Situations, "_unfounded", nothing)],
     ),
     "K5": Rule(
-        "What an older configuration left is let go of.", [(Leftovers, "remember", nothing)]
+        "What an older configuration left is let go of.", [(OrphanedResources, "remember", nothing)]
     ),
     "M5": Rule("The younger of two with one id gives way.", [(OwnRecord, "_meet_double", nothing)]),
     "R8": Rule(
@@ -491,13 +492,15 @@ RULES: Mapping[str, Rule] = {
     ),
     "K7": Rule(
         "Nobody lets go for a member of which nothing is heard, and who starts hears all out.",
-        [(Contact, "_has_settled", _settled_in_touch), (ClusterView, "ready", _true)],
+        [(QuorumTracker, "_has_settled", _settled_in_touch), (ClusterView, "ready", _true)],
     ),
     "K8": Rule(
         "Somebody can say that a `down` which does not end has done its work.",
-        [(Keeper, "forsake", nothing)],
+        [(Reconciler, "forsake", nothing)],
     ),
-    "nonce": Rule("An answer is as old as its question.", [(Contact, "acked", _ack_of_any_age)]),
+    "nonce": Rule(
+        "An answer is as old as its question.", [(QuorumTracker, "acked", _ack_of_any_age)]
+    ),
     "S1": Rule("A sweep's own failures only widen it.", [(Sweep, "doubt", _sweep_again)]),
     "S2": Rule(
         "A probe tries six times.",
@@ -507,11 +510,12 @@ RULES: Mapping[str, Rule] = {
         "A suspect is told first.", [(Dissemination, "updates", _suspects_are_not_told)]
     ),
     "anti-entropy": Rule(
-        "Who differs for long exchanges everything.", [(Reconciliation, "look", nothing)]
+        "Who differs for long exchanges everything.", [(AntiEntropy, "look", nothing)]
     ),
     "E1": Rule("A voter's grants are on its disk.", [(Voter, "__init__", _grants_are_forgotten)]),
     "E1-wait": Rule(
-        "A grant is told when it would survive a power cut.", [(Granting, "_award", _told_at_once)]
+        "A grant is told when it would survive a power cut.",
+        [(LeaseServer, "_award", _told_at_once)],
     ),
     "E2": Rule(
         "An answer is as old as the sending of its question.",
@@ -527,7 +531,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "E3-record": Rule(
         "No record, whatever it claims, frees a grant.",
-        [(Granting, "_requested", _records_release)],
+        [(LeaseServer, "_requested", _records_release)],
     ),
     "E3-lease": Rule(
         "A grant that nobody releases is kept for a lease.", [(voter, "kept", _little_of_a_lease)]
@@ -541,11 +545,12 @@ RULES: Mapping[str, Rule] = {
         [(Voter, "__init__", _grants_are_old)],
     ),
     "E4-silence": Rule(
-        "A voter without its disk is silent for a lease.", [(Silence, "__init__", _never_silent)]
+        "A voter without its disk is silent for a lease.",
+        [(VoterHoldDown, "__init__", _never_silent)],
     ),
     "E5": Rule(
         "`down` starts early enough to end within the lease.",
-        [(Terms, "permit", property(_whole_lease_permits))],
+        [(LeaseTerms, "permit", property(_whole_lease_permits))],
     ),
     "E5-age": Rule(
         "What was granted is judged by the clock when it is acted upon.",
@@ -554,30 +559,30 @@ RULES: Mapping[str, Rule] = {
     "E6": Rule(
         "A claim without its quorum is withdrawn.", [(Claimant, "expire", _never_withdrawn)]
     ),
-    "E7": Rule("Who is in the way is asked.", [(Post, "query", nothing)]),
+    "E7": Rule("Who is in the way is asked.", [(LeaseTransport, "query", nothing)]),
     "E8": Rule(
         "A holder renews in time, with every voter.",
-        [(Terms, "renewal", property(_renewed_with_the_lease))],
+        [(LeaseTerms, "renewal", property(_renewed_with_the_lease))],
     ),
     "E9": Rule("A quorum is a majority.", [(lease, "majority", _one_voter_is_enough)]),
     "E9-list": Rule(
         "Who goes by another list of voters is granted nothing.",
         [(Voter, "objection", nothing)],
     ),
-    "E10": Rule("The guard lets go by itself.", [(Sentry, "_leave", _time_passes)]),
+    "E10": Rule("The guard lets go by itself.", [(GuardCore, "_leave", _time_passes)]),
     "E11": Rule(
         "Where no guard lets go in time, the daemon does.",
-        [(StandIn, "let_go", nothing)],
+        [(FallbackGuard, "let_go", nothing)],
         _by_hooks,
     ),
     "E11-turn": Rule(
         "It ends a guard that let a deadline pass, to have its turn.",
-        [(Shift, "dismiss", nothing)],
+        [(GuardHandle, "dismiss", nothing)],
         _by_hooks,
     ),
     "E11-left": Rule(
         "What a dead guard's hooks are at is waited for.",
-        [(PlaceInLine, "haunted", nothing)],
+        [(LockWaiter, "haunted", nothing)],
         _by_hooks,
     ),
     "E-start": Rule(

@@ -8,7 +8,7 @@ from flip.simulation.faults import Fault, Span
 from flip.simulation.faults.changes import Apply
 from flip.simulation.faults.checks import FailCheck, FlapCheck, HangCheck
 from flip.simulation.faults.clocks import ClockStep, Drift, Slow, SlowDisk
-from flip.simulation.faults.detector import Mistrust
+from flip.simulation.faults.detector import BlindDetector
 from flip.simulation.faults.hooks import FailHook, HangHook, SlowHook
 from flip.simulation.faults.links import Conflict, LinkDown, Overrun, Unplug, Vanish
 from flip.simulation.faults.network import (
@@ -72,7 +72,7 @@ def faults() -> st.SearchStrategy[Fault]:
     """Faults of every kind."""
     of_nodes = [
         st.builds(cls, spans(), NODES)
-        for cls in (Sigkill, Reboot, Leave, Freeze, FreezeGuard, Mistrust, NoWitness, Overrun)
+        for cls in (Sigkill, Reboot, Leave, Freeze, FreezeGuard, BlindDetector, NoWitness, Overrun)
     ]
     once = [
         st.builds(cls, TIMES.map(Span), NODES)

@@ -6,10 +6,10 @@ from unittest.mock import patch
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 
-from flip.addresses.maintainer import Upkeep
+from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.repair import Repair
-from flip.exclusive.lease import Terms
-from flip.kernel.interface import Address, Put
+from flip.exclusive.lease import LeaseTerms
+from flip.kernel.interface import AddAddress, Address
 from flip.membership.roster import State
 from flip.programs.call import Hook, HookCall
 from flip.reconciler.failback import Failback
@@ -17,14 +17,14 @@ from flip.simulation.faults import schedule_faults
 from flip.simulation.faults.hooks import FailHook
 from flip.simulation.faults.operators import Drain
 from flip.simulation.invariants.addresses import PUT_BACK, SLACK
-from flip.simulation.invariants.convergence import Rest
-from flip.simulation.invariants.eligibility import Stays, diagnosis_bound
-from flip.simulation.invariants.truth import PACE, Truth
+from flip.simulation.invariants.convergence import Convergence
+from flip.simulation.invariants.eligibility import NoNeedlessMove, diagnosis_bound
+from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.lifetimes import LATEST
 from flip.simulation.machine import Machine
 from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, at_rest, holdings, system
 from tests.simulation.rule import nothing
 
@@ -69,7 +69,7 @@ class AddressInvariantTests(ClusterTestCase):
         """An address that stays although its daemon is dead for longer than the lease."""
         machine = self.world["flip1"]
         machine.kill()
-        machine.stack.change(Put(address(TWO), 2 * LEASE))
+        machine.stack.change(AddAddress(address(TWO), 2 * LEASE))
         self.world.run(LEASE + LATEST)
         self.assert_broken(2 * SLACK, f"flip1 has ['{TWO}'] 4.1")
 
@@ -83,7 +83,7 @@ class AddressInvariantTests(ClusterTestCase):
         """An address that is taken while a dead one still has it."""
         self.world["flip1"].kill()
         with self.assertRaises(Violation) as caught:
-            self.world["flip"].stack.change(Put(address(TWO)))
+            self.world["flip"].stack.change(AddAddress(address(TWO)))
         assert_that(str(caught.exception), contains_string(f"flip takes {TWO}, which flip1 has"))
 
     def test_cut_off_before(self) -> None:
@@ -91,7 +91,7 @@ class AddressInvariantTests(ClusterTestCase):
         self.world.cut(("flip1",), ("flip", "flip2"))
         self.world.run_until(lambda: self.world["flip"].state("flip1") is State.DOWN, 5)
         self.world["flip1"].kill()
-        self.world["flip"].stack.change(Put(address(TWO)))
+        self.world["flip"].stack.change(AddAddress(address(TWO)))
 
     def test_regained(self) -> None:
         """An address that ran out while its node stood still, and is just put back."""
@@ -100,7 +100,7 @@ class AddressInvariantTests(ClusterTestCase):
         self.world.run(LEASE + LATEST)
         assert_that(machine.served, empty())
         with self.assertRaises(Violation) as caught:
-            machine.stack.change(Put(address(TWO)))
+            machine.stack.change(AddAddress(address(TWO)))
         assert_that(str(caught.exception), contains_string(f"flip1 puts {TWO} back"))
 
     def test_not_put_back(self) -> None:
@@ -113,7 +113,7 @@ class AddressInvariantTests(ClusterTestCase):
     def test_never_put_back(self) -> None:
         """One that nobody puts back after the kernel refused it for long (Upkeep tries once)."""
         self.world = self.resting()
-        with patch.object(Upkeep, "_try_again", lambda self: None):
+        with patch.object(AddressMaintainer, "_try_again", lambda self: None):
             self.refuse(3.2)
             self.world["flip1"].take_away(("ip", TWO))
             self.world.run(3.2 + PUT_BACK - 0.1)
@@ -154,12 +154,12 @@ class AddressInvariantTests(ClusterTestCase):
         self.world["flip1"].take_away(("ip", TWO))
         assert_that(self.world["flip1"].served, empty())
         self.world.run(PUT_BACK + 0.1)
-        assert_that(list(Rest(self.world, self.invariants.neighbours).missing()), empty())
+        assert_that(list(Convergence(self.world, self.invariants.neighbours).missing()), empty())
 
     def test_part(self) -> None:
         """All is not well where a link is down."""
         self.world["flip1"].stack.set_link("eth0", up=False)
-        rest = Rest(self.world, self.invariants.neighbours)
+        rest = Convergence(self.world, self.invariants.neighbours)
         assert_that(next(rest.missing()), equal_to(f"flip1 serves a part of {TWO} of ip"))
 
 
@@ -173,13 +173,13 @@ class ExclusiveTests(ClusterTestCase):
         world.run_until(lambda: holdings(world) == ALL_ACTIVE, 20)
         world["flip1"].kill()
         with self.assertRaises(Violation) as caught:
-            world["flip"].stack.change(Put(address(TWO)))
+            world["flip"].stack.change(AddAddress(address(TWO)))
         assert_that(str(caught.exception), contains_string(f"flip and flip1 hold {TWO} of ip"))
 
     def test_margin(self) -> None:
         """What is kept back of a lease is more than the time for which a kernel may be late."""
         world = self.cluster(story(config={"interface": "eth0"}, exclusive=True, lease=4000))
-        assert_that(Terms.of(world.base.systems["ip"]).margin, greater_than(LATEST))
+        assert_that(LeaseTerms.of(world.base.systems["ip"]).margin, greater_than(LATEST))
 
 
 class StandingInvariantTests(ClusterTestCase):
@@ -192,7 +192,7 @@ class StandingInvariantTests(ClusterTestCase):
         self.diagnosis = diagnosis_bound(check)
         self.moving = self.invariants.truth.settling + 2 * PACE
 
-    def pretend(self, machine: Machine, standing: Standing) -> None:
+    def pretend(self, machine: Machine, standing: EligibilityState) -> None:
         """A machine's node seems to say something."""
         self.patch(machine, "standing", lambda system: standing)
         for standing_changed in self.world.observers.standing_changed:
@@ -214,21 +214,21 @@ class StandingInvariantTests(ClusterTestCase):
         world.start()
         world.run(5)
         self.world = world
-        self.pretend(world["flip1"], Standing.FIT)
+        self.pretend(world["flip1"], EligibilityState.FIT)
         world["flip1"].stack.set_link("eth0", up=False)
         self.assert_broken(2.0, "flip1 says that it can serve ip: FIT")
 
     def test_fails_unseen(self) -> None:
         """A check fails for long, and its node says that it is fit."""
         machine = self.world["flip1"]
-        self.pretend(machine, Standing.FIT)
+        self.pretend(machine, EligibilityState.FIT)
         machine.ailing.fails.add("ip")
         self.world.fault("fail-check flip1")
         self.assert_broken(self.diagnosis + 0.1, "flip1 says that it can serve ip: FIT")
 
     def test_well_unseen(self) -> None:
         """A check ends well for long, and its node says that it is not fit."""
-        self.pretend(self.world["flip1"], Standing.UNFIT)
+        self.pretend(self.world["flip1"], EligibilityState.UNFIT)
         self.world.fault("fail-check flip1", False)
         self.assert_broken(self.diagnosis + 0.1, "flip1 says that it cannot serve ip: UNFIT")
 
@@ -241,7 +241,7 @@ class StandingInvariantTests(ClusterTestCase):
         machine.ailing.fails.add("ip")
         world.fault("fail-check flip1")
         world.run(self.diagnosis)
-        assert_that(machine.standing("ip"), equal_to(Standing.UNFIT))
+        assert_that(machine.standing("ip"), equal_to(EligibilityState.UNFIT))
         world.reload("flip1", world.configure(story(config=config)))
         return machine
 
@@ -249,11 +249,11 @@ class StandingInvariantTests(ClusterTestCase):
         """What a check would find makes nobody unfit where the file has none any more."""
         machine = self.without_check()
         self.world.run(self.diagnosis)
-        assert_that(machine.standing("ip"), equal_to(Standing.FIT))
+        assert_that(machine.standing("ip"), equal_to(EligibilityState.FIT))
 
     def test_unfit_without_check(self) -> None:
         """A node goes on saying what a check found that its file has no more."""
-        self.pretend(self.without_check(), Standing.UNFIT)
+        self.pretend(self.without_check(), EligibilityState.UNFIT)
         self.assert_broken(self.diagnosis, "flip1 says that it cannot serve ip: UNFIT")
 
     def test_seen(self) -> None:
@@ -271,7 +271,7 @@ class StandingInvariantTests(ClusterTestCase):
     def test_keeps(self) -> None:
         """Who is unfit keeps its data although another one is fit."""
         self.world.run(self.moving)
-        self.pretend(self.world["flip1"], Standing.UNFIT)
+        self.pretend(self.world["flip1"], EligibilityState.UNFIT)
         self.assert_broken(self.moving, f"flip1, which is not fit, has served {TWO}")
 
     def test_not_drained(self) -> None:
@@ -301,8 +301,8 @@ class StandingInvariantTests(ClusterTestCase):
         """Who is drained takes something while another one is fit."""
         self.world["flip"].running_node.parts.keeper.failback.drain(("ip",))
         self.world.run(self.moving)
-        assert_that(self.world["flip"].standing("ip"), equal_to(Standing.DRAINED))
-        stays = Stays(self.world, Truth(self.world))
+        assert_that(self.world["flip"].standing("ip"), equal_to(EligibilityState.DRAINED))
+        stays = NoNeedlessMove(self.world, GroundTruth(self.world))
         with self.assertRaises(Violation) as caught:
             stays.hook_started(self.world["flip"], self.call("alive", TWO))
         assert_that(str(caught.exception), contains_string("although it is drained"))

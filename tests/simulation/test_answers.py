@@ -8,9 +8,9 @@ from hamcrest import assert_that, close_to, empty, equal_to, none
 
 from flip.membership.roster import State
 from flip.simulation.report.answering import answer
-from flip.simulation.report.answers import Answers, Casualty, Ownership
+from flip.simulation.report.answers import Answers, NodeFailure, Ownership
 from flip.simulation.report.failures import Opinion, detect
-from flip.simulation.report.recording import Life, Recording, View
+from flip.simulation.report.recording import ProcessState, Recording, View
 from flip.simulation.report.series import Interval, Series
 from tests.cluster.case import ONE, STORY, TWO, ClusterTestCase, system
 from tests.matchers import contains_exactly, has_properties
@@ -30,7 +30,7 @@ class RecordingCase(ClusterTestCase):
         recording.end = 100.0
         self._sound(recording, 0.5, ALL)
         for life in recording.life.values():
-            life.set(0.5, Life.RUNNING)
+            life.set(0.5, ProcessState.RUNNING)
         return recording
 
     def _sound(self, recording: Recording, at: float, ids: frozenset[str]) -> None:
@@ -41,15 +41,15 @@ class RecordingCase(ClusterTestCase):
     def see(self, at: float, by: str, member: str, after: State) -> None:
         self.recording.views.append(View(at, by, member, State.ALIVE, after))
 
-    def lose(self, id: str, at: float, life: Life = Life.STOPPED) -> None:
+    def lose(self, id: str, at: float, life: ProcessState = ProcessState.STOPPED) -> None:
         self.recording.life[id].set(at, life)
         self._sound(self.recording, at, self.recording.sound.now - {id})
         live = self.recording.live.get((id, POINT))
-        if live is not None and life is Life.STOPPED:
+        if live is not None and life is ProcessState.STOPPED:
             live.set(at, False)
 
     def recover(self, id: str, at: float) -> None:
-        self.recording.life[id].set(at, Life.RUNNING)
+        self.recording.life[id].set(at, ProcessState.RUNNING)
         self._sound(self.recording, at, self.recording.sound.now | {id})
 
     def own(self, id: str, begin: float, end: float | None = None) -> None:
@@ -71,7 +71,7 @@ class RecordingCase(ClusterTestCase):
 class FailureTests(RecordingCase):
     """When which failure is seen."""
 
-    def failure(self) -> Casualty:
+    def failure(self) -> NodeFailure:
         (found,) = self.answers().failures
         return found
 
@@ -83,12 +83,14 @@ class FailureTests(RecordingCase):
         self.see(23, "flip", "flip1", State.DOWN)
         assert_that(
             self.failure(),
-            equal_to(Casualty("flip1", 20, "killed", None, suspected=1, down=2, down_everywhere=3)),
+            equal_to(
+                NodeFailure("flip1", 20, "killed", None, suspected=1, down=2, down_everywhere=3)
+            ),
         )
 
     def test_back(self) -> None:
         """A failure that ends has a length, and it takes time until everybody knows."""
-        self.lose("flip1", 20, Life.FROZEN)
+        self.lose("flip1", 20, ProcessState.FROZEN)
         for by in ("flip", "flip2"):
             self.see(22, by, "flip1", State.DOWN)
         self.recover("flip1", 30)
@@ -99,7 +101,7 @@ class FailureTests(RecordingCase):
 
     def test_unseen(self) -> None:
         """A short failure may be seen by nobody, or not by all."""
-        self.lose("flip1", 20, Life.FROZEN)
+        self.lose("flip1", 20, ProcessState.FROZEN)
         self.see(21, "flip", "flip1", State.PROBABLY_DOWN)
         self.recover("flip1", 21.5)
         self.see(22, "flip2", "flip1", State.DOWN)
@@ -108,7 +110,7 @@ class FailureTests(RecordingCase):
 
     def test_of_the_sound_only(self) -> None:
         """What a node sees that is cut off itself counts for nothing."""
-        self.lose("flip2", 10, Life.RUNNING)
+        self.lose("flip2", 10, ProcessState.RUNNING)
         self.lose("flip1", 20)
         self.see(21, "flip2", "flip1", State.DOWN)
         self.see(25, "flip", "flip1", State.DOWN)
@@ -118,7 +120,7 @@ class FailureTests(RecordingCase):
 
     def test_leaving(self) -> None:
         """Who leaves is seen to have left."""
-        self.lose("flip1", 20, Life.LEAVING)
+        self.lose("flip1", 20, ProcessState.LEAVING)
         for by in ("flip", "flip2"):
             self.see(21, by, "flip1", State.LEFT)
         assert_that(self.failure(), has_properties(how="left", down_everywhere=1.0))
@@ -218,7 +220,7 @@ class OwnershipTests(RecordingCase):
     def test_too_late(self) -> None:
         """A failure that is over when its consequences come moves data for nothing."""
         self.own("flip1", 1, 22)
-        self.lose("flip1", 20, Life.FROZEN)
+        self.lose("flip1", 20, ProcessState.FROZEN)
         self.recover("flip1", 21)
         self.own("flip", 23)
         assert_that(self.point(), has_properties(moves=1, unnecessary=1))

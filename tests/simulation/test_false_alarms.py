@@ -8,7 +8,7 @@ from hamcrest import assert_that, contains_string, equal_to, none
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler.resource_table import Holding
-from flip.reconciler.system import SystemKeeper
+from flip.reconciler.system import SystemReconciler
 from flip.simulation.distributions import Uniform
 from flip.simulation.playback import rehearse
 from flip.simulation.report.series import Interval
@@ -72,12 +72,12 @@ class FalseAlarmTests(SynchronousTestCase):
 
     def test_forgotten(self) -> None:
         """What really is forgotten is still found: the time for hooks has an end."""
-        consider = SystemKeeper._consider
+        consider = SystemReconciler._consider
 
-        def forgetful(keeper: SystemKeeper, datum: str, holding: Holding, now) -> None:
+        def forgetful(keeper: SystemReconciler, datum: str, holding: Holding, now) -> None:
             if datum != "d7":
                 consider(keeper, datum, holding, now)
 
-        self.patch(SystemKeeper, "_consider", forgetful)
+        self.patch(SystemReconciler, "_consider", forgetful)
         found = self.play(20, Uniform(0.5, 1.5), 60)
         assert_that(found, contains_string("Served: nobody has served d7 of ip"))

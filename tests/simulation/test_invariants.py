@@ -24,12 +24,12 @@ from flip.reconciler.decision import Step
 from flip.reconciler.resource_table import Holding
 from flip.simulation.distributions import Uniform
 from flip.simulation.invariants.claims import BreakBeforeMake
-from flip.simulation.invariants.convergence import Patience, Rest
+from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.detection import SLACK
 from flip.simulation.invariants.owners import SCHEDULING, Exclusive
 from flip.simulation.invariants.queues import queueing
 from flip.simulation.invariants.served import Served
-from flip.simulation.invariants.truth import CALLS, PACE, Truth
+from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
 from flip.simulation.machine import HOOK_TIME, Machine
 from flip.simulation.playback import rehearse
 from flip.simulation.schedules import Schedule, play
@@ -154,7 +154,7 @@ class InvariantTests(ClusterTestCase):
     def test_rest(self) -> None:
         """All is well, and yet a penalty that ends will move something."""
         self.world.run(1)
-        rest = Rest(self.world, self.invariants.neighbours)
+        rest = Convergence(self.world, self.invariants.neighbours)
         assert_that(list(rest.missing()), empty())
         self.world["flip1"].running_node.parts.keeper.fitness.exclude("it flaps", 1.0)
         assert_that([*rest.missing()][-1], equal_to("flip1 is ineligible for ip: it flaps"))
@@ -163,7 +163,7 @@ class InvariantTests(ClusterTestCase):
         """Rest may be late while somebody waits by itself, and not for long after that."""
         world, fitness = self.world, self.world["flip1"].running_node.parts.keeper.fitness
         fitness.exclude("it flaps", 20.0)
-        began, patience = world.now, Patience(world, self.invariants.truth)
+        began, patience = world.now, ConvergenceLimit(world, self.invariants.truth)
         world.run_until(patience.over, 60)
         expected = 20.0 + self.invariants.truth.settling
         assert_that(world.now - began, close_to(expected, 2 * PACE))
@@ -259,7 +259,7 @@ class InvariantTests(ClusterTestCase):
         with switched_off("E8"), self.assertRaises(Violation) as caught:
             play(schedule)
         self.flushLoggedErrors(Violation)
-        assert_that(caught.exception.invariant, equal_to("Undisturbed"))
+        assert_that(caught.exception.invariant, equal_to("LeaseStability"))
 
     def test_lapse_again(self) -> None:
         """A `down` that is tried again, long after the lease is over, lets go of nothing new."""
@@ -275,7 +275,7 @@ class LastingTests(SynchronousTestCase):
         """Two serve the same, and do not know of each other."""
         world = World(STORY, 1)
         self.addCleanup(world.close)
-        truth = Truth(world)
+        truth = GroundTruth(world)
         world.observe(truth)
         world.observe(Served(world, truth))
         world.start()
@@ -295,7 +295,7 @@ class ExcuseTests(SynchronousTestCase):
         """A restarted holder has let go after the time of its `down` hooks."""
         world = World(exclusive_story(), 1)
         self.addCleanup(world.close)
-        truth = Truth(world)
+        truth = GroundTruth(world)
         exclusive = Exclusive(world, truth)
         world.observe(exclusive)
         world.start()

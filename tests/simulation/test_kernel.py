@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel.interface import Address, Assigned, Kernel, Link, Put, Remove
+from flip.kernel.interface import AddAddress, Address, Assigned, Kernel, Link, RemoveAddress
 from flip.simulation.kernel import AT_ONCE, PROBE_LIMIT, SimulatedKernel
 from flip.simulation.world import World
 from tests.cluster.case import STORY
@@ -69,7 +69,9 @@ class KernelTests(SynchronousTestCase):
 
     def test_apply(self) -> None:
         """The changes are made at once, shown when they are answered, and told after that."""
-        done = self.kernel.apply([Put(ONE), Put(TWO), Remove(ONE), Remove(MANY[0])])
+        done = self.kernel.apply(
+            [AddAddress(ONE), AddAddress(TWO), RemoveAddress(ONE), RemoveAddress(MANY[0])]
+        )
         assert_that(list(self.machine.stack.dump()), equal_to([TWO]))
         assert_that((self.news.heard, dict(self.kernel.addresses())), equal_to(([], {})))
         assert_that(self.fired(done), equal_to([None] * 4))
@@ -80,28 +82,28 @@ class KernelTests(SynchronousTestCase):
     def test_errors(self) -> None:
         """What is refused is told in its place, and the others are done."""
         self.machine.stack.refuses = lambda change: change.address == ONE
-        one, two = self.fired(self.kernel.apply([Put(ONE), Put(TWO)]))
+        one, two = self.fired(self.kernel.apply([AddAddress(ONE), AddAddress(TWO)]))
         assert_that((type(one), two), equal_to((AddressError, None)))
 
     def test_batches(self) -> None:
         """Of many changes some are made at once and the others later."""
-        done = self.kernel.apply([Put(address) for address in MANY])
+        done = self.kernel.apply([AddAddress(address) for address in MANY])
         assert_that(len(self.machine.stack.dump()), equal_to(AT_ONCE))
         assert_that(len(self.fired(done)), equal_to(len(MANY)))
         assert_that(len(self.kernel.addresses()), equal_to(len(MANY)))
 
     def test_renewal(self) -> None:
         """Another lifetime is no news."""
-        self.fired(self.kernel.apply([Put(ONE, 5)]))
+        self.fired(self.kernel.apply([AddAddress(ONE, 5)]))
         self.world.run(1)
-        self.fired(self.kernel.apply([Put(ONE, 5)]))
+        self.fired(self.kernel.apply([AddAddress(ONE, 5)]))
         until = self.kernel.addresses()[ONE].until or 0.0
         assert_that(until, greater_than(5.9))
         assert_that(self.news.heard, equal_to([("appeared", ONE)]))
 
     def test_others(self) -> None:
         """What others do to addresses and links is told as well, also when time is over."""
-        self.fired(self.kernel.apply([Put(ONE, 1), Put(TWO)]))
+        self.fired(self.kernel.apply([AddAddress(ONE, 1), AddAddress(TWO)]))
         self.world.run(0.1)
         self.machine.stack.remove(TWO)
         self.world.run(0.1)
@@ -114,7 +116,7 @@ class KernelTests(SynchronousTestCase):
 
     def test_frozen(self) -> None:
         """A frozen process hears when it thaws; meanwhile the kernel goes on."""
-        self.fired(self.kernel.apply([Put(ONE, 1)]))
+        self.fired(self.kernel.apply([AddAddress(ONE, 1)]))
         self.world.run(0.1)
         self.process.freeze()
         self.world.run(3)
@@ -126,18 +128,18 @@ class KernelTests(SynchronousTestCase):
 
     def test_killed(self) -> None:
         """The addresses of a killed process stay, and are what the next one finds."""
-        self.fired(self.kernel.apply([Put(ONE)]))
+        self.fired(self.kernel.apply([AddAddress(ONE)]))
         self.machine.end("daemon")
         again = self.started("flip", "daemon again")
         assert_that(list(again.addresses()), equal_to([ONE]))
 
     def test_stopped(self) -> None:
         """What is under way fails, nothing more is told, and addresses stay."""
-        done = self.kernel.apply([Put(address) for address in MANY])
+        done = self.kernel.apply([AddAddress(address) for address in MANY])
         self.kernel.stop()
         results = self.successResultOf(done)
         assert_that([error is None for error in results], equal_to([True] * AT_ONCE + [False] * 5))
-        (error,) = self.successResultOf(self.kernel.apply([Put(TWO)]))
+        (error,) = self.successResultOf(self.kernel.apply([AddAddress(TWO)]))
         assert_that(isinstance(error, AddressError), equal_to(True))
         self.world.run(1)
         assert_that(self.news.heard, equal_to([]))
@@ -147,7 +149,7 @@ class KernelTests(SynchronousTestCase):
 
     def test_overrun(self) -> None:
         """What does not fit the socket is found out by asking for everything."""
-        self.fired(self.kernel.apply([Put(ONE), Put(TWO)]))
+        self.fired(self.kernel.apply([AddAddress(ONE), AddAddress(TWO)]))
         self.world.run(0.1)
         self.machine.overruns = 1.0
         self.machine.stack.remove(ONE)
@@ -164,7 +166,7 @@ class KernelTests(SynchronousTestCase):
     def test_probe(self) -> None:
         """Another machine that has an address answers, whatever runs on it, if it can be asked."""
         other = self.world["flip1"]
-        other.stack.change(Put(ONE))
+        other.stack.change(AddAddress(ONE))
         assert_that(self.fired(self.kernel.probe(ONE)), equal_to(other.stack.mac_of(ONE.ip)))
         self.world.cut(("flip",), ("flip1",), one_way=True)
         began = self.world.now
@@ -173,8 +175,8 @@ class KernelTests(SynchronousTestCase):
 
     def test_probe_finds_others_only(self) -> None:
         """This machine's own address is no answer, nor one whose link is down."""
-        self.machine.stack.change(Put(ONE))
-        self.world["flip1"].stack.change(Put(ONE))
+        self.machine.stack.change(AddAddress(ONE))
+        self.world["flip1"].stack.change(AddAddress(ONE))
         self.world["flip1"].stack.set_link("eth0", up=False)
         assert_that(self.fired(self.kernel.probe(ONE)), equal_to(None))
         self.machine.stack.set_link("eth0", up=False)

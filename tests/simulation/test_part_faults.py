@@ -16,7 +16,7 @@ from flip.simulation.faults import check, read, schedule_faults
 from flip.simulation.faults.links import STRANGER
 from flip.simulation.kernel import answers
 from flip.simulation.world import World
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import (
     ALL_ACTIVE,
     FLIP1_DOWN,
@@ -133,7 +133,7 @@ class CheckFaultTests(FaultTestCase):
         for kind in ("fail-check", "hang-check"):
             world = self.faulty(system(check=CHECK), f"{kind} flip1/ip@5-10")
             world.run(5)
-            assert_that(world["flip1"].standing("ip"), equal_to(Standing.UNFIT))
+            assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.UNFIT))
             assert_that(holdings(world), equal_to(FLIP1_DOWN))
             world.run(6)
             assert_that(holdings(world), equal_to(ALL_ACTIVE))
@@ -141,11 +141,11 @@ class CheckFaultTests(FaultTestCase):
     def test_flaps(self) -> None:
         """A check that flaps fails now and then."""
         world = self.faulty(system(check=CHECK | {"fall": 1}), "flap-check flip1@5-20")
-        said: set[Standing] = set()
+        said: set[EligibilityState] = set()
         for _ in range(100):
             world.run(0.1)
             said.add(world["flip1"].standing("ip"))
-        assert_that(said, equal_to({Standing.FIT, Standing.UNFIT}))
+        assert_that(said, equal_to({EligibilityState.FIT, EligibilityState.UNFIT}))
 
 
 class OperatorTests(FaultTestCase):
@@ -163,10 +163,10 @@ class OperatorTests(FaultTestCase):
         """The command is repeated until a process takes it, unless another follows."""
         world = self.faulty(STORY, "kill flip1@4.5-9", "drain flip1@5-7")
         world.run(10)
-        assert_that(world["flip1"].standing("ip"), equal_to(Standing.FIT))
+        assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.FIT))
         world = self.faulty(STORY, "kill flip1@4.5-9", "drain flip1@5-20")
         world.run(10)
-        assert_that(world["flip1"].standing("ip"), equal_to(Standing.DRAINED))
+        assert_that(world["flip1"].standing("ip"), equal_to(EligibilityState.DRAINED))
 
     def test_confirm_down(self) -> None:
         """Two of three are gone for good: the last one takes all over when it is told so."""

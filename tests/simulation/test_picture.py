@@ -20,9 +20,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.simulation.picture import draw, page
 from flip.simulation.picture.palette import TROUBLE, colour, on, pale
 from flip.simulation.picture.svg import Canvas
-from flip.simulation.playback import Rehearsal, rehearse
+from flip.simulation.playback import RecordedRun, rehearse
 from flip.simulation.report.answering import answer
-from flip.simulation.report.recording import FaultMark, Life, Recording
+from flip.simulation.report.recording import FaultMark, ProcessState, Recording
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule
 from flip.simulation.world import World
@@ -32,11 +32,11 @@ from tests.matchers import has_item, has_items, is_not
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def run(*faults: str, config: Any = STORY, duration: float = 60) -> Rehearsal:
+def run(*faults: str, config: Any = STORY, duration: float = 60) -> RecordedRun:
     return rehearse(Schedule(config, 1, duration, faults))
 
 
-def drawn(rehearsal: Rehearsal) -> ET.Element:
+def drawn(rehearsal: RecordedRun) -> ET.Element:
     return ET.fromstring(draw(rehearsal.recording, rehearsal.answers))
 
 
@@ -267,9 +267,9 @@ class CrowdTests(SynchronousTestCase):
         recording.end = 20.0
         recording.faults.append(FaultMark(10, "kill n7@10", True))
         for id, life in recording.life.items():
-            life.set(0.5, Life.RUNNING)
+            life.set(0.5, ProcessState.RUNNING)
             if id == "n7":
-                life.set(10, Life.STOPPED)
+                life.set(10, ProcessState.STOPPED)
         recording.sound.set(1.0, frozenset(world.machines))
         recording.sound.set(10.0, frozenset(world.machines) - {"n7"})
         picture = ET.fromstring(draw(recording, answer(recording, seed=1)))

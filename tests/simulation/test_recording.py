@@ -16,9 +16,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.detector import Detector
 from flip.simulation.distributions import Uniform
-from flip.simulation.playback import LARGE, Rehearsal, rehearse, replay
+from flip.simulation.playback import LARGE, RecordedRun, rehearse, replay
 from flip.simulation.report.answers import Ownership
-from flip.simulation.report.recording import Life
+from flip.simulation.report.recording import ProcessState
 from flip.simulation.report.series import Interval, total
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule, play
@@ -29,11 +29,11 @@ from tests.matchers import contains_exactly, has_item, has_properties, is_not
 class RehearsalTests(SynchronousTestCase):
     """What is recorded of a real cluster under faults."""
 
-    def run_story(self, *faults: str, duration: float = 60, **settings: object) -> Rehearsal:
+    def run_story(self, *faults: str, duration: float = 60, **settings: object) -> RecordedRun:
         config = system(**settings) if settings else STORY
         return rehearse(Schedule(config, 1, duration, faults))
 
-    def point(self, rehearsal: Rehearsal, datum: str) -> Ownership:
+    def point(self, rehearsal: RecordedRun, datum: str) -> Ownership:
         (found,) = [point for point in rehearsal.answers.data if point.datum == datum]
         return found
 
@@ -150,7 +150,17 @@ class RehearsalTests(SynchronousTestCase):
         assert_that(total(self.point(found, TWO).nowhere), less_than(0.1))
         assert_that(self.point(found, TWO).unnecessary, equal_to(0))
         lives = [life for _, life in found.recording.life["flip1"].changes]
-        assert_that(lives, equal_to([Life.STOPPED, Life.RUNNING, Life.LEAVING, Life.STOPPED]))
+        assert_that(
+            lives,
+            equal_to(
+                [
+                    ProcessState.STOPPED,
+                    ProcessState.RUNNING,
+                    ProcessState.LEAVING,
+                    ProcessState.STOPPED,
+                ]
+            ),
+        )
 
     def test_nobody_can_talk(self) -> None:
         """In a total cut nobody is a live owner, and nothing moves or is down anywhere."""
@@ -176,7 +186,7 @@ class RehearsalTests(SynchronousTestCase):
     def test_killed_before_it_starts(self) -> None:
         """A node that is killed at the very beginning does not run."""
         found = self.run_story("kill flip1@0")
-        assert_that(found.recording.life["flip1"].at(10), equal_to(Life.STOPPED))
+        assert_that(found.recording.life["flip1"].at(10), equal_to(ProcessState.STOPPED))
         assert_that(self.point(found, TWO), has_properties(owners=["flip"], gaps=[]))
 
     def test_the_same_again(self) -> None:

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.playback import rehearse
-from flip.simulation.repetition import Spread, repeated, spread, spreads
+from flip.simulation.repetition import AnswerDistribution, repeated, spread, spreads
 from flip.simulation.report.answers import Answers
 from flip.simulation.schedules import Schedule
 from tests.cluster.case import DETECTION, STORY
@@ -22,13 +22,13 @@ class SpreadTests(SynchronousTestCase):
     def test_by_hand(self) -> None:
         """They are answers that were given (nearest rank)."""
         values: list[float | None] = [float(number) for number in range(100, 0, -1)]
-        assert_that(spread(values), equal_to(Spread(50, 95, 100, 100, 100)))
-        assert_that(spread([3.0, 1.0]), equal_to(Spread(1, 3, 3, 2, 2)))
+        assert_that(spread(values), equal_to(AnswerDistribution(50, 95, 100, 100, 100)))
+        assert_that(spread([3.0, 1.0]), equal_to(AnswerDistribution(1, 3, 3, 2, 2)))
 
     def test_no_answer(self) -> None:
         """Runs without an answer are counted apart."""
-        assert_that(spread([None, 2.0, None]), equal_to(Spread(2, 2, 2, 1, 3)))
-        assert_that(spread([None]), equal_to(Spread(None, None, None, 0, 1)))
+        assert_that(spread([None, 2.0, None]), equal_to(AnswerDistribution(2, 2, 2, 1, 3)))
+        assert_that(spread([None]), equal_to(AnswerDistribution(None, None, None, 0, 1)))
 
     @given(st.lists(st.floats(0, 1e6), min_size=1))
     def test_order(self, values: list[float]) -> None:
@@ -68,6 +68,6 @@ class RepetitionTests(SynchronousTestCase):
             (down.count, down.runs, (down.max or 9) < DETECTION + 0.1), equal_to((4, 4, True))
         )
         assert_that(set(found.data), equal_to({"ip 192.168.0.2", "ip 192.168.0.1"}))
-        assert_that(found.cluster["moves"], equal_to(Spread(1, 1, 1, 4, 4)))
+        assert_that(found.cluster["moves"], equal_to(AnswerDistribution(1, 1, 1, 4, 4)))
         assert_that(set(found.traffic), equal_to({"flip", "flip1", "flip2"}))
         assert_that(found.as_json()["cluster"]["moves"]["median"], equal_to(1))

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel.interface import Address, Assigned, Link, Put, Remove
+from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress
 from flip.simulation.clock import Agenda, Clock
 from flip.simulation.lifetimes import EARLY, LATEST, QUEUED, ROUNDING
 from flip.simulation.stack import Stack
@@ -48,7 +48,7 @@ class Bench:
 
     def put(self, address: Address, valid: int | None = None) -> AddressError | None:
         """Put an address."""
-        return self.stack.change(Put(address, valid))
+        return self.stack.change(AddAddress(address, valid))
 
     def gone(self, address: Address) -> list[float]:
         """When an address vanished."""
@@ -66,18 +66,18 @@ class StackTests(SynchronousTestCase):
         """An address is there from the call that puts it to the one that removes it."""
         assert_that(self.bench.put(ONE), none())
         assert_that((ONE in self.stack, TWO in self.stack), equal_to((True, False)))
-        assert_that(self.stack.change(Remove(ONE)), none())
-        assert_that(self.stack.change(Remove(ONE)), none())
+        assert_that(self.stack.change(RemoveAddress(ONE)), none())
+        assert_that(self.stack.change(RemoveAddress(ONE)), none())
         assert_that(self.stack.dump(), equal_to({}))
         told = [(what, which) for _, what, which in self.bench.told]
         assert_that(told, equal_to([("assigned", ONE), ("vanished", ONE)]))
 
     def test_told(self) -> None:
         """Of what is left of a lifetime it tells whole seconds, and the first label stays."""
-        self.stack.change(Put(ONE, 5, "flip"))
+        self.stack.change(AddAddress(ONE, 5, "flip"))
         self.bench.run_for(1.5)
         assert_that(self.stack.dump()[ONE], equal_to(Assigned(4.5, "flip", marked=True)))
-        self.stack.change(Put(ONE, None, "other"))
+        self.stack.change(AddAddress(ONE, None, "other"))
         assert_that(self.stack.dump()[ONE], equal_to(Assigned(None, "flip", marked=True)))
 
     def test_refused(self) -> None:
@@ -85,7 +85,7 @@ class StackTests(SynchronousTestCase):
         missing = self.bench.put(Address("eth1", "10.0.1.1", 32))
         assert_that(missing is not None and missing.errno, equal_to(errno.ENODEV))
         self.stack.refuses = lambda change: change.address == ONE
-        for change in (Put(ONE), Remove(ONE)):
+        for change in (AddAddress(ONE), RemoveAddress(ONE)):
             error = self.stack.change(change)
             assert_that(error is not None and error.errno, equal_to(errno.ENOBUFS))
         assert_that(self.stack.dump(), equal_to({}))
@@ -93,9 +93,9 @@ class StackTests(SynchronousTestCase):
     def test_by(self) -> None:
         """A lifetime ends by the time that is asked for, however late the change is made."""
         self.bench.run_for(1.5)
-        assert_that(self.stack.change(Put(ONE, 9, by=5.0)), none())
+        assert_that(self.stack.change(AddAddress(ONE, 9, by=5.0)), none())
         assert_that(self.stack.dump()[ONE].until, equal_to(4.5))
-        error = self.stack.change(Put(TWO, 9, by=2.4))
+        error = self.stack.change(AddAddress(TWO, 9, by=2.4))
         assert_that(error is not None and error.errno, equal_to(errno.ETIME))
         assert_that(TWO in self.stack, equal_to(False))
 
@@ -118,7 +118,7 @@ class StackTests(SynchronousTestCase):
         before = self.stack.links["eth0"]
         self.stack.pull_out("eth0")
         assert_that(("eth0" in self.stack.links, ONE in self.stack), equal_to((False, False)))
-        assert_that(self.stack.change(Remove(ONE)), none())
+        assert_that(self.stack.change(RemoveAddress(ONE)), none())
         self.stack.plug_in("eth0")
         after = self.stack.links["eth0"]
         assert_that((after.number != before.number, after.up), equal_to((True, True)))

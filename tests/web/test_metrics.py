@@ -12,7 +12,7 @@ from hamcrest import assert_that, close_to, contains_string, equal_to, greater_t
 from twisted.trial.unittest import SkipTest
 
 from flip.durations import BOUNDS, Durations
-from flip.journal.journal import About
+from flip.journal.journal import EventDetails
 from flip.monitoring import move_causes, moves
 from flip.simulation.world import World
 from flip.web.site import Site
@@ -92,7 +92,7 @@ class MetricsTests(ClusterTestCase):
         parts = world["flip"].running_node.parts
         site = site_of(world, "flip")
         site.begin()
-        about = About("ip", (ONE, "b"), "flip1", "flip", "down", 1.5)
+        about = EventDetails("ip", (ONE, "b"), "flip1", "flip", "down", 1.5)
         for kind in ("taken", "unserved"):
             parts.journal.note_event(kind, "", about)
         world.run(1)

@@ -15,7 +15,7 @@ from twisted.internet.task import Clock
 from flip.config.values import Http
 from flip.monitoring.status import status
 from flip.simulation.world import World
-from flip.web.response import BRIEF, SHARE, AnswerQueue, Response, Sparing
+from flip.web.response import BRIEF, SHARE, AnswerQueue, Response, TimedCache
 from flip.web.site import Site
 from tests.cluster.case import ClusterTestCase
 from tests.matchers import has_entries
@@ -138,7 +138,7 @@ class SparingTests(ClusterTestCase):
             made.append(clock.seconds())
             return Response(b"")
 
-        page = Sparing(clock, make)
+        page = TimedCache(clock, make)
         for _ in range(100):
             page()
             clock.advance(0.01)
@@ -150,7 +150,7 @@ class SparingTests(ClusterTestCase):
     def test_fresh(self) -> None:
         """Another answer is as new as people can tell."""
         clock = Clock()
-        page = Sparing(clock, lambda: Response(str(clock.seconds()).encode()))
+        page = TimedCache(clock, lambda: Response(str(clock.seconds()).encode()))
         page()
         clock.advance(BRIEF)
         assert_that(page().body, equal_to(str(BRIEF).encode()))

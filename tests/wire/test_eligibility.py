@@ -7,7 +7,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.wire.eligibility import Ailment, Standing, ailment, encode_standings, standing
+from flip.wire.eligibility import (
+    EligibilityState,
+    UnhealthyReason,
+    ailment,
+    encode_standings,
+    standing,
+)
 from flip.wire.messages import Record, Status
 
 SYSTEMS = ("db", "ip", "web")
@@ -30,32 +36,32 @@ def record(ineligible: tuple[str, ...] = (), standings: bytes = b"") -> Record:
 class StandingTests(SynchronousTestCase):
     """What a member says of itself, and what others read in it."""
 
-    @given(st.dictionaries(st.sampled_from(SYSTEMS), st.sampled_from(list(Standing)[1:])))
-    def test_round_trip(self, said: dict[str, Standing]) -> None:
+    @given(st.dictionaries(st.sampled_from(SYSTEMS), st.sampled_from(list(EligibilityState)[1:])))
+    def test_round_trip(self, said: dict[str, EligibilityState]) -> None:
         """Whatever is said of each system is read of it; of all others it is fit."""
         one = record(tuple(sorted(said)), encode_standings(said[name] for name in sorted(said)))
         found = {name: standing(one, name) for name in SYSTEMS}
-        assert_that(found, equal_to(dict.fromkeys(SYSTEMS, Standing.FIT) | said))
+        assert_that(found, equal_to(dict.fromkeys(SYSTEMS, EligibilityState.FIT) | said))
 
     def test_unheard_of(self) -> None:
         """Nothing moves without agreement: a member not yet heard of counts as fit."""
-        assert_that(standing(None, "ip"), equal_to(Standing.FIT))
+        assert_that(standing(None, "ip"), equal_to(EligibilityState.FIT))
 
     def test_older(self) -> None:
         """An older node names its systems only: it fails, as far as anybody can tell."""
-        assert_that(standing(record(("db", "ip")), "ip"), equal_to(Standing.FAILING))
+        assert_that(standing(record(("db", "ip")), "ip"), equal_to(EligibilityState.FAILING))
 
     @given(st.integers(0, 255))
     def test_newer(self, word: int) -> None:
         """No byte makes a system that is named eligible, or raises."""
-        known = Standing.FIT < word <= Standing.UNKNOWN
+        known = EligibilityState.FIT < word <= EligibilityState.UNKNOWN
         read = standing(record(("ip",), bytes((word,))), "ip")
-        assert_that(read, equal_to(Standing(word) if known else Standing.FAILING))
+        assert_that(read, equal_to(EligibilityState(word) if known else EligibilityState.FAILING))
 
     def test_ailments(self) -> None:
         """What makes it unfit comes behind all standings, where older nodes do not look."""
-        unfit = (Standing.DRAINED, Standing.UNFIT)
-        ailments = (Ailment.UNTOLD, Ailment.LINK)
+        unfit = (EligibilityState.DRAINED, EligibilityState.UNFIT)
+        ailments = (UnhealthyReason.UNTOLD, UnhealthyReason.LINK)
         one = record(("db", "ip"), encode_standings(unfit, ailments))
         assert_that([standing(one, name) for name in ("db", "ip")], equal_to([*unfit]))
         assert_that([ailment(one, name) for name in ("db", "ip")], equal_to([*ailments]))
@@ -64,4 +70,4 @@ class StandingTests(SynchronousTestCase):
             record(("ip",), bytes((4, 99))),
             record((), b""),
         ):
-            assert_that(ailment(untold, "ip"), equal_to(Ailment.UNTOLD))
+            assert_that(ailment(untold, "ip"), equal_to(UnhealthyReason.UNTOLD))

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Mistrust(NodeFault):
+class BlindDetector(NodeFault):
     """The node wants everything: what ordinary systems rely on is gone.
 
     The promise of exclusive systems must not depend on it.
@@ -36,10 +36,10 @@ class Mistrust(NodeFault):
 
     def befall(self, machine: Machine) -> None:
         from flip.simulation.blind_view import (
-            Alone,  # and Twisted, of which the language has no need
+            BlindView,  # and Twisted, of which the language has no need
         )
 
-        self._see(machine, Alone)
+        self._see(machine, BlindView)
 
     def relieve(self, machine: Machine) -> None:
         from flip.reconciler.cluster_view import ClusterView

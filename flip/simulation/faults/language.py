@@ -36,7 +36,7 @@ KINDS: dict[str, type[Fault]] = {
         processes.KillGuard,
         processes.FreezeGuard,
         processes.SlowGuard,
-        detector.Mistrust,
+        detector.BlindDetector,
         network.Cut,
         network.CutOneWay,
         network.Loss,

@@ -6,15 +6,26 @@ time after the last fault, is `flip.simulation.invariants.convergence`.
 
 from __future__ import annotations
 
-from flip.simulation.invariants.addresses import Lapsed, PutBack, Regained, Waited
-from flip.simulation.invariants.claims import BreakBeforeMake, Minority, Remembered
+from flip.simulation.invariants.addresses import (
+    AddressRestored,
+    LeaseExpiry,
+    RegainAfterStall,
+    WaitForLease,
+)
+from flip.simulation.invariants.claims import BreakBeforeMake, ClaimsPersisted, Minority
 from flip.simulation.invariants.detection import FalseDown, MissedDown
-from flip.simulation.invariants.eligibility import Diagnosed, Obeyed, Returned, Spared, Stays
-from flip.simulation.invariants.isolation import Heirs, Isolated
-from flip.simulation.invariants.leases import Undisturbed
+from flip.simulation.invariants.eligibility import (
+    DrainHonoured,
+    FailbackRespected,
+    FailureDetected,
+    HealthyOwnerKept,
+    NoNeedlessMove,
+)
+from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
+from flip.simulation.invariants.leases import LeaseStability
 from flip.simulation.invariants.owners import Exclusive, Neighbours, Overlaps
 from flip.simulation.invariants.served import Served
-from flip.simulation.invariants.truth import Truth
+from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.world import World
 
 
@@ -22,7 +33,7 @@ class Invariants:
     """All of them, watching one world from its beginning."""
 
     def __init__(self, world: World) -> None:
-        self.truth = truth = Truth(world)
+        self.truth = truth = GroundTruth(world)
         self.overlaps = Overlaps(world, truth)
         self.exclusive = Exclusive(world, truth)
         self.neighbours = Neighbours()
@@ -30,24 +41,24 @@ class Invariants:
             truth,  # before those that ask it
             Minority(world, truth),
             BreakBeforeMake(world, truth),
-            Remembered(world, truth),
+            ClaimsPersisted(world, truth),
             self.overlaps,
             self.exclusive,
             self.neighbours,
             FalseDown(world, truth),
             MissedDown(world, truth),
             Isolated(world, truth),
-            Heirs(world, truth),
-            Undisturbed(world, truth),
+            LiveNextOwner(world, truth),
+            LeaseStability(world, truth),
             Served(world, truth),
-            Lapsed(world, truth),
-            Waited(world, truth),
-            PutBack(world, truth),
-            Regained(world, truth),
-            Diagnosed(world, truth),
-            Obeyed(world, truth),
-            Stays(world, truth),
-            Returned(world, truth),
-            Spared(world, truth),
+            LeaseExpiry(world, truth),
+            WaitForLease(world, truth),
+            AddressRestored(world, truth),
+            RegainAfterStall(world, truth),
+            FailureDetected(world, truth),
+            DrainHonoured(world, truth),
+            NoNeedlessMove(world, truth),
+            FailbackRespected(world, truth),
+            HealthyOwnerKept(world, truth),
         ):
             world.observe(observer)

@@ -8,7 +8,7 @@ from functools import partial
 from flip.config import Config
 from flip.config.values import System
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import Truth
+from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.lifetimes import LATEST
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
@@ -28,7 +28,7 @@ def lease_of(system: System) -> float:
     return system.addressing.kernel_lease or math.inf
 
 
-class Lapsed(Invariant):
+class LeaseExpiry(Invariant):
     """Without flip no address stays for longer than its lease, and with flip it stays.
 
     A machine whose daemon is dead or frozen for longer than that (`kernel_lease`, or the lease
@@ -37,7 +37,7 @@ class Lapsed(Invariant):
     ordinary system holds that has run for longer than the lease, if it refused nothing.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._leases: dict[str, float] = {}
         self._go_by(world.base)
@@ -97,7 +97,7 @@ class Lapsed(Invariant):
         return False
 
 
-class Waited(Invariant):
+class WaitForLease(Invariant):
     """`wait_for_lease`: nobody takes the address of a dead one before the kernel has removed it.
 
     Where the system asks for that, a machine that begins to have an address finds no other
@@ -107,7 +107,7 @@ class Waited(Invariant):
     and those that stopped while clocks went at different speeds, or before they did.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._systems: set[str] = set()
         self._go_by()
@@ -163,14 +163,14 @@ class Waited(Invariant):
         return any(datum in one.get(system, {}) for one in claims)
 
 
-class Regained(Invariant):
+class RegainAfterStall(Invariant):
     """What ran out at a node that stood still may be somebody else's by now (R2).
 
     An address of an ordinary system whose lifetime the kernel has ended comes back to its
     machine by an `alive` only, before which claims are looked at; it is not simply put back.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._lapsed: set[tuple[str, Point]] = set()
 
@@ -190,7 +190,7 @@ class Regained(Invariant):
                 raise self.violated(f"{machine.id} puts {point[1]} back, which had run out")
 
 
-class PutBack(Invariant):
+class AddressRestored(Invariant):
     """What somebody takes away by hand is put back.
 
     An address that is gone from a machine whose running node says, before and `PUT_BACK`
@@ -199,7 +199,7 @@ class PutBack(Invariant):
     not run, and it begins anew when that ends, or a process stops or goes on.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._disturbed: dict[str, float] = {}  # when a machine's link or process last changed
         self._refused: dict[str, float] = {}  # when a machine's kernel last refused something

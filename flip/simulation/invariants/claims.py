@@ -7,7 +7,7 @@ from flip.membership.roster import Change
 from flip.node import Node
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import STRETCH, Truth
+from flip.simulation.invariants.truth import STRETCH, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
 from flip.simulation.world import World
@@ -35,7 +35,7 @@ class Minority(Invariant):
     out that members are gone, a probe of the sickest node takes four timeouts).
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._served: dict[tuple[str, Point], Node | None] = {}  # the process that did, at last
 
@@ -81,11 +81,11 @@ class BreakBeforeMake(Invariant):
     down nor left, that claims what it begins to take, other than by taking it as well
     (exclusive systems ask voters in place of that). And no other running node serves a
     shard's data point that it begins to take, if the two have reached each other for `CALM`
-    seconds without a break (`Truth.together`): whatever became of others meanwhile, whoever
+    seconds without a break (`GroundTruth.together`): whatever became of others meanwhile, whoever
     was drained, fell ill or left, and whoever else began at the same moment.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._lives: dict[tuple[str, Point], Node | None] = {}  # in which each began it last
 
@@ -124,7 +124,7 @@ class BreakBeforeMake(Invariant):
                 raise self.violated(f"{taker.id} takes {point[1]} although {machine.id} has it")
 
 
-class Remembered(Invariant):
+class ClaimsPersisted(Invariant):
     """R3 and invariant 7: what a machine serves, its node claims and its journal names.
 
     After every step, and at the moment at which an `alive` hook starts: every data
@@ -137,7 +137,7 @@ class Remembered(Invariant):
     was lost.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._dirty: dict[str, Machine] = {}
         self._followed: dict[str, object] = {}

@@ -13,14 +13,14 @@ from flip.membership.roster import State
 from flip.reconciler.cluster_view import candidates
 from flip.simulation.invariants.owners import Neighbours
 from flip.simulation.invariants.state_hooks import state_hook_mismatches
-from flip.simulation.invariants.truth import PACE, Truth
+from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 
 
-class Rest:
+class Convergence:
     """Whether all is as it must be when all processes run and no fault lasts.
 
     Every data point is served, whole, by the machines that the topology names and by no
@@ -100,17 +100,17 @@ class Rest:
         if isinstance(cause, Violation) and cause.invariant != "awaited":
             return cause
         when = "it did not stay well" if cause is None else "all is not well in time"
-        return self._world.violation(f"{when}: {'; '.join(self.missing())}", "Rest")
+        return self._world.violation(f"{when}: {'; '.join(self.missing())}", "Convergence")
 
 
-class Patience:
+class ConvergenceLimit:
     """For how long rest may be waited for, once nobody waits for anything by itself.
 
-    `Truth.settling`, and a lease where systems are exclusive: nobody releases the grants of a
+    `GroundTruth.settling`, and a lease where systems are exclusive: nobody releases the grants of a
     node that lost its disk.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         self._world = world
         self._truth = truth
         self._waited = self._looked = world.now
@@ -150,9 +150,9 @@ def _pending(machine: Machine) -> Iterator[str]:
     for system in fitness.ineligible:
         known = machine.config.systems.get(system)
         waits_for_good = known is not None and known.failback == math.inf
-        if waits_for_good and machine.standing(system) is Standing.RETURNED:
+        if waits_for_good and machine.standing(system) is EligibilityState.RETURNED:
             continue
-        if system in out and machine.standing(system) is Standing.FAILING:
+        if system in out and machine.standing(system) is EligibilityState.FAILING:
             continue
         yield f"{machine.id} is ineligible for {system}: {fitness.reasons(system)}"
     for system in machine.config.me.systems:

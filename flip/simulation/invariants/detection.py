@@ -8,7 +8,7 @@ from flip.config import Config
 from flip.membership.detector import rotation
 from flip.membership.roster import State
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import Truth
+from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 
@@ -51,7 +51,7 @@ class FalseDown(Invariant):
     `flip.simulation.bounds` measures that no member is ever down under it.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._down: dict[tuple[str, str], float] = {}  # (by whom, who), since when
         self._due = math.inf
@@ -134,7 +134,7 @@ class MissedDown(Invariant):
     killed member is down in 99 of 100 runs.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._epoch = -1
         self._due = 0.0

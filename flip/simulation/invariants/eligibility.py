@@ -9,12 +9,12 @@ from flip.config.values import Check
 from flip.node import Node
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import CALLS, Truth
+from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.claims import Phase
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 
 SLACK = 1.0  # seconds in which the calls of several moments are made
 LOOK = 0.25  # seconds from one look at what operators said to the next
@@ -36,7 +36,7 @@ def _bounds(config: Config) -> dict[str, float]:
     }
 
 
-class Diagnosed(Invariant):
+class FailureDetected(Invariant):
     """A check that fails for long, or a link that is down, makes a node unfit, and nothing else.
 
     A running node whose check has failed, or hung, every time for `diagnosis_bound`, or one of
@@ -45,7 +45,7 @@ class Diagnosed(Invariant):
     configuration has no check, what one would find counts for nothing.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._bounds = dict.fromkeys(world.machines, _bounds(world.base))
         self._changes: dict[str, int] = {}  # how many there were on each machine
@@ -91,21 +91,21 @@ class Diagnosed(Invariant):
             checked = machine.config.systems[name].check is not None
             fails = checked and (name in ailing.fails or name in ailing.hangs)
             flaps = checked and name in ailing.flaps
-            if (fails or not connected) and says < Standing.UNFIT:
+            if (fails or not connected) and says < EligibilityState.UNFIT:
                 raise self.violated(f"{machine.id} says that it can serve {name}: {says.name}")
             well = connected and not fails and not flaps
-            if well and says >= Standing.UNFIT:
+            if well and says >= EligibilityState.UNFIT:
                 raise self.violated(f"{machine.id} says that it cannot serve {name}: {says.name}")
         return False
 
 
-class Obeyed(Invariant):
+class DrainHonoured(Invariant):
     """`flip drain`: a node that was told to serve nothing says so, over restarts too.
 
     And one that was told to serve again does not. Of a lost disk nothing is known.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._next = 0.0
 
@@ -120,7 +120,7 @@ class Obeyed(Invariant):
                 if name not in machine.config.me.systems:
                     continue
                 if machine.running and (
-                    says < Standing.DRAINED if drained else says is Standing.DRAINED
+                    says < EligibilityState.DRAINED if drained else says is EligibilityState.DRAINED
                 ):
                     told = "serve nothing" if drained else "serve again"
                     raise self.violated(
@@ -128,7 +128,7 @@ class Obeyed(Invariant):
                     )
 
 
-class Stays(Invariant):
+class NoNeedlessMove(Invariant):
     """While nobody is fit, data stays where it is; who waits takes nothing.
 
     By what a node itself knows: where all present servers of a system have said that they are
@@ -157,22 +157,22 @@ class Stays(Invariant):
             return
         words = set(node.parts.keeper.cluster_view.standings(name).values())
         if call.event == "down" and settings.all_unfit == "stay":
-            if words == {Standing.UNFIT} and releases_alone(machine, point):
+            if words == {EligibilityState.UNFIT} and releases_alone(machine, point):
                 raise self.violated(f"{machine.id} lets go of {call.datum}, and nobody is fit")
         elif call.event == "alive" and point not in machine.served and not settings.exclusive:
-            waits = machine.standing(name) in (Standing.RETURNED, Standing.DRAINED)
-            if waits and Standing.FIT in words:
+            waits = machine.standing(name) in (EligibilityState.RETURNED, EligibilityState.DRAINED)
+            if waits and EligibilityState.FIT in words:
                 raise self.violated(f"{machine.id} takes {call.datum} although it is drained")
 
 
-class Returned(Invariant):
+class FailbackRespected(Invariant):
     """`failback`: nothing moves back by itself, or not before its time.
 
     A node that has held a data point, and acted, and been fit, since before another one
     started or became fit again, or thawed and heard that it was voted down, does not start
     `down` for it in favour of that one within `failback` of that, unless an operator's command
     was taken by one of the two meanwhile, or packets were lost before the one that came back had
-    the time to hear of the other (`Truth.settling`), or before it was let in; nor before the
+    the time to hear of the other (`GroundTruth.settling`), or before it was let in; nor before the
     one that lets go has heard of the other's new life at all.
 
     What counts is when a process takes the command, not when it is typed: who is dead or
@@ -184,7 +184,7 @@ class Returned(Invariant):
     it was not away.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._waits: dict[str, float] = {}
         self._go_by()
@@ -193,7 +193,7 @@ class Returned(Invariant):
         self._acts: dict[str, float] = {}  # since when it has acted in this life
         self._thawed: dict[str, tuple[float, int]] = {}  # when, and what it knew of its downs
         self._since: dict[tuple[str, Point], float] = {}  # what is held, since when
-        self._said: dict[tuple[str, str], Standing] = {}
+        self._said: dict[tuple[str, str], EligibilityState] = {}
         self._let_in: dict[tuple[str, str], float] = {}  # when each had waited for long enough
         self._rough = 0.0  # when packets may have been lost last
 
@@ -237,13 +237,13 @@ class Returned(Invariant):
                 ):
                     self._acts[machine.id] = now
 
-    def standing_changed(self, machine: Machine, system: str, standing: Standing) -> None:
+    def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
         """Who can serve again comes back; who waited, and need not any more, was back before."""
-        before = self._said.get((machine.id, system), Standing.FIT)
+        before = self._said.get((machine.id, system), EligibilityState.FIT)
         self._said[machine.id, system] = standing
-        if before is Standing.RETURNED and standing is Standing.FIT:
+        if before is EligibilityState.RETURNED and standing is EligibilityState.FIT:
             self._let_in[machine.id, system] = self.world.now
-        if system in self._waits and before >= Standing.UNFIT > standing:
+        if system in self._waits and before >= EligibilityState.UNFIT > standing:
             self._back[machine.id, system] = self.world.now
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
@@ -272,7 +272,7 @@ class Returned(Invariant):
             return
         if not _knows_life(machine, self.world.machines[heir]):
             return
-        if machine.standing(call.system) is not Standing.FIT:
+        if machine.standing(call.system) is not EligibilityState.FIT:
             return
         acts = self._acts.get(machine.id, self.world.now)
         thawed, _ = self._thawed.get(machine.id, (0.0, 0))
@@ -303,7 +303,7 @@ class Returned(Invariant):
         return back
 
 
-class Spared(Invariant):
+class HealthyOwnerKept(Invariant):
     """Who serves well is not silenced for one that cannot.
 
     A fit node whose `alive` ended well does not start `down` for what it holds alone in favour of
@@ -312,7 +312,7 @@ class Spared(Invariant):
     held it before is worth another one, and so is a new start.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._in_vain: dict[tuple[str, Point], int] = {}
         self._given: set[tuple[str, Point]] = set()  # what was let go of in favour of whom
@@ -347,7 +347,10 @@ class Spared(Invariant):
             return
         if machine.node is None:
             return  # the guard lets go by itself
-        if not releases_alone(machine, point) or machine.standing(call.system) is not Standing.FIT:
+        if (
+            not releases_alone(machine, point)
+            or machine.standing(call.system) is not EligibilityState.FIT
+        ):
             return
         heir = machine.running_node.parts.keeper.systems[call.system].owners.get(call.datum)
         if heir is None or heir == machine.id or (machine.id, point) not in self._well:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flip.simulation.invariants.truth import Truth
+from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import Violation, World
 
@@ -13,7 +13,7 @@ class Invariant(WorldObserver):
     Each does work only when something happened that could break it.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         self.world = world
         self.truth = truth
 

@@ -9,7 +9,7 @@ from flip.programs.runner import HookCall
 from flip.simulation.invariants.detection import SLACK, detection_bound
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.queues import queueing
-from flip.simulation.invariants.truth import STRETCH, Truth
+from flip.simulation.invariants.truth import STRETCH, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 from flip.wire.claims import Phase
@@ -32,7 +32,7 @@ class Isolated(Invariant):
     (`ping_timeout * stretch`), for then no answer counts any more.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._epoch = -1
         self._due = 0.0
@@ -92,7 +92,7 @@ class Isolated(Invariant):
         self._due = min(self._due, self.world.now + wait + SLACK)
 
 
-class Heirs(Invariant):
+class LiveNextOwner(Invariant):
     """K7, M6: nobody lets go of something in favour of a dead member.
 
     A node that holds a shard's data point and reaches a quorum, is not leaving, and
@@ -101,7 +101,7 @@ class Heirs(Invariant):
     somebody claims who is dead for longer is no reason either.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._ended: dict[str, float] = {}
 

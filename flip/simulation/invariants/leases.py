@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import Truth
+from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
 from flip.simulation.reactor import WORK
 from flip.simulation.world import World
 
 
-class Undisturbed(Invariant):
+class LeaseStability(Invariant):
     """Nobody lets go because a lease ends while nothing disturbs its renewal (E8).
 
     Undisturbed is a holder when for a whole lease nothing has been broken or made whole
@@ -23,7 +23,7 @@ class Undisturbed(Invariant):
     `down` that is tried again lets go of nothing new.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._failed: set[tuple[str, Point]] = set()  # whose last `down` did, by machine
 

@@ -12,7 +12,7 @@ from flip.guard.takeover import EVICTION
 from flip.membership.probe import TRIES
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import CALLS, STRETCH, Truth
+from flip.simulation.invariants.truth import CALLS, STRETCH, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point, provided
@@ -48,7 +48,7 @@ class Overlaps(Invariant):
         None for no limit.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self.longest = 0.0
         self.total = 0.0
@@ -239,7 +239,7 @@ class Exclusive(Invariant):
     was begun before that does not.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._owners: defaultdict[Point, set[str]] = defaultdict(set)
         self._excused: set[tuple[str, Point]] = set()

@@ -7,15 +7,15 @@ from collections.abc import Collection, Iterator
 from flip.config.values import System
 from flip.exclusive.lease import kept
 from flip.programs.runner import HookCall
-from flip.simulation.blind_view import Alone
+from flip.simulation.blind_view import BlindView
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.queues import queueing
-from flip.simulation.invariants.truth import PACE, Truth
+from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.lifetimes import LATEST
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
 from flip.simulation.world import World
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 
 
 class Served(Invariant):
@@ -25,7 +25,7 @@ class Served(Invariant):
     down, one of them serves every data point of every system for which any of them is fit,
     none that is unfit, drained or kept out serves any, and no two the same (whatever they know
     of each other: `Overlaps` is stricter where they do), but where all serve all,
-    `Truth.settling` later at the latest, and the time for which the system's hooks wait for one
+    `GroundTruth.settling` later at the latest, and the time for which the system's hooks wait for one
     another (`queueing`), and a lease where the system is exclusive or waits for that, and the
     time between two looks where a hook `verify` has to notice. How soon the others are down is
     for `MissedDown` to say.
@@ -37,7 +37,7 @@ class Served(Invariant):
     fence blocks the system.
     """
 
-    def __init__(self, world: World, truth: Truth) -> None:
+    def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._points: dict[str, frozenset[Point]] = {}
         self._since: dict[tuple[Point, str], float] = {}  # what is wrong, see `_wrong`
@@ -100,7 +100,7 @@ class Served(Invariant):
         owners: dict[str, str] = {}
         for machine in side:
             for datum in machine.held(name):
-                if machine.standing(name) is not Standing.FIT:
+                if machine.standing(name) is not EligibilityState.FIT:
                     yield (name, datum), f"{machine.id}, which is not fit,"
                 if datum in owners:
                     yield (name, datum), f"{owners[datum]} as well as {machine.id}"
@@ -135,7 +135,7 @@ class Served(Invariant):
         if system.fenced or (system.exclusive and any(map(_cannot_vote, side))):
             return False
         return any(
-            machine.standing(system.name) is Standing.FIT
+            machine.standing(system.name) is EligibilityState.FIT
             and not machine.leaving
             and machine.placement.connected(system.name)
             for machine in servers
@@ -147,7 +147,7 @@ class Served(Invariant):
         keeper = parts.keeper.systems[system.name]
         if machine.failing or machine.hanging or machine.slow or keeper.failures():
             return True
-        if isinstance(parts.keeper.cluster_view, Alone) or any(
+        if isinstance(parts.keeper.cluster_view, BlindView) or any(
             one.frozen for one in machine.guards.values()
         ):
             return True

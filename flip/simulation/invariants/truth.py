@@ -17,7 +17,7 @@ STRETCH = 1 + WORST  # times, at most, that a node's health lengthens its probes
 CALLS = 4  # of a slow machine that a ping and its answer may have to wait for
 
 
-class Truth(WorldObserver):
+class GroundTruth(WorldObserver):
     """Who runs, who reaches whom, and for how long nothing has changed about that.
 
     What is computed is kept until something changes: sets of machines are the

@@ -12,7 +12,7 @@ from flip.simulation.faults import read
 from flip.simulation.placement import Point
 from flip.simulation.report.answers import Answers, Ownership
 from flip.simulation.report.failures import Opinion, detect
-from flip.simulation.report.recording import Life, Recording
+from flip.simulation.report.recording import ProcessState, Recording
 from flip.simulation.report.series import Interval, Series, common
 
 NOTABLE = 0.15  # seconds without a live owner that are no mere handover
@@ -122,7 +122,9 @@ class Scene:
         began = next((at for at, ids in sound.changes if ids), self.end)
         for at in sorted({at for at, _ in life.changes} | {at for at, _ in sound.changes}):
             is_cut = at >= began and id not in sound.at(at)
-            combined.set(at, "cut" if is_cut and life.at(at) is Life.RUNNING else life.at(at).value)
+            combined.set(
+                at, "cut" if is_cut and life.at(at) is ProcessState.RUNNING else life.at(at).value
+            )
         return combined.spans(self.end)
 
     def _bars(self, id: str) -> Iterator[Bar]:

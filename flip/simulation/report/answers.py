@@ -9,7 +9,7 @@ from flip.simulation.report.series import Interval
 
 
 @dataclass
-class Casualty:
+class NodeFailure:
     """A node ceased to be sound while others still were; times are seconds after that.
 
     :ivar at: when, on the world's clock.
@@ -93,7 +93,7 @@ class Answers:
 
     seed: int
     duration: float
-    failures: list[Casualty]
+    failures: list[NodeFailure]
     data: list[Ownership]
     traffic: dict[str, Traffic]
     false_downs: int

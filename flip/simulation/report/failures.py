@@ -9,15 +9,15 @@ from heapq import merge
 from typing import NamedTuple
 
 from flip.membership.roster import State
-from flip.simulation.report.answers import Casualty
-from flip.simulation.report.recording import Life, Recording, View
+from flip.simulation.report.answers import NodeFailure
+from flip.simulation.report.recording import ProcessState, Recording, View
 from flip.simulation.report.series import Series
 
 HOW = {
-    Life.STOPPED: "killed",
-    Life.LEAVING: "left",
-    Life.FROZEN: "frozen",
-    Life.RUNNING: "cut off",
+    ProcessState.STOPPED: "killed",
+    ProcessState.LEAVING: "left",
+    ProcessState.FROZEN: "frozen",
+    ProcessState.RUNNING: "cut off",
 }
 
 
@@ -36,7 +36,7 @@ class Detection(NamedTuple):
     :ivar opinions: per node, what the others thought of it and when.
     """
 
-    failures: list[Casualty]
+    failures: list[NodeFailure]
     false_downs: int
     false_suspicions: int
     opinions: Mapping[str, Series[Opinion]]
@@ -53,15 +53,15 @@ class _Replay:
     """The views of all nodes at one moment, and the failures up to then."""
 
     def __init__(self, recording: Recording) -> None:
-        self.failures: list[Casualty] = []
+        self.failures: list[NodeFailure] = []
         self.false_downs = 0
         self.false_suspicions = 0
         self.opinions = {id: Series(Opinion.ALIVE) for id in recording.life}
         self._recording = recording
         self._sound: frozenset[str] = frozenset()
         self._seen: defaultdict[str, dict[str, State]] = defaultdict(dict)  # by member, by node
-        self._open: dict[str, Casualty] = {}
-        self._returning: dict[str, Casualty] = {}
+        self._open: dict[str, NodeFailure] = {}
+        self._returning: dict[str, NodeFailure] = {}
 
     def run(self) -> None:
         """Let everything happen again, in order."""
@@ -70,7 +70,7 @@ class _Replay:
             (at, 0, id, None)
             for id, series in recording.life.items()
             for at, life in series.changes
-            if life is Life.STOPPED
+            if life is ProcessState.STOPPED
         )
         turns = ((at, 1, "", sound) for at, sound in recording.sound.changes)
         views = ((view.at, 2, "", view) for view in recording.views)
@@ -92,7 +92,7 @@ class _Replay:
         for id in sorted(before - sound):
             self._returning.pop(id, None)
             if sound:  # else nobody is left whose word counts
-                failure = Casualty(id, at, HOW[self._recording.life[id].at(at)])
+                failure = NodeFailure(id, at, HOW[self._recording.life[id].at(at)])
                 self._open[id] = failure
                 self.failures.append(failure)
         for id in sorted(sound - before):

@@ -21,10 +21,10 @@ from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point, provided
 from flip.simulation.report.series import Series
 from flip.simulation.world import World
-from flip.wire.eligibility import Standing
+from flip.wire.eligibility import EligibilityState
 
 
-class Life(enum.Enum):
+class ProcessState(enum.Enum):
     """What a machine's process does."""
 
     STOPPED = "stopped"
@@ -103,13 +103,13 @@ class LinkMark(NamedTuple):
     up: bool
 
 
-class Word(NamedTuple):
+class EligibilityChange(NamedTuple):
     """What a node said of how well it can serve a system, from then on."""
 
     at: float
     id: str
     system: str
-    standing: Standing
+    standing: EligibilityState
 
 
 class Lapse(NamedTuple):
@@ -162,9 +162,9 @@ class Recording(WorldObserver):
         self.views: list[View] = []
         self.hooks: list[HookChange] = []
         self.links: list[LinkMark] = []
-        self.words: list[Word] = []
+        self.words: list[EligibilityChange] = []
         self.lapses: list[Lapse] = []
-        self.life = {id: Series(Life.STOPPED) for id in ids}
+        self.life = {id: Series(ProcessState.STOPPED) for id in ids}
         self.contact = {id: Series(False) for id in ids}
         self.sound: Series[frozenset[str]] = Series(frozenset())
         self.able: dict[str, Series[frozenset[str]]] = {}
@@ -205,7 +205,7 @@ class Recording(WorldObserver):
         if machine.id in self.life:
             self.answers.append(Answer(self._world.now, machine.id, None))
         else:
-            self.life[machine.id] = Series(Life.STOPPED)
+            self.life[machine.id] = Series(ProcessState.STOPPED)
             self.contact[machine.id] = Series(False)
 
     def refused(self, machine: Machine, why: str) -> None:
@@ -235,7 +235,7 @@ class Recording(WorldObserver):
     def process_changed(self, machine: Machine) -> None:
         now = self._world.now
         self._cuts = -1
-        if machine.node is not None and self.life[machine.id].now is Life.STOPPED:
+        if machine.node is not None and self.life[machine.id].now is ProcessState.STOPPED:
             machine.node.parts.membership.on_touch(partial(self._note_touch, machine))
         self.life[machine.id].set(now, _life(machine))
         if machine.node is None:
@@ -290,8 +290,8 @@ class Recording(WorldObserver):
         for point in sorted(machine.served):
             self._judge_live(machine, point)
 
-    def standing_changed(self, machine: Machine, system: str, standing: Standing) -> None:
-        self.words.append(Word(self._world.now, machine.id, system, standing))
+    def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
+        self.words.append(EligibilityChange(self._world.now, machine.id, system, standing))
         self._cuts = -1
 
     def lapsed(self, machine: Machine, point: Point) -> None:
@@ -385,9 +385,9 @@ def _confirmed(machine: Machine) -> Set[str]:
     return machine.running_node.parts.membership.roster.confirmed
 
 
-def _life(machine: Machine) -> Life:
+def _life(machine: Machine) -> ProcessState:
     if machine.node is None:
-        return Life.STOPPED
+        return ProcessState.STOPPED
     if not machine.running:
-        return Life.FROZEN
-    return Life.LEAVING if machine.leaving else Life.RUNNING
+        return ProcessState.FROZEN
+    return ProcessState.LEAVING if machine.leaving else ProcessState.RUNNING

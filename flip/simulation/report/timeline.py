@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 from flip.membership.roster import State
 from flip.simulation.placement import Point
-from flip.simulation.report.recording import Life, Recording, Sharing, View
-from flip.wire.eligibility import Standing
+from flip.simulation.report.recording import ProcessState, Recording, Sharing, View
+from flip.wire.eligibility import EligibilityState
 
 APART = 1.0  # seconds between two events that may still be told in one line
 BRIEF = 0.1  # seconds for which two owners, or a view, are not worth a line
@@ -74,12 +74,14 @@ TAKES = Verb("goes by the new file", "go by the new file", Tone.GOOD)
 REFUSES = Verb("refuses the new file: {what}", "refuse the new file: {what}", Tone.BAD)
 LAPSES = Verb("lets {what} lapse in the kernel", "let {what} lapse in the kernel")
 SAYS = {
-    Standing.FIT: Verb("can serve {what} again", "can serve {what} again", Tone.GOOD),
-    Standing.RETURNED: Verb("is back and waits: {what}", "are back and wait: {what}"),
-    Standing.DRAINED: Verb("is drained: {what}", "are drained: {what}"),
-    Standing.FAILING: Verb("gives up: {what}", "give up: {what}", Tone.BAD),
-    Standing.UNFIT: Verb("is not fit: {what}", "are not fit: {what}", Tone.BAD),
-    Standing.UNKNOWN: Verb("has not been checked yet: {what}", "have not been checked yet: {what}"),
+    EligibilityState.FIT: Verb("can serve {what} again", "can serve {what} again", Tone.GOOD),
+    EligibilityState.RETURNED: Verb("is back and waits: {what}", "are back and wait: {what}"),
+    EligibilityState.DRAINED: Verb("is drained: {what}", "are drained: {what}"),
+    EligibilityState.FAILING: Verb("gives up: {what}", "give up: {what}", Tone.BAD),
+    EligibilityState.UNFIT: Verb("is not fit: {what}", "are not fit: {what}", Tone.BAD),
+    EligibilityState.UNKNOWN: Verb(
+        "has not been checked yet: {what}", "have not been checked yet: {what}"
+    ),
 }
 FAILS = {
     "alive": Verb("cannot take {what}: alive fails", "cannot take {what}: alive fails", Tone.BAD),
@@ -204,18 +206,20 @@ def _lasting(views: Iterable[View]) -> Iterator[View]:
 def _of_processes(recording: Recording) -> Iterator[_Told]:
     killed = {mark.at for mark in recording.faults if mark.began}
     for id, series in recording.life.items():
-        before = Life.STOPPED
+        before = ProcessState.STOPPED
         for at, life in series.changes[1:]:
-            if before is Life.STOPPED:
+            if before is ProcessState.STOPPED:
                 yield at, id, STARTS, ()
-            elif before is Life.LEAVING and life is Life.STOPPED and at not in killed:
+            elif (
+                before is ProcessState.LEAVING and life is ProcessState.STOPPED and at not in killed
+            ):
                 yield at, id, LEFT, ()
-            elif life is Life.STOPPED and at not in killed:
+            elif life is ProcessState.STOPPED and at not in killed:
                 yield at, id, ENDS, ()
             before = life
     for id, series_of_touch in recording.contact.items():
         for at, in_touch in series_of_touch.changes[1:]:
-            if recording.life[id].at(at) is not Life.STOPPED:
+            if recording.life[id].at(at) is not ProcessState.STOPPED:
                 yield at, id, TOUCH if in_touch else NO_TOUCH, ()
 
 

@@ -17,7 +17,7 @@ from flip.programs.call import LONGEST_PAUSE
 from flip.reconciler.eligibility import LONGEST_PENALTY
 from flip.simulation.faults import Fault, schedule_faults
 from flip.simulation.invariants import Invariants
-from flip.simulation.invariants.convergence import Patience, Rest
+from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.eligibility import diagnosis_bound
 from flip.simulation.invariants.truth import STRETCH
 from flip.simulation.schedules.schedule import Schedule
@@ -30,7 +30,7 @@ STARTING = 5.0  # seconds that a node may take to settle, beyond its probes
 
 
 @dataclass(frozen=True)
-class Outcome:
+class ScheduleResult:
     """What a run that broke no rule was like.
 
     :ivar recovery: seconds from the last fault until everything was as it must be.
@@ -65,7 +65,9 @@ def recovery_bound(config: Config) -> float:
     return waiting + checks + hooks + delay + leases + probes + STARTING
 
 
-def play(schedule: Schedule, watch: Callable[[World], object] = lambda world: None) -> Outcome:
+def play(
+    schedule: Schedule, watch: Callable[[World], object] = lambda world: None
+) -> ScheduleResult:
     """Run a schedule to its end.
 
     :param watch: gets the world before anything happens, to observe it.
@@ -132,22 +134,24 @@ def _unheard(world: World, kinds: set[str]) -> float:
     return signal + SIGNAL + max((one.timeout for one in checks if one), default=0.0)
 
 
-def _recover(world: World, invariants: Invariants) -> Outcome:
+def _recover(world: World, invariants: Invariants) -> ScheduleResult:
     mended = world.now
     world.run_until(lambda: not _leaving(world), LEAVING)
-    rest = Rest(world, invariants.neighbours)
-    recovery = _settle(world, rest, Patience(world, invariants.truth)) - mended
+    rest = Convergence(world, invariants.neighbours)
+    recovery = _settle(world, rest, ConvergenceLimit(world, invariants.truth)) - mended
     # Well for a moment is not enough.
     world.run(2 * world.base.gossip_interval)
     if not rest.reached() and _keeps_out(world):
-        recovery = _settle(world, rest, Patience(world, invariants.truth)) - mended
+        recovery = _settle(world, rest, ConvergenceLimit(world, invariants.truth)) - mended
         world.run(2 * world.base.gossip_interval)
     if not rest.reached():
         raise rest.violated(None)
-    return Outcome(recovery, invariants.overlaps.longest, invariants.exclusive.unguarded, world.now)
+    return ScheduleResult(
+        recovery, invariants.overlaps.longest, invariants.exclusive.unguarded, world.now
+    )
 
 
-def _settle(world: World, rest: Rest, patience: Patience) -> float:
+def _settle(world: World, rest: Convergence, patience: ConvergenceLimit) -> float:
     """Let time pass until all is well; returns when."""
 
     def settled() -> bool:
