@@ -124,14 +124,14 @@ def running() -> World:
 
 def change(world: World, file: dict[str, Any], apart: Apart) -> tuple[float, float]:
     """Have all go by a file; the seconds until they do, and the longest turn."""
-    agreement = world["n1"].running_node.parts.agreement
-    assert agreement is not None
-    wanted, number, began = shared(file), max(agreement.number, 1) + 1, world.now
+    consensus = world["n1"].running_node.parts.consensus
+    assert consensus is not None
+    wanted, number, began = shared(file), max(consensus.number, 1) + 1, world.now
 
     def amend(now: Revision, document: bytes) -> Revision | None:
         return None if now.file == wanted else with_file(now, document, wanted)
 
-    asked = Deferred.fromCoroutine(agreement.change(amend))
+    asked = Deferred.fromCoroutine(consensus.change(amend))
     behind, followed, longest = {*world.machines}, 0.0, 0.0
     while True:
         before, start = apart.seconds, time.process_time()

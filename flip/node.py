@@ -144,7 +144,7 @@ class Node(MultiService):
         )
         membership.setServiceParent(self)
         membership.on_doubled(self._doubled)
-        chronicle = MembershipLogger(config, membership, journal)
+        membership_log = MembershipLogger(config, membership, journal)
         self._alarms = AlarmRegistry(self.reactor, journal, lambda: derived_alarms(self.parts))
         silence = VoterHoldDown(config, self.reactor, journal)
         voter = Voter(
@@ -154,10 +154,10 @@ class Node(MultiService):
             now=self.reactor.seconds(),
             silent_until=silence.until,
         )
-        addresses = self._addresses(config, self._hooks, chronicle)
+        addresses = self._addresses(config, self._hooks, membership_log)
         runner = HookDispatcher(self._runner, addresses.provider if addresses else None)
         post = LeaseTransport(config.id, membership.protocol, config.max_packet - seal.overhead)
-        granting = LeaseServer(self.reactor, post, voter, journal.grant)
+        lease_server = LeaseServer(self.reactor, post, voter, journal.grant)
         grants = LeaseClient(
             config,
             self.reactor,
@@ -166,30 +166,44 @@ class Node(MultiService):
             numbers,
             self._guards(config, addresses),
             wall=self._wall,
-            note=chronicle.warn,
+            note=membership_log.warn,
         )
-        keeper = Reconciler(config, self.reactor, membership, journal, runner, self._hooks, grants)
+        reconciler = Reconciler(
+            config, self.reactor, membership, journal, runner, self._hooks, grants
+        )
         health = HealthChecks(
-            config, self.reactor, self._prober, keeper.fitness, journal.note_event
+            config, self.reactor, self._prober, reconciler.eligibility, journal.note_event
         )
-        agreement = None
+        consensus = None
         if self._agreed is not None:
-            ledger, host = self._agreed
-            agreement = ConsensusService(
-                config.id, boot, self.reactor, self._rng, ledger, membership, host, chronicle.warn
+            acceptor_store, host = self._agreed
+            consensus = ConsensusService(
+                config.id,
+                boot,
+                self.reactor,
+                self._rng,
+                acceptor_store,
+                membership,
+                host,
+                membership_log.warn,
             )
-            voter.barred = agreement.attendance.has_lost_vote
+            voter.barred = consensus.acceptor_set.has_lost_vote
         self.parts = NodeParts(
             config=config,
             clock=self.reactor,
             started=self.reactor.seconds(),
             journal=journal,
             membership=membership,
-            keeper=keeper,
+            reconciler=reconciler,
             state_hooks=StateHooks(
-                config.id, self.reactor, self._runner, journal, keeper.ownership, self._alarms.set
+                config.id,
+                self.reactor,
+                self._runner,
+                journal,
+                reconciler.ownership,
+                self._alarms.set,
             ),
-            chronicle=chronicle,
+            membership_log=membership_log,
             alarms=self._alarms,
             events=EventLog(journal, self.reactor),
             moves=MoveTracker(
@@ -197,16 +211,16 @@ class Node(MultiService):
                 self.reactor,
                 membership,
                 journal,
-                keeper.cluster_view.claimants,
-                keeper.fitness.reasons,
+                reconciler.cluster_view.claimants,
+                reconciler.eligibility.reasons,
             ),
             grants=grants,
-            granting=granting,
+            lease_server=lease_server,
             silence=silence,
             guard=self._guard,
             addresses=addresses,
             health=health,
-            agreement=agreement,
+            consensus=consensus,
         )
         try:
             membership.listen()
@@ -216,16 +230,18 @@ class Node(MultiService):
         if self._guard is not None:
             self._begin_guard(self._guard)
         silence.begin()
-        keeper.start()
+        reconciler.start()
         self.parts.state_hooks.start(config, self._hooks)
         self.parts.moves.start()
-        self._local_moves = LocalMoves(config.id, self.reactor, journal, keeper, self.parts.moves)
+        self._local_moves = LocalMoves(
+            config.id, self.reactor, journal, reconciler, self.parts.moves
+        )
         self._local_moves.start()
         health.start()
-        if agreement is not None:
-            agreement.start()
+        if consensus is not None:
+            consensus.start()
         if addresses is not None:
-            addresses.start(config, keeper, membership.roster)
+            addresses.start(config, reconciler, membership.roster)
         super().startService()
         self._tending = repeating(self.reactor, self._tend, "periodic maintenance")
         self._tending.start(RETRY, now=False)
@@ -260,10 +276,10 @@ class Node(MultiService):
         if guard is not None and self._guard is None:
             self._begin_guard(guard)
         self._guard = guard or self._guard
-        parts.chronicle.switch(config)
+        parts.membership_log.switch(config)
         parts.moves.switch(config)
         parts.silence.switch(config)
-        parts.granting.voter.switch(config, config.ping_timeout, parts.silence.until)
+        parts.lease_server.voter.switch(config, config.ping_timeout, parts.silence.until)
         self._post.switch(config.max_packet - self._seal.overhead)
         parts.state_hooks.switch(config, hooks)
         self._switch_systems()
@@ -273,32 +289,32 @@ class Node(MultiService):
 
     def _doubt_unknown(self, before: Config) -> None:
         """After losing its state, a member may still hold data points that its file lacks."""
-        agreement = self.parts.agreement
-        revision = None if agreement is None or agreement.has_base else agreement.revision
+        consensus = self.parts.consensus
+        revision = None if consensus is None or consensus.has_base else consensus.revision
         if before.revision or self.journal.clean or revision is None:
             return
         if self.config.id in revision.members.keys() - {*revision.newcomers}:
-            for name, keeper in self.parts.keeper.systems.items():
+            for name, reconciler in self.parts.reconciler.systems.items():
                 known = before.systems[name].points if name in before.me.systems else ()
-                keeper.doubt([datum for datum in keeper.system.data if datum not in known])
-            self.parts.membership.amend(claims=self.parts.keeper.claims())
+                reconciler.doubt([datum for datum in reconciler.system.data if datum not in known])
+            self.parts.membership.amend(claims=self.parts.reconciler.claims())
 
     def _switch_systems(self) -> None:
         """Go by the configuration, and by what is left of systems that are no more as they were."""
         parts = self.parts
-        config, hooks = parts.keeper.prepare(self.config, self._hooks)
+        config, hooks = parts.reconciler.prepare(self.config, self._hooks)
         addresses = parts.addresses
         if addresses is not None:
             addresses.switch(config, _with_addresses(config, hooks))
         else:
-            addresses = self._addresses(config, hooks, parts.chronicle)
+            addresses = self._addresses(config, hooks, parts.membership_log)
             self._dispatch.provider = addresses.provider if addresses else None
         parts.grants.switch(config, self._guards(config, addresses))
-        parts.keeper.switch(config, hooks, self._switch_systems)
+        parts.reconciler.switch(config, hooks, self._switch_systems)
         if addresses is not None and addresses is parts.addresses:
             addresses.switched()
         elif addresses is not None:
-            addresses.start(config, parts.keeper, parts.membership.roster)
+            addresses.start(config, parts.reconciler, parts.membership.roster)
         self.parts = replace(parts, config=self.config, guard=self._guard, addresses=addresses)
         if self._guard_absent:
             self._unguarded(True)
@@ -318,16 +334,16 @@ class Node(MultiService):
 
     async def _stop(self) -> None:
         deadline = self.reactor.seconds() + RELEASE_LIMIT
-        left = await leave(self.reactor, self.parts.membership, self.parts.keeper)
+        left = await leave(self.reactor, self.parts.membership, self.parts.reconciler)
         await self.parts.state_hooks.stop(max(STATE_HOOK_GRACE, deadline - self.reactor.seconds()))
         self.parts.health.stop()
-        if self.parts.agreement is not None:
-            self.parts.agreement.stop()
-        self.parts.keeper.stop()
+        if self.parts.consensus is not None:
+            self.parts.consensus.stop()
+        self.parts.reconciler.stop()
         # A `down` that went on would undo what the next process does.
         ended = succeed(None) if left else self._runner.end_all()
         self.parts.grants.stop()
-        self.parts.granting.stop()
+        self.parts.lease_server.stop()
         self.parts.silence.stop()
         if self._guard is not None:
             await self._guard.stop()
@@ -343,7 +359,10 @@ class Node(MultiService):
         self.journal.close()
 
     def _addresses(
-        self, config: Config, hooks: Mapping[str, Mapping[str, Hook]], chronicle: MembershipLogger
+        self,
+        config: Config,
+        hooks: Mapping[str, Mapping[str, Hook]],
+        membership_log: MembershipLogger,
     ) -> AddressService | None:
         """What keeps this server's addresses; None where there are none without hooks."""
         held, systems = self.journal.held(), _with_addresses(config, hooks)
@@ -357,8 +376,8 @@ class Node(MultiService):
             {(one.system, one.datum) for one in held},
             rng=self._rng,
             together=self.journal.batch,
-            note=chronicle.warn,
-            ended=chronicle.note,
+            note=membership_log.warn,
+            ended=membership_log.note,
             trouble=self._alarms.set,
             configs=provided,
         )
@@ -375,13 +394,13 @@ class Node(MultiService):
 
     def _unguarded(self, absent: bool) -> None:
         """While no guard is there no `alive` of its systems can start: others should serve."""
-        fitness = self.parts.keeper.fitness
+        eligibility = self.parts.reconciler.eligibility
         systems = (self.config.systems[name] for name in self.config.me.systems)
         guarded = [one.name for one in systems if one.exclusive and one.provider is None]
         self._guard_absent = absent
-        fitness.admit(UNGUARDED)
+        eligibility.admit(UNGUARDED)
         if absent and guarded:
-            fitness.exclude(UNGUARDED, None, guarded, EligibilityState.FAILING)
+            eligibility.exclude(UNGUARDED, None, guarded, EligibilityState.FAILING)
 
     def _doubled(self, younger: bool) -> None:
         id = self.config.id
@@ -391,7 +410,7 @@ class Node(MultiService):
             return
         message = f"an older process runs as {id}: this one releases everything and exits"
         self._alarms.set(AlarmCode.DUPLICATE_ID, message)
-        emptied = self.parts.keeper.release_all().addTimeout(RELEASE_LIMIT, self.reactor)
+        emptied = self.parts.reconciler.release_all().addTimeout(RELEASE_LIMIT, self.reactor)
         emptied.addBoth(lambda _: self._failed())
 
 

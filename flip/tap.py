@@ -156,11 +156,11 @@ class Daemon(MultiService):
         disk = StateDirectory(config.state_dir)
         loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {})
         history = RevisionHistory(config.state_dir / REVISIONS, self._elsewhere)
-        ledger = None
+        acceptor_store = None
         if agreed is not None:
             loaded, page = agreed
             save = partial(disk.save, name=AGREEMENT)
-            ledger = AcceptorStore(page, save, self._elsewhere, time.time, history.keep)
+            acceptor_store = AcceptorStore(page, save, self._elsewhere, time.time, history.keep)
         reload = Reload(
             loaded, lambda: self.node.parts, self._elsewhere, self._switch, prober=self._prober
         )
@@ -178,10 +178,10 @@ class Daemon(MultiService):
             kernel=lambda: _kernel(reactor),
             echo=_echo(config, reactor),
             prober=self._prober(loaded),
-            agreed=None if ledger is None else (ledger, reload),
+            agreed=None if acceptor_store is None else (acceptor_store, reload),
         )
-        proposing = ConfigCommands(lambda: self.node.parts, reload, history.keys)
-        self._file = FileWatch(lambda: self.node.parts, reload, proposing)
+        config_commands = ConfigCommands(lambda: self.node.parts, reload, history.keys)
+        self._file = FileWatch(lambda: self.node.parts, reload, config_commands)
         self.control = ControlService(
             reactor,
             config.control,
@@ -189,10 +189,10 @@ class Daemon(MultiService):
                 lambda: self.node.parts,
                 self._file.reload,
                 {
-                    "apply": proposing.apply,
-                    "config": proposing.config,
+                    "apply": config_commands.apply,
+                    "config": config_commands.config,
                     "revisions": history.answer,
-                    "drop-key": proposing.drop_key,
+                    "drop-key": config_commands.drop_key,
                 },
             ),
             next(iter(directories(os.environ, os.geteuid())), None),

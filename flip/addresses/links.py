@@ -46,7 +46,7 @@ class LinkMonitor:
         clock: IReactorTime,
         kernel: Kernel,
         systems: Mapping[str, System],
-        fitness: EligibilityReporter,
+        eligibility: EligibilityReporter,
         recovered: Callable[[str], None],
         *,
         note: Callable[[str, str], None],
@@ -59,7 +59,7 @@ class LinkMonitor:
         self._clock = clock
         self._kernel = kernel
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
-        self._fitness = fitness
+        self._eligibility = eligibility
         self._recovered = recovered
         self._note = note
         self._ended = ended
@@ -151,9 +151,9 @@ class LinkMonitor:
         if cause is not None:
             self._causes[key] = cause
             if cause != before:
-                self._fitness.exclude(cause, None, (key[0],), ailment=UnhealthyReason.LINK)
+                self._eligibility.exclude(cause, None, (key[0],), ailment=UnhealthyReason.LINK)
         if before is not None and before != cause:
-            self._fitness.admit(before, key[0])
+            self._eligibility.admit(before, key[0])
             if cause is None:
                 self._recovered(key[0])
 

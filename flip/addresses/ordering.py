@@ -19,12 +19,12 @@ class OrderRepair:
         clock: IReactorTime,
         kernel: Kernel,
         keeping: ManagedAddresses,
-        upkeep: AddressMaintainer,
+        maintainer: AddressMaintainer,
     ) -> None:
         self._clock = clock
         self._kernel = kernel
         self._keeping = keeping
-        self._upkeep = upkeep
+        self._maintainer = maintainer
         self._call: IDelayedCall | None = None
         self._renewing = self._due = self._stopped = False
 
@@ -49,7 +49,7 @@ class OrderRepair:
         if misplaced := self._kernel.misplaced():
             owners = filter(None, map(self._keeping.owner, misplaced))
             self._renewing, self._due = True, False
-            renewed = self._upkeep.renew(dict.fromkeys(kept.point for kept in owners))
+            renewed = self._maintainer.renew(dict.fromkeys(kept.point for kept in owners))
             renewed.addCallback(lambda _: self._repaired())
 
     def _repaired(self) -> None:

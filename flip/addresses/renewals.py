@@ -34,12 +34,12 @@ class RenewalScheduler:
         systems: Iterable[str],
         keeping: ManagedAddresses,
         lifetimes: Lifetimes,
-        upkeep: AddressMaintainer,
+        maintainer: AddressMaintainer,
     ) -> None:
         self._clock = clock
         self._keeping = keeping
         self._lifetimes = lifetimes
-        self._upkeep = upkeep
+        self._maintainer = maintainer
         self._loops: dict[str, LoopingCall] = {}
         self._exact: dict[str, IDelayedCall] = {}  # one more look, by system
         self._deadlines: defaultdict[str, set[float]] = defaultdict(set)  # at the last look
@@ -81,7 +81,7 @@ class RenewalScheduler:
     def extend(self, points: Collection[Point]) -> None:
         """The right to these goes on: what the kernel has ended meanwhile is put back."""
         if self._keeping.incomplete:
-            self._upkeep.renew([point for point in points if point in self._keeping.incomplete])
+            self._maintainer.renew([point for point in points if point in self._keeping.incomplete])
 
     def _renewing(self, system: str) -> Callable[[], None]:
         return lambda: self._renew(system, WORTH)
@@ -92,13 +92,13 @@ class RenewalScheduler:
         self._gather(system, now)
         for kept in list(keeping.together[system]):
             first = self._lifetimes.first(system, (one.point for one in kept.each))
-            if first is None or self._upkeep.has_run_out(kept, now):
+            if first is None or self._maintainer.has_run_out(kept, now):
                 self._break_up(kept)
             elif self._gains(kept, first, now, worth):
-                self._upkeep.renew_together(kept, first)
+                self._maintainer.renew_together(kept, first)
         each = [keeping[point] for point in keeping.apart[system]]
         gaining = [one.point for one in each if self._gains(one, one.point, now, worth)]
-        self._upkeep.renew(gaining)
+        self._maintainer.renew(gaining)
         if self._lifetimes.exclusive(system):
             self._be_exact(system, now)
 
@@ -112,10 +112,12 @@ class RenewalScheduler:
         left = (one if one.whole else keeping.rest(one) for one in keeping.together[system])
         together = keeping.together[system] = [one for one in left if one is not None]
         apart = [keeping[point] for point in keeping.apart[system]]
-        well = tuple(one for one in apart if self._upkeep.is_well(one, now))
+        well = tuple(one for one in apart if self._maintainer.is_well(one, now))
         if well:
             keeping.join(system, well)
-        elif len(together) > 1 and all(self._upkeep.is_well(one.each[0], now) for one in together):
+        elif len(together) > 1 and all(
+            self._maintainer.is_well(one.each[0], now) for one in together
+        ):
             keeping.merge(system)
 
     def _break_up(self, kept: LifetimeGroup) -> None:

@@ -34,7 +34,7 @@ class Repair:
         clock: IReactorTime,
         kernel: Kernel,
         keeping: ManagedAddresses,
-        upkeep: AddressMaintainer,
+        maintainer: AddressMaintainer,
         *,
         restored: Callable[[Sequence[ManagedPoint]], None],
         note: Callable[[str, str], None],
@@ -43,7 +43,7 @@ class Repair:
         self._clock = clock
         self._kernel = kernel
         self._keeping = keeping
-        self._upkeep = upkeep
+        self._maintainer = maintainer
         self._restored = restored
         self._note = note
         self._tell = vanished
@@ -80,7 +80,7 @@ class Repair:
             return
         here = [kept for kept in self._keeping if kept.assignment.interface == name]
         whole = [kept for kept in here if not kept.missing]
-        self._upkeep.renew([kept.point for kept in here if kept.missing])
+        self._maintainer.renew([kept.point for kept in here if kept.missing])
         self._restored(whole)
 
     def _look(self) -> None:
@@ -94,7 +94,7 @@ class Repair:
             if kept is None or address not in kept.missing:
                 continue
             link = self._kernel.links().get(address.interface)
-            if self._upkeep.has_run_out(kept, now):
+            if self._maintainer.has_run_out(kept, now):
                 over.append(kept.point)
             elif link is not None and link.up:
                 pause = self._pause(kept.point, now)
@@ -103,9 +103,9 @@ class Repair:
                     self._noted[kept.point] = now
                     news.append(address)
         self._report(news)
-        self._upkeep.expire(over)
+        self._maintainer.expire(over)
         for pause, points in waits.items():
-            self._later(pause, partial(self._upkeep.renew, points))
+            self._later(pause, partial(self._maintainer.renew, points))
             for point in dict.fromkeys(points):
                 self._tell(point)
 

@@ -47,7 +47,7 @@ _log = Logger()
 class _Outside(NamedTuple):
     """What goes by more than the kernel: the plan, and what is known of others."""
 
-    keeper: Reconciler
+    reconciler: Reconciler
     links: LinkMonitor
     orphans: LeaseWait
     conflicts: ConflictDetector
@@ -108,7 +108,7 @@ class AddressService:
             together=together,
             taken=self._taken,
         )
-        self._upkeep = AddressMaintainer(
+        self._maintainer = AddressMaintainer(
             clock,
             kernel,
             self._keeping,
@@ -119,14 +119,14 @@ class AddressService:
             refused=self._vanished,
         )
         self._renewals = RenewalScheduler(
-            clock, systems, self._keeping, self._lifetimes, self._upkeep
+            clock, systems, self._keeping, self._lifetimes, self._maintainer
         )
-        self._order = OrderRepair(clock, kernel, self._keeping, self._upkeep)
+        self._order = OrderRepair(clock, kernel, self._keeping, self._maintainer)
         self._repair = Repair(
             clock,
             kernel,
             self._keeping,
-            self._upkeep,
+            self._maintainer,
             restored=self._announcer.tell,
             note=note,
             vanished=self._vanished,
@@ -150,18 +150,18 @@ class AddressService:
         self.guard = KernelGuard(self.provider, self._lifetimes, self._renewals)
         self._repeats = self._repeating(systems)
 
-    def start(self, config: Config, keeper: Reconciler, roster: Roster) -> None:
+    def start(self, config: Config, reconciler: Reconciler, roster: Roster) -> None:
         """Ask the kernel; until it has answered, calls wait.
 
-        :param keeper: told for which systems an interface is down, what this node may not hold
+        :param reconciler: told for which systems an interface is down, what this node may not hold
             any more since it stood still, and what must not be taken yet.
         """
         links = LinkMonitor(
             self._clock,
             self._kernel,
             self._systems,
-            keeper.fitness,
-            keeper.retry_if_here,
+            reconciler.eligibility,
+            reconciler.retry_if_here,
             note=self._note,
             ended=self._ended,
             alarm=self._trouble,
@@ -171,27 +171,27 @@ class AddressService:
             self._clock,
             roster,
             self._systems,
-            lambda name: keeper.systems[name].mark_all(),
+            lambda name: reconciler.systems[name].mark_all(),
         )
         conflicts = ConflictDetector(
             self._clock,
             self._kernel,
             roster,
             self._systems,
-            inherited=lambda name, member: keeper.systems[name].division.inherited(member),
-            pending=lambda name, datum: keeper.systems[name].pending(datum),
-            configured=lambda name, datum: keeper.systems[name].configured(datum),
-            mark=lambda name, datum: keeper.systems[name].mark((datum,)),
+            inherited=lambda name, member: reconciler.systems[name].division.inherited(member),
+            pending=lambda name, datum: reconciler.systems[name].pending(datum),
+            configured=lambda name, datum: reconciler.systems[name].configured(datum),
+            mark=lambda name, datum: reconciler.systems[name].mark((datum,)),
             note=self._note,
             ended=self._ended,
             held=self._keeping.__contains__,
             remind=lambda point: self._announcer.remind(self._keeping[point].assignment.addresses),
         )
-        self._outside = _Outside(keeper, links, orphans, conflicts)
+        self._outside = _Outside(reconciler, links, orphans, conflicts)
         roster.subscribe(orphans.learn)
         roster.subscribe(conflicts.learn)
-        keeper.cluster_view.hinder(orphans.obstacle, orphans.concerns)
-        keeper.cluster_view.hinder(conflicts.obstacle, conflicts.concerns)
+        reconciler.cluster_view.hinder(orphans.obstacle, orphans.concerns)
+        reconciler.cluster_view.hinder(conflicts.obstacle, conflicts.concerns)
         self._kernel.supervise_order(self._order.schedule)
         self._kernel.observe(self._repair)
         self._kernel.observe(links)
@@ -233,7 +233,7 @@ class AddressService:
             self._again.cancel()
         self.provider.stop()
         self._renewals.stop()
-        self._upkeep.stop()
+        self._maintainer.stop()
         self._repair.stop()
         self._order.stop()
         self._announcer.stop()
@@ -282,13 +282,13 @@ class AddressService:
     def _begin(self, systems: Iterable[str]) -> None:
         """The kernel can be asked, for these too."""
         if self._outside is not None:
-            keeper = self._outside.keeper
+            reconciler = self._outside.reconciler
             trial = AddressDryRun(
-                self._kernel, lambda name, datum: keeper.systems[name].configured(datum)
+                self._kernel, lambda name, datum: reconciler.systems[name].configured(datum)
             )
             for name in systems:
-                keeper.fitness.admit(UNREACHED, name)
-                keeper.systems[name].quarantine.try_with(partial(trial.run, name))
+                reconciler.eligibility.admit(UNREACHED, name)
+                reconciler.systems[name].quarantine.try_with(partial(trial.run, name))
             self._outside.links.look()
         self._strangers.look()
         self._routes.look()
@@ -299,14 +299,14 @@ class AddressService:
             return
         reason = failure.getErrorMessage()
         if self._outside is not None and self._systems:
-            self._outside.keeper.fitness.exclude(UNREACHED, None, tuple(self._systems))
+            self._outside.reconciler.eligibility.exclude(UNREACHED, None, tuple(self._systems))
         self._tell(AlarmCode.KERNEL_UNAVAILABLE, f"this node cannot put any: {reason}")
         self.provider.open(f"address: {reason}")
         self._again = self._clock.callLater(RETRY, self._open)
 
     def _lost(self, points: Sequence[Point]) -> None:
         if self._outside is not None:
-            self._outside.keeper.lose(points)
+            self._outside.reconciler.lose(points)
 
     def _taken(self, points: Sequence[Point]) -> None:
         if self._outside is not None:
@@ -316,7 +316,7 @@ class AddressService:
         kept, outside = self._keeping.owner(address), self._outside
         if kept is None or outside is None or not self._has_one_owner(kept.point):
             return False
-        return outside.keeper.cluster_view.rivals(*kept.point).served
+        return outside.reconciler.cluster_view.rivals(*kept.point).served
 
     def _has_one_owner(self, point: Point) -> bool:
         system = self._systems.get(point[0])
@@ -324,7 +324,7 @@ class AddressService:
 
     def _vanished(self, point: Point) -> None:
         if self._outside is not None and point[0] in self._systems:
-            self._outside.keeper.systems[point[0]].quarantine.lost(point[1])
+            self._outside.reconciler.systems[point[0]].quarantine.lost(point[1])
 
     def _tell(self, code: AlarmCode, trouble: str | None) -> None:
         self._trouble(code, trouble and f"addresses: {trouble}")

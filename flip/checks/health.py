@@ -61,7 +61,7 @@ class HealthCheck:
         check: Check,
         clock: IReactorTime,
         prober: Prober,
-        fitness: Eligibility,
+        eligibility: Eligibility,
         *,
         stalled: Callable[[float], bool],
         note: Callable[[str, str, EventDetails], None],
@@ -71,7 +71,7 @@ class HealthCheck:
         self._check = check
         self._clock = clock
         self._prober = prober
-        self._fitness = fitness
+        self._eligibility = eligibility
         self._stalled = stalled
         self._note = note
         self._began = self._watched = 0.0
@@ -82,7 +82,7 @@ class HealthCheck:
 
     def start(self) -> None:
         """Take nothing until something is known, and begin."""
-        self._fitness.exclude(UNKNOWN, None, (self._system,), EligibilityState.UNKNOWN)
+        self._eligibility.exclude(UNKNOWN, None, (self._system,), EligibilityState.UNKNOWN)
         self._begin()
 
     def start_beside(self) -> None:
@@ -180,10 +180,10 @@ class HealthCheck:
         self._note("fit" if fit else "unfit", text, EventDetails(self._system))
         self.condition = self.condition._replace(fit=fit, since=self._clock.seconds())
         if fit:
-            self._fitness.admit(FAILS, self._system)
+            self._eligibility.admit(FAILS, self._system)
         else:
-            self._fitness.exclude(FAILS, None, (self._system,), ailment=UnhealthyReason.CHECK)
-        self._fitness.admit(UNKNOWN, self._system)
+            self._eligibility.exclude(FAILS, None, (self._system,), ailment=UnhealthyReason.CHECK)
+        self._eligibility.admit(UNKNOWN, self._system)
 
 
 class HealthChecks:
@@ -198,15 +198,15 @@ class HealthChecks:
         config: Config,
         clock: IReactorTime,
         prober: Prober,
-        fitness: Eligibility,
+        eligibility: Eligibility,
         note: Callable[[str, str, EventDetails], None],
     ) -> None:
         self._clock = clock
         self._prober = prober
-        self._fitness = fitness
+        self._eligibility = eligibility
         self._note = note
         self._stood_still = float("-inf")
-        self._pulse = LagMonitor(clock, PERIOD, self._late)
+        self._lag_monitor = LagMonitor(clock, PERIOD, self._late)
         self._checks = {name: self._checking(name, check) for name, check in _asked(config)}
 
     def _checking(self, system: str, check: Check) -> HealthCheck:
@@ -215,7 +215,7 @@ class HealthChecks:
             check,
             self._clock,
             self._prober,
-            self._fitness,
+            self._eligibility,
             stalled=self._stalled,
             note=self._note,
         )
@@ -229,8 +229,8 @@ class HealthChecks:
         asked = dict(_asked(config))
         for name in self._checks.keys() - asked.keys():
             self._checks.pop(name).stop()
-            self._fitness.admit(UNKNOWN, name)
-            self._fitness.admit(FAILS, name)
+            self._eligibility.admit(UNKNOWN, name)
+            self._eligibility.admit(FAILS, name)
         for name, check in asked.items():
             if name in self._checks:
                 self._checks[name].switch(check, prober)
@@ -240,9 +240,9 @@ class HealthChecks:
                 added.start_beside()
             else:
                 added.start()
-        self._pulse.stop()
+        self._lag_monitor.stop()
         if self._checks:
-            self._pulse.start()
+            self._lag_monitor.start()
 
     @property
     def conditions(self) -> Mapping[str, CheckResults]:
@@ -252,18 +252,18 @@ class HealthChecks:
     def start(self) -> None:
         """Begin; until its first result a system is not served."""
         if self._checks:
-            self._pulse.start()
+            self._lag_monitor.start()
         for check in self._checks.values():
             check.start()
 
     def stop(self) -> None:
         """End them."""
-        self._pulse.stop()
+        self._lag_monitor.stop()
         for check in self._checks.values():
             check.stop()
 
     def _stalled(self, since: float) -> bool:
-        self._pulse.check()
+        self._lag_monitor.check()
         return self._stood_still >= since
 
     def _late(self, silence: float) -> None:

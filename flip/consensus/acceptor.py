@@ -28,12 +28,12 @@ class Acceptor:
 
     def __init__(
         self,
-        ledger: AcceptorStore,
+        acceptor_store: AcceptorStore,
         learnt: Callable[[int, bytes], None],
         step: Callable[[bytes, bytes], bool],
         base: Callable[[AcceptorState, bytes], bytes],
     ) -> None:
-        self._ledger = ledger
+        self._acceptor_store = acceptor_store
         self._learnt = learnt
         self._step = step
         self._base = base
@@ -44,7 +44,7 @@ class Acceptor:
         Two different revisions have the same number only after both sides of a cluster were
         forced to continue alone. The greater digest then wins on every node.
         """
-        page, number, document = self._ledger.page, question.number, question.document
+        page, number, document = self._acceptor_store.page, question.number, question.document
         diverged = number == page.number and document != page.document
         if document and (
             number > page.number or (diverged and digest(document) > digest(page.document))
@@ -57,23 +57,25 @@ class Acceptor:
 
         :raises OSError: the vote cannot be made durable.
         """
-        page, ballot = self._ledger.page, question.ballot
+        page, ballot = self._acceptor_store.page, question.ballot
         if question.number != page.number + 1:
             return self._committed(question)
         if ballot < page.promised:
             return self.reply(question, promised=page.promised)
         if question.matter is RequestType.ACCEPT:
-            await self._ledger.write(promised=ballot, accepted=ballot, proposal=question.document)
+            await self._acceptor_store.write(
+                promised=ballot, accepted=ballot, proposal=question.document
+            )
             return self.reply(question, promised=ballot)
         if ballot != NO_BALLOT:  # that one is a read, and promises nothing
-            await self._ledger.write(promised=ballot)
-        if self._ledger.page.number != page.number:  # committed during the write
-            return self.reply(question, document=self._ledger.page.document)
+            await self._acceptor_store.write(promised=ballot)
+        if self._acceptor_store.page.number != page.number:  # committed during the write
+            return self.reply(question, document=self._acceptor_store.page.document)
         return self.reply(question, promised=ballot, accepted=page.accepted, document=page.proposal)
 
     def _committed(self, question: ConsensusRequest) -> ConsensusResponse:
         """Reply with the committed revision if the sender lacks it."""
-        page = self._ledger.page
+        page = self._acceptor_store.page
         behind = question.number < page.number + (not question.document)
         return self.reply(question, document=page.document if behind else b"")
 
@@ -87,20 +89,20 @@ class Acceptor:
         complaints: tuple[str, ...] = (),
     ) -> ConsensusResponse:
         """Build an answer from this acceptor's current state."""
-        page = self._ledger.page
+        page = self._acceptor_store.page
         return ConsensusResponse(
             0, question.nonce, page.disk, page.number, promised, accepted, document, complaints
         )
 
     def learn(self, answer: ConsensusResponse) -> None:
         """Adopt a peer's committed revision if it is later than this node's."""
-        if answer.in_force > self._ledger.page.number and answer.document:
+        if answer.in_force > self._acceptor_store.page.number and answer.document:
             self.adopt(answer.in_force, answer.document)
 
     def adopt(self, number: int, document: bytes) -> None:
         """Store a committed revision, and reset the acceptor state for the next one."""
-        page = self._ledger.page
-        written = self._ledger.write(
+        page = self._acceptor_store.page
+        written = self._acceptor_store.write(
             number=number,
             document=document,
             former=page.former if self._step(page.document, document) else page.document,
@@ -110,7 +112,7 @@ class Acceptor:
             base=self._base(page, document),
         )
         written.addErrback(unwritten)  # it is fetched again after a restart
-        self._ledger.keep(number, document)
+        self._acceptor_store.keep(number, document)
         self._learnt(number, document)
 
 

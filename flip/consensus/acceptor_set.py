@@ -18,17 +18,17 @@ class AcceptorSet:
     :ivar disks: by which each server asked last, since the revision in force was decided.
     """
 
-    def __init__(self, me: str, ledger: AcceptorStore, roster: Roster) -> None:
+    def __init__(self, me: str, acceptor_store: AcceptorStore, roster: Roster) -> None:
         self.me = me
-        self.runs = ledger.page.number
+        self.runs = acceptor_store.page.number
         self.disks: dict[str, str] = {}
-        self._ledger = ledger
+        self._acceptor_store = acceptor_store
         self._roster = roster
 
     @property
     def disk(self) -> str:
         """The identity of this node's storage."""
-        return self._ledger.page.disk
+        return self._acceptor_store.page.disk
 
     def present(self, id: str) -> bool:
         """Whether a server is there."""
@@ -40,7 +40,7 @@ class AcceptorSet:
 
     def behind(self, ids: Iterable[str]) -> list[str]:
         """The others of whom it is not known that they go by the revision in force."""
-        number = self._ledger.page.number
+        number = self._acceptor_store.page.number
         return [
             id
             for id in ids
@@ -58,7 +58,7 @@ class AcceptorSet:
 
     def is_latest(self) -> bool:
         """Return whether no peer is known to run a later revision than the committed one."""
-        following = self._ledger.page.number + 1
+        following = self._acceptor_store.page.number + 1
         return not any(self.has_applied(id, following) for id in self._roster.others)
 
     def diverged(self) -> list[str]:
@@ -79,7 +79,9 @@ class AcceptorSet:
 
     def all_follow(self, ids: Iterable[str]) -> bool:
         """Whether those of them that are there go by the revision in force, and this node, too."""
-        return self.runs == self._ledger.page.number and not self.behind(filter(self.present, ids))
+        return self.runs == self._acceptor_store.page.number and not self.behind(
+            filter(self.present, ids)
+        )
 
     def without_vote(self, revision: Revision) -> list[str]:
         """The members whose vote belongs to a disk that they have no more."""
@@ -91,7 +93,7 @@ class AcceptorSet:
 
         Those that have votes may have decided without it, also who grants exclusive data.
         """
-        page = self._ledger.page
+        page = self._acceptor_store.page
         return page.number > 0 and decode(page.document).members.get(self.me) != page.disk
 
     def deciding(self, document: bytes) -> Members:
@@ -102,7 +104,7 @@ class AcceptorSet:
         if len(left) >= needed:
             return Members(members, needed, document)
         if not left:  # every vote is lost, so the members continue with their new storage
-            disks = self.applicants() | {self.me: self._ledger.page.disk}
+            disks = self.applicants() | {self.me: self._acceptor_store.page.disk}
             left = {id: disks[id] for id in members if id in disks}
         if not left:
             return Members(members, needed, document)
@@ -114,5 +116,5 @@ class AcceptorSet:
 
     def _is_lost(self, id: str, disk: str) -> bool:
         """Whether a disk is gone for good, by its server's word or an operator's."""
-        known = self._ledger.page.disk if id == self.me else self.disks.get(id, disk)
+        known = self._acceptor_store.page.disk if id == self.me else self.disks.get(id, disk)
         return known != disk or id in self._roster.confirmed

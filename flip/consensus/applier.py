@@ -67,20 +67,20 @@ class RevisionApplier:
 
     def __init__(
         self,
-        ledger: AcceptorStore,
+        acceptor_store: AcceptorStore,
         membership: Membership,
         host: Configurable,
-        attendance: AcceptorSet,
+        acceptor_set: AcceptorSet,
         ask_each: AskEach,
     ) -> None:
         self.alarm: Alarm | None = None
         self.retired = False
-        self._ledger = ledger
+        self._acceptor_store = acceptor_store
         self._membership = membership
         self._host = host
-        self._attendance = attendance
+        self._acceptor_set = acceptor_set
         self._ask_each = ask_each
-        self._applied = ledger.page.document  # the node has started with it
+        self._applied = acceptor_store.page.document  # the node has started with it
         self._removed = self._locked_out = False
         self._running = False
         self._lock = DeferredLock()  # held while the active configuration changes
@@ -90,13 +90,13 @@ class RevisionApplier:
         if self._applied:
             revision = decode(self._applied)
             self._admit(revision)
-            if not revision.includes(self._attendance.me):
+            if not revision.includes(self._acceptor_set.me):
                 self._applied = b""
                 self.catch_up()
 
     def catch_up(self) -> None:
         """Apply the committed revision, unless that is done or under way."""
-        if not self._running and self._applied != self._ledger.page.document:
+        if not self._running and self._applied != self._acceptor_store.page.document:
             self._running = True
             following = self._lock.run(lambda: Deferred.fromCoroutine(self._follow()))
             following.addErrback(lambda failure: _log.failure("cannot follow a revision", failure))
@@ -117,22 +117,22 @@ class RevisionApplier:
         self._locked_out = locked_out
         self._retire(removed=self._removed)
 
-    async def untimely(self, wanted: Revision) -> tuple[str, ...]:
+    async def blockers(self, wanted: Revision) -> tuple[str, ...]:
         """Return the reasons why a revision has to wait.
 
         The start of an era never waits, because its voters hold down for long enough.
         """
-        if wanted.number > self._ledger.page.number + 1:
+        if wanted.number > self._acceptor_store.page.number + 1:
             return ()
         # The node knows since when all run the last revision only once it has applied it.
         return await self._lock.run(lambda: Deferred.fromCoroutine(self._host.timely(wanted)))
 
     async def _follow(self) -> None:
         try:
-            while (document := self._ledger.page.document) != self._applied:
+            while (document := self._acceptor_store.page.document) != self._applied:
                 revision = decode(document)
                 self._admit(revision)
-                if not revision.includes(self._attendance.me):
+                if not revision.includes(self._acceptor_set.me):
                     self._retire(removed=True)
                     if self.alarm != OUT and await self._pass_on(revision):
                         self.say(OUT)
@@ -145,7 +145,7 @@ class RevisionApplier:
                     self.say(Alarm(AlarmCode.REVISION_UNUSABLE, message))
                     return
                 self._retire(removed=False)
-                self.alarm, self._applied, self._attendance.runs = None, document, revision.number
+                self.alarm, self._applied, self._acceptor_set.runs = None, document, revision.number
                 self._membership.amend(revision=revision.number + 1)
         finally:
             self._running = False
@@ -164,12 +164,12 @@ class RevisionApplier:
 
         :returns: whether it is still the latest, and a majority has it, so this node may stop.
         """
-        page, members = self._ledger.page, revision.members
+        page, members = self._acceptor_store.page, revision.members
         question = ConsensusRequest(0, 0, RequestType.TELL, page.number, NO_BALLOT, page.document)
         answers = await self._ask_each([*members], question)
         informed = sum(one.in_force >= page.number for one in answers.values())
-        latest = decode(self._ledger.page.document)
-        return informed > len(members) // 2 and not latest.includes(self._attendance.me)
+        latest = decode(self._acceptor_store.page.document)
+        return informed > len(members) // 2 and not latest.includes(self._acceptor_set.me)
 
     def _retire(self, *, removed: bool) -> None:
         self._removed, retired = removed, removed or self._locked_out

@@ -13,7 +13,7 @@ from flip.membership.service import Membership
 from flip.wire.messages import ConsensusRequest, RequestType
 
 
-async def first_revision(council: Paxos, membership: Membership, file: Values) -> Revision | None:
+async def first_revision(paxos: Paxos, membership: Membership, file: Values) -> Revision | None:
     """Return a first revision that every node would accept; None if a peer already has one.
 
     :raises NoFirstRevision: with the nodes that prevent it, and the reason.
@@ -24,8 +24,8 @@ async def first_revision(council: Paxos, membership: Membership, file: Values) -
     if old:
         raise NoFirstRevision(f"{', '.join(old)}: its flip is too old for that; upgrade it first")
     servers = [member.id for member in roster]
-    answers = await council.poll(filter(roster.present, servers))
-    if council.in_force:
+    answers = await paxos.poll(filter(roster.present, servers))
+    if paxos.in_force:
         return None
     exclusive = any(system.exclusive for system in layout(file).systems.values())
     excused = frozenset() if exclusive else roster.confirmed
@@ -34,8 +34,8 @@ async def first_revision(council: Paxos, membership: Membership, file: Values) -
         raise NoFirstRevision(_absence(missing, firewalled(membership, missing)))
     revision = first(file, {id: answer.disk for id, answer in answers.items()})
     question = ConsensusRequest(0, 0, RequestType.EXAMINE, 1, NO_BALLOT, encode(revision))
-    answers = await council.ask_each([*answers], question)
-    if council.in_force:
+    answers = await paxos.ask_each([*answers], question)
+    if paxos.in_force:
         return None
     complaints = [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]
     if complaints:
@@ -45,7 +45,7 @@ async def first_revision(council: Paxos, membership: Membership, file: Values) -
 
 def firewalled(membership: Membership, silent: list[str]) -> dict[str, str]:
     """Explain, for each node that gave no answer over TCP, if it does answer over UDP."""
-    roster, reachable = membership.roster, membership.contact.reachable
+    roster, reachable = membership.roster, membership.quorum_tracker.reachable
     return {
         id: "answers over UDP but not over TCP: allow TCP to its gossip port in the firewall"
         for id in silent

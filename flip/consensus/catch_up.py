@@ -31,18 +31,18 @@ class RevisionCatchUp:
     def __init__(
         self,
         rng: random.Random,
-        ledger: AcceptorStore,
+        acceptor_store: AcceptorStore,
         membership: Membership,
-        attendance: AcceptorSet,
-        following: RevisionApplier,
+        acceptor_set: AcceptorSet,
+        applier: RevisionApplier,
         learn: Callable[[ConsensusResponse], None],
         met: Callable[[str], None],
     ) -> None:
         self._rng = rng
-        self._ledger = ledger
+        self._acceptor_store = acceptor_store
         self._membership = membership
-        self._attendance = attendance
-        self._following = following
+        self._acceptor_set = acceptor_set
+        self._applier = applier
         self._learn = learn
         self._met = met
         self._beats = 0
@@ -53,26 +53,30 @@ class RevisionCatchUp:
     def beat(self, revision: Revision | None) -> None:
         """Contact the servers that are due."""
         self._beats += 1
-        roster, me = self._membership.roster, self._attendance.me
+        roster, me = self._membership.roster, self._acceptor_set.me
         if self._rejections and self._has_peers():
             self._rejections = 0
-            self._following.clear(AlarmCode.NODE_REJECTED)
+            self._applier.clear(AlarmCode.NODE_REJECTED)
         if self._revoked_by is not None:
-            self._contact([self._revoked_by])
+            self._quorum_tracker([self._revoked_by])
         elif revision is None:
             # This node may be new to a cluster that has a revision. Back off, because many nodes
             # that start at once would otherwise keep each other from becoming ready.
             self._alone = 0 if self._has_peers() else self._alone + 1
             if self._alone.bit_count() == 1 or self._alone % SELDOM == SELDOM - 1:
-                self._contact(roster.others)
-        elif self._membership.in_touch and revision.members.get(me) == self._ledger.page.disk:
+                self._quorum_tracker(roster.others)
+        elif (
+            self._membership.in_touch and revision.members.get(me) == self._acceptor_store.page.disk
+        ):
             known = [*revision.wanted, *revision.leaving]
-            self._contact([*self._attendance.behind(known), *self._attendance.diverged()])
+            self._quorum_tracker(
+                [*self._acceptor_set.behind(known), *self._acceptor_set.diverged()]
+            )
             # A server outside the membership may have continued as a cluster of its own.
             outside = [*revision.wanted, *(revision.lost if self._beats % SELDOM == 1 else ())]
-            self._contact([id for id in outside if id not in roster])
+            self._quorum_tracker([id for id in outside if id not in roster])
         else:
-            self._contact(roster.others)
+            self._quorum_tracker(roster.others)
 
     def _has_peers(self) -> bool:
         """Return whether this node has a quorum, and has heard more than a witness."""
@@ -80,10 +84,10 @@ class RevisionCatchUp:
         heard = any(roster[id].record is not None for id in roster.others)
         return heard and self._membership.in_touch
 
-    def _contact(self, ids: Sequence[str]) -> None:
+    def _quorum_tracker(self, ids: Sequence[str]) -> None:
         """Exchange committed revisions with one of these servers."""
         if ids:
-            page, peer = self._ledger.page, self._rng.choice(ids)
+            page, peer = self._acceptor_store.page, self._rng.choice(ids)
             question = ConsensusRequest(
                 0, 0, RequestType.TELL, page.number, NO_BALLOT, page.document, disk=page.disk
             )
@@ -97,28 +101,28 @@ class RevisionCatchUp:
 
     def _failed(self, failure: Failure, peer: str) -> None:
         silent(failure)
-        me, roster = self._attendance.me, self._membership.roster
+        me, roster = self._acceptor_set.me, self._membership.roster
         action = f"Run 'flip invite {me}' there, then 'flip join' here"
         if failure.check(OwnKeyRevoked):
             # With a witness this node would otherwise take over from a peer that is alive.
             self._revoked_by = peer
-            self._following.lock_out(locked_out=True)
+            self._applier.lock_out(locked_out=True)
             message = f"{peer} reports that this node's key was revoked; it serves nothing"
-            self._following.say(Alarm(AlarmCode.KEY_REVOKED, message, action=action))
+            self._applier.say(Alarm(AlarmCode.KEY_REVOKED, message, action=action))
             return
         self._resume(peer)
         unknown = peer in roster and roster[peer].record is None
         if failure.check(SyncFailed) and unknown and not self._has_peers():
             self._rejections += 1
-            if self._rejections == REJECTIONS and not self._following.retired:
+            if self._rejections == REJECTIONS and not self._applier.retired:
                 message = (
                     f"{peer} is running but rejects this node: it does not know {me}, or uses a"
                     " different key"
                 )
-                self._following.say(Alarm(AlarmCode.NODE_REJECTED, message, action=action))
+                self._applier.say(Alarm(AlarmCode.NODE_REJECTED, message, action=action))
 
     def _resume(self, peer: str) -> None:
         if peer == self._revoked_by:
             self._revoked_by = None
-            self._following.lock_out(locked_out=False)
-            self._following.clear(AlarmCode.KEY_REVOKED)
+            self._applier.lock_out(locked_out=False)
+            self._applier.clear(AlarmCode.KEY_REVOKED)

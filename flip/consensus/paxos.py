@@ -33,7 +33,7 @@ class Paxos:
         boot: int,
         clock: IReactorTime,
         rng: random.Random,
-        ledger: AcceptorStore,
+        acceptor_store: AcceptorStore,
         ask: Ask,
         members: Callable[[bytes], Members],
         number: Callable[[bytes], int],
@@ -45,13 +45,13 @@ class Paxos:
         base: Callable[[AcceptorState, bytes], bytes] = lambda page, document: page.base,
     ) -> None:
         self._me = me
-        self._ledger = ledger
+        self._acceptor_store = acceptor_store
         self._ask = ask
         self._examine = examine
         self._annotate = annotate
-        self._acceptor = acceptor = Acceptor(ledger, learnt, step, base)
+        self._acceptor = acceptor = Acceptor(acceptor_store, learnt, step, base)
         proposer = Proposer(
-            me, boot, clock, rng, ledger, acceptor, self._ask_any, members, number, follows
+            me, boot, clock, rng, acceptor_store, acceptor, self._ask_any, members, number, follows
         )
         self.learn, self.adopt = acceptor.learn, acceptor.adopt
         self.decide, self.confirm = proposer.decide, proposer.confirm
@@ -59,7 +59,7 @@ class Paxos:
     @property
     def in_force(self) -> int:
         """The number of the committed revision; 0 before the first one."""
-        return self._ledger.page.number
+        return self._acceptor_store.page.number
 
     async def answer(self, sender: str, question: ConsensusRequest) -> ConsensusResponse:
         """Return this node's answer to a question."""

@@ -79,7 +79,7 @@ class Proposer:
         boot: int,
         clock: IReactorTime,
         rng: random.Random,
-        ledger: AcceptorStore,
+        acceptor_store: AcceptorStore,
         acceptor: Acceptor,
         ask: Ask,
         members: Callable[[bytes], Members],
@@ -90,7 +90,7 @@ class Proposer:
         self._boot = boot
         self._clock = clock
         self._rng = rng
-        self._ledger = ledger
+        self._acceptor_store = acceptor_store
         self._acceptor = acceptor
         self._ask = ask
         self._members = members
@@ -101,11 +101,14 @@ class Proposer:
 
     async def confirm(self) -> Decision:
         """Make sure, with a quorum, that this node knows the latest committed revision."""
-        page = self._ledger.page
+        page = self._acceptor_store.page
         members = self._members(page.document)
         # A quorum that has promised nothing shows, without a write, that nothing later is chosen.
         answers = await self._put(members, RequestType.PREPARE, NO_BALLOT, b"")
-        if _is_quorum(answers, NO_BALLOT, members) and self._ledger.page.number == page.number:
+        if (
+            _is_quorum(answers, NO_BALLOT, members)
+            and self._acceptor_store.page.number == page.number
+        ):
             return Decision(Outcome.DECIDED)
         return await self.decide(lambda _: None)
 
@@ -118,7 +121,7 @@ class Proposer:
         decision, mine = Decision(Outcome.UNCHANGED), None
         began, attempt = self._clock.seconds(), 0
         while True:
-            page = self._ledger.page
+            page = self._acceptor_store.page
             if mine is not None and page.number >= mine[0]:
                 if page.document == mine[1] or self._follows(page.document, mine[1]):
                     return Decision(Outcome.DECIDED)
@@ -144,7 +147,7 @@ class Proposer:
                 await deferLater(self._clock, self._pause(attempt))
 
     def _is_at(self, document: bytes) -> bool:
-        return self._ledger.page.document == document
+        return self._acceptor_store.page.document == document
 
     def _note_missing(self, decision: Decision, members: Members, answers: Answers) -> None:
         decision.missing = tuple(id for id in members.disks if id not in answers)
@@ -155,7 +158,7 @@ class Proposer:
         self, members: Members, matter: RequestType, ballot: Ballot, document: bytes
     ) -> Deferred[dict[str, ConsensusResponse]]:
         """Ask all acceptors; fire with the valid answers after a quorum, or after the last one."""
-        number, answers = self._ledger.page.number + 1, dict[str, ConsensusResponse]()
+        number, answers = self._acceptor_store.page.number + 1, dict[str, ConsensusResponse]()
         question = ConsensusRequest(0, 0, matter, number, ballot, document)
         waiting, done = {*members.disks}, Deferred[dict[str, ConsensusResponse]]()
 
@@ -178,7 +181,7 @@ class Proposer:
         return done
 
     def _next_ballot(self) -> Ballot:
-        self._highest = max(self._highest, self._ledger.page.promised.number) + 1
+        self._highest = max(self._highest, self._acceptor_store.page.promised.number) + 1
         return Ballot(self._highest, self._boot, self._me)
 
     def _pause(self, attempt: int) -> float:

@@ -60,7 +60,7 @@ class ConsensusService:
     """The revisions of one node.
 
     :param warn: logs a warning and records it as an event of the given kind.
-    :ivar attendance: which acceptors are present.
+    :ivar acceptor_set: which acceptors are present.
     :ivar discarded: the report of the last divergence since the start, if any.
     :ivar file_note: says that the node's file is behind the committed revision, if it is.
     """
@@ -71,7 +71,7 @@ class ConsensusService:
         boot: int,
         clock: IReactorTime,
         rng: random.Random,
-        ledger: AcceptorStore,
+        acceptor_store: AcceptorStore,
         membership: Membership,
         host: Configurable,
         warn: Callable[[str, str], None] = lambda kind, text: None,
@@ -79,24 +79,24 @@ class ConsensusService:
         self._me = me
         self._clock = clock
         self._rng = rng
-        self._ledger = ledger
+        self._acceptor_store = acceptor_store
         self._membership = membership
         self._host = host
         self._warn = warn
         self._founders: Mapping[str, str] = {}
-        self._document = ledger.page.document
-        self.attendance = attendance = AcceptorSet(me, ledger, membership.roster)
+        self._document = acceptor_store.page.document
+        self.acceptor_set = acceptor_set = AcceptorSet(me, acceptor_store, membership.roster)
         self.discarded: str | None = None
         self.file_note: str | None = None
         self._accepted: Ballot | None = None  # at the last beat, and not committed
         self._returned: set[str] = set()  # the lost nodes that were heard again
         self._fetching = self._stepping = False
-        self._council = council = Paxos(
+        self._paxos = paxos = Paxos(
             me,
             boot,
             clock,
             rng,
-            ledger,
+            acceptor_store,
             membership.sync.ask,
             self._members,
             lambda document: decode(document).number,
@@ -107,23 +107,23 @@ class ConsensusService:
             self._annotate,
             carried_over,
         )
-        self.poll = council.poll
-        self._following = following = RevisionApplier(
-            ledger, membership, host, attendance, council.ask_each
+        self.poll = paxos.poll
+        self._applier = applier = RevisionApplier(
+            acceptor_store, membership, host, acceptor_set, paxos.ask_each
         )
         self._outreach = RevisionCatchUp(
-            rng, ledger, membership, attendance, following, council.learn, self._met
+            rng, acceptor_store, membership, acceptor_set, applier, paxos.learn, self._met
         )
-        self._fences = FenceWatch(attendance, clock.seconds, council.poll)
+        self._fences = FenceWatch(acceptor_set, clock.seconds, paxos.poll)
         self._loop: LoopingCall = repeating(clock, self._tend, "tending the agreement")
 
     def start(self) -> None:
         """Start answering and tending."""
         self._membership.sync.answers = self._answer
-        self._membership.amend(revision=self.attendance.runs + 1)
+        self._membership.amend(revision=self.acceptor_set.runs + 1)
         self._membership.roster.subscribe(self._heard)
         self._loop.start(BEAT * self._rng.uniform(0.8, 1.2), now=False)
-        self._following.start()
+        self._applier.start()
 
     def stop(self) -> None:
         """Stop answering and tending."""
@@ -139,23 +139,23 @@ class ConsensusService:
     @property
     def number(self) -> int:
         """The number of the committed revision; 0 before the first one."""
-        return self._ledger.page.number
+        return self._acceptor_store.page.number
 
     @property
     def revision(self) -> Revision | None:
         """The committed revision; None before the first one."""
-        document = self._ledger.page.document
+        document = self._acceptor_store.page.document
         return decode(document) if document else None
 
     @property
     def predecessor(self) -> bytes:
         """The revision that a change follows: the committed one, or the start of a new era."""
-        return self._members(self._ledger.page.document).base
+        return self._members(self._acceptor_store.page.document).base
 
     @property
     def alarm(self) -> Alarm | None:
         """The reason why this node does not run the committed revision, if any."""
-        return self._following.alarm
+        return self._applier.alarm
 
     @property
     def trouble(self) -> str:
@@ -165,7 +165,7 @@ class ConsensusService:
     @property
     def former(self) -> Mapping[str, Any] | None:
         """The file before the last change; None if there was none, or this node missed it."""
-        former, revision = self._ledger.page.former, self.revision
+        former, revision = self._acceptor_store.page.former, self.revision
         if not former or revision is None:
             return None
         file = decode(former).file
@@ -174,32 +174,32 @@ class ConsensusService:
     @property
     def base(self) -> Values | None:
         """The base of a reload; see `flip.consensus.base`."""
-        return base_of(self._ledger.page)
+        return base_of(self._acceptor_store.page)
 
     @property
     def has_base(self) -> bool:
         """Whether the base is known."""
-        return bool(self._ledger.page.base)
+        return bool(self._acceptor_store.page.base)
 
     @property
     def page(self) -> AcceptorState:
         """A snapshot of the node's consensus state."""
-        return self._ledger.page
+        return self._acceptor_store.page
 
     def accept(self, file: Values) -> Deferred[None]:
         """Make cluster-wide settings the base; fires when that is durable or has failed."""
-        return self._ledger.write(base=encode(file), own_file="").addErrback(unwritten)
+        return self._acceptor_store.write(base=encode(file), own_file="").addErrback(unwritten)
 
     @property
     def without_vote(self) -> list[str]:
         """The members that have lost the storage that holds their vote."""
         revision = self.revision
-        return [] if revision is None else self.attendance.without_vote(revision)
+        return [] if revision is None else self.acceptor_set.without_vote(revision)
 
     @property
-    def bereft(self) -> bool:
+    def majority_lost(self) -> bool:
         """Whether a majority is lost permanently, so that a change starts a new era."""
-        return self.predecessor != self._ledger.page.document
+        return self.predecessor != self._acceptor_store.page.document
 
     def behind(self) -> list[str]:
         """Return the other servers that are not known to run the committed revision."""
@@ -207,23 +207,23 @@ class ConsensusService:
         if revision is None:
             return []
         invited = [id for id in revision.wanted if id not in self._membership.roster]
-        return [*self.attendance.behind(revision.wanted), *invited]
+        return [*self.acceptor_set.behind(revision.wanted), *invited]
 
     async def confirm(self) -> Decision:
         """Make sure that this node knows the latest configuration of the cluster.
 
         :raises NoFirstRevision: there is no revision, and not all nodes run this node's file.
         """
-        if not self.number and await first_revision(self._council, self._membership, self.shared):
+        if not self.number and await first_revision(self._paxos, self._membership, self.shared):
             return Decision(Outcome.DECIDED)
-        return self._explained(await self._council.confirm())
+        return self._explained(await self._paxos.confirm())
 
     async def examine(self, revision: Revision) -> dict[str, ConsensusResponse]:
         """Ask every present member what a revision would mean on its host."""
         number = self.number + 1
         question = ConsensusRequest(0, 0, RequestType.EXAMINE, number, NO_BALLOT, encode(revision))
-        present = filter(self.attendance.present, revision.members)
-        return await self._council.ask_each([*present], question)
+        present = filter(self.acceptor_set.present, revision.members)
+        return await self._paxos.ask_each([*present], question)
 
     async def change(self, amend: Amend, *, force: bool = False) -> Decision:
         """Commit the revision that `amend` derives from the committed one.
@@ -237,11 +237,11 @@ class ConsensusService:
         decision = None
         while decision is None:
             base = self.predecessor
-            wanted = await self._ledger.elsewhere(partial(_amended, amend, base))
+            wanted = await self._acceptor_store.elsewhere(partial(_amended, amend, base))
             if wanted is None:
                 return Decision(Outcome.DECIDED)
             check_size(encode(wanted))
-            if hindrances := await self._following.untimely(wanted):
+            if hindrances := await self._applier.blockers(wanted):
                 raise CannotAgree("\n".join(("Not yet:", *hindrances)))
             if not force and (found := complaints(await self.examine(wanted))):
                 raise CannotAgree("\n".join(("Nothing has changed:", *found)))
@@ -263,16 +263,16 @@ class ConsensusService:
             return encode(wanted)
 
         try:
-            return await self._council.decide(successor)
+            return await self._paxos.decide(successor)
         except _Overtaken:
             return None
 
     async def _found(self) -> None:
-        revision = await first_revision(self._council, self._membership, self.shared)
+        revision = await first_revision(self._paxos, self._membership, self.shared)
         if revision is None:
             return
         self._founders = revision.members
-        decision = await self._council.decide(lambda page: None if page else encode(revision))
+        decision = await self._paxos.decide(lambda page: None if page else encode(revision))
         if not self.number:
             reasons = (
                 f"{id}: {decision.complaints.get(id, 'no answer')}" for id in decision.missing
@@ -284,13 +284,13 @@ class ConsensusService:
     def _members(self, document: bytes) -> Members:
         if not document:
             return Members(self._founders, len(self._founders), document)
-        return self.attendance.deciding(document)
+        return self.acceptor_set.deciding(document)
 
     def _answer(self, sender: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
         if question.disk:
-            self.attendance.disks[sender] = question.disk
+            self.acceptor_set.disks[sender] = question.disk
             self._met(sender)
-        return Deferred.fromCoroutine(self._council.answer(sender, question))
+        return Deferred.fromCoroutine(self._paxos.answer(sender, question))
 
     def _met(self, peer: str) -> None:
         """End the split brain with a lost node, which may release before any claim is heard."""
@@ -322,25 +322,25 @@ class ConsensusService:
         def ended(_: object) -> None:
             self._fetching = False
 
-        Deferred.fromCoroutine(self._council.fetch(member)).addErrback(silent).addBoth(ended)
+        Deferred.fromCoroutine(self._paxos.fetch(member)).addErrback(silent).addBoth(ended)
 
     def _learnt(self, number: int, document: bytes) -> None:
         replaced, self._document = self._document, document
         if divergence.has_diverged(replaced, document):
             self.discarded = divergence.report(replaced, document)
             self._warn("diverged", self.discarded)
-        self.attendance.disks.clear()  # a node without a vote in this revision asks again
-        self._following.catch_up()
+        self.acceptor_set.disks.clear()  # a node without a vote in this revision asks again
+        self._applier.catch_up()
         if decode(document).fenced:
             self._clock.callLater(FENCE_PAUSE, self._advance)
 
     def _tend(self) -> None:
-        self._following.catch_up()
+        self._applier.catch_up()
         self._outreach.beat(self.revision)
-        before, self._accepted = self._accepted, self._ledger.page.accepted
+        before, self._accepted = self._accepted, self._acceptor_store.page.accepted
         if before is not None and before == self._accepted and self._may_step():
             # The proposal may be chosen, and the only node that knows it may be dead.
-            self._begin(self._council.decide(lambda _: None))
+            self._begin(self._paxos.decide(lambda _: None))
         self._advance()
 
     def _may_step(self) -> bool:
@@ -353,7 +353,7 @@ class ConsensusService:
         if not self._may_step():
             return
         base = self.predecessor
-        step = next_step(decode(base), base, self.attendance)
+        step = next_step(decode(base), base, self.acceptor_set)
         if step is not None:
             self._begin(self._decide(base, step))
         elif decode(base).fences:
@@ -362,7 +362,7 @@ class ConsensusService:
     async def _lift_fences(self, base: bytes) -> None:
         revision = decode(base)
         lifted = self._fences.expired(revision)
-        if self.attendance.coordinator(revision) == self._me:
+        if self.acceptor_set.coordinator(revision) == self._me:
             for _ in range(FENCE_POLLS if revision.fenced else 1):
                 lifted = lifted or await self._fences.released(revision)
                 if lifted or not self._loop.running or base != self.predecessor:
@@ -382,8 +382,8 @@ class ConsensusService:
         deciding.addBoth(ended)
 
     async def _decide(self, base: bytes, step: Step) -> None:
-        wanted = await self._ledger.elsewhere(step)
-        if not await self._following.untimely(wanted):
+        wanted = await self._acceptor_store.elsewhere(step)
+        if not await self._applier.blockers(wanted):
             await self._propose(base, wanted)
 
 

@@ -14,32 +14,32 @@ from flip.wire.messages import ConsensusResponse
 Step = Callable[[], Revision]  # takes long where there is much data
 
 
-def next_step(now: Revision, document: bytes, attendance: AcceptorSet) -> Step | None:
+def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step | None:
     """What brings the members nearer to what is wanted; None: nothing that this node should do.
 
     :param document: the bytes of `now`.
     """
-    if attendance.has_lost_vote() and now.members.get(attendance.me) == attendance.disk:
+    if acceptor_set.has_lost_vote() and now.members.get(acceptor_set.me) == acceptor_set.disk:
         return partial(after, now, document)  # only the era that `now` starts restores the votes
-    for id, disk in attendance.applicants().items():
+    for id, disk in acceptor_set.applicants().items():
         if id in now.wanted and now.members.get(id) != disk:
             return partial(with_member, now, document, id, disk)
-    if attendance.coordinator(now) != attendance.me:
+    if acceptor_set.coordinator(now) != acceptor_set.me:
         return None  # one is enough for what all see
-    if (now.newcomers or not now.sealing) and attendance.all_follow(now.wanted):
+    if (now.newcomers or not now.sealing) and acceptor_set.all_follow(now.wanted):
         return partial(with_shares if now.newcomers else with_new_seal, now, document)
-    if not _succeeded(now, attendance):
+    if not _succeeded(now, acceptor_set):
         return None
-    empty = next(filter(attendance.empty, now.leaving), None)
+    empty = next(filter(acceptor_set.empty, now.leaving), None)
     return None if empty is None else partial(without, now, document, empty)
 
 
-def _succeeded(now: Revision, attendance: AcceptorSet) -> bool:
+def _succeeded(now: Revision, acceptor_set: AcceptorSet) -> bool:
     """Whether most of those that are wanted have come in, and go by this.
 
     Before that nobody leaves: of a file with wrong names one server would be left to decide.
     """
-    away = {*attendance.behind(now.wanted), *(now.wanted.keys() - now.members.keys())}
+    away = {*acceptor_set.behind(now.wanted), *(now.wanted.keys() - now.members.keys())}
     return 2 * len(away) < len(now.wanted)
 
 
@@ -51,11 +51,11 @@ class FenceWatch:
 
     def __init__(
         self,
-        attendance: AcceptorSet,
+        acceptor_set: AcceptorSet,
         now: Callable[[], float],
         poll: Callable[[Iterable[str]], Awaitable[Mapping[str, ConsensusResponse]]],
     ) -> None:
-        self._attendance = attendance
+        self._acceptor_set = acceptor_set
         self._now = now
         self._poll = poll
         self._unrenewable: dict[Fence, float] = {}  # since when the old leases cannot be renewed
@@ -73,12 +73,14 @@ class FenceWatch:
     def _renewable(self, fence: Fence, revision: Revision) -> bool:
         """Return whether a majority of the old voters may still run an earlier revision."""
         voters = (id for id in fence.voters if id in revision.members)
-        behind = [id for id in voters if not self._attendance.has_applied(id, fence.since)]
+        behind = [id for id in voters if not self._acceptor_set.has_applied(id, fence.since)]
         return len(behind) >= majority(len(fence.voters))
 
     async def released(self, revision: Revision) -> list[Fence]:
         """Return the fences whose resources every possible owner reports as released."""
-        fences = [one for one in revision.fences if all(map(self._attendance.present, one.owners))]
+        fences = [
+            one for one in revision.fences if all(map(self._acceptor_set.present, one.owners))
+        ]
         answers = await self._poll(sorted({id for fence in fences for id in fence.owners}))
         return [
             fence

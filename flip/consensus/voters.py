@@ -16,7 +16,7 @@ from flip.exclusive.lease import kept, majority
 from flip.membership.roster import Roster
 
 
-def untimely(
+def blockers(
     before: Config, after: Config, roster: Roster, *, since: float, now: float
 ) -> Iterator[ValidationIssue]:
     """What stands against it now.

@@ -31,22 +31,22 @@ def commands(
 
     def retry(request: Mapping[str, Any]) -> None:
         if request.get("system") is None:
-            running().keeper.retry()
+            running().reconciler.retry()
             running().state_hooks.retry()
         else:
             for system in systems(request):
-                running().keeper.retry(system)
+                running().reconciler.retry(system)
                 running().state_hooks.retry(system)
 
     def drain(request: Mapping[str, Any]) -> Deferred[bool]:
-        return running().keeper.failback.drain(systems(request))
+        return running().reconciler.failback.drain(systems(request))
 
     def undrain(request: Mapping[str, Any]) -> Deferred[bool]:
-        return running().keeper.failback.undrain(systems(request))
+        return running().reconciler.failback.undrain(systems(request))
 
     def systems(request: Mapping[str, Any]) -> list[str]:
         """The one that the request names, or all of this node's."""
-        known = running().keeper.systems
+        known = running().reconciler.systems
         system = request.get("system")
         if not known:
             raise BadRequest("This node has no systems: it only votes.")
@@ -65,7 +65,7 @@ def commands(
                 " Make sure that nothing of it is left on this node, then repeat with --force."
             )
         if not running().state_hooks.abandon(system, datum):
-            running().keeper.forsake(system, datum)
+            running().reconciler.forsake(system, datum)
 
     def confirm_down(request: Mapping[str, Any]) -> None:
         ids = request.get("ids")
@@ -79,7 +79,7 @@ def commands(
             )
         by = _text(request, "by")
         running().membership.confirm_down(ids)
-        running().chronicle.warn("confirmed-down", f"{by} confirmed here that {named} is off")
+        running().membership_log.warn("confirmed-down", f"{by} confirmed here that {named} is off")
 
     return {
         "status": lambda request: status(running()),

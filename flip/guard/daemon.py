@@ -82,7 +82,7 @@ class RemoteGuard:
         self._clock = clock
         self._connect = connect
         self._longest = longest
-        self._stand_in = FallbackGuard(clock, runner, turn, longest, self._let_go_here)
+        self._fallback = FallbackGuard(clock, runner, turn, longest, self._let_go_here)
         self._post: GuardHandle | None = None  # the guard that has the orders
         self._next: GuardHandle | None = None  # one beside it, should it never answer again
         self._patient_until = 0.0  # no other one is started beside it before
@@ -104,7 +104,7 @@ class RemoteGuard:
     def switch(self, longest: float) -> None:
         """Hooks may take so long from now on; of earlier ones some may still have to run."""
         longest = self._longest = max(longest, self._longest)
-        self._stand_in.switch(longest)
+        self._fallback.switch(longest)
         for shift in self._shifts():
             shift.link.send(Begin(longest))
 
@@ -180,7 +180,7 @@ class RemoteGuard:
     def stop(self) -> Deferred[None]:
         """Let it go; see `Guard.stop`."""
         self._stopped = True
-        self._stand_in.relieve()
+        self._fallback.relieve()
         for timer in (self._looking, self._starting):
             if timer is not None:
                 timer.cancel()
@@ -255,7 +255,7 @@ class RemoteGuard:
                     "it missed a deadline, so this node lets go itself, and starts another guard"
                 )
                 post.dismiss()
-            self._stand_in.let_go(late)
+            self._fallback.let_go(late)
         elif post is not None and self._next is None and self._lacks_next(post, now):
             self._has_trouble(f"no answer for {post.silence:.0f} s; another is started beside it")
             self._next = self._hire()
@@ -357,7 +357,7 @@ class RemoteGuard:
         if not shift.asked and self._looking is not None:
             self._looking.cancel()
             self._looking = None
-        self._stand_in.relieve()
+        self._fallback.relieve()
         self._dismiss_next()
         if self._trouble is not None:
             self._has_trouble(None)

@@ -47,14 +47,14 @@ class Loop:
         self._selector = selectors.DefaultSelector()
         self._hooks = ForkedHooks(clock, self._selector, environ, self._tell, prepare)
         turn = GuardLock(lock, lambda text: self._tell(Note(text)), os.getppid())
-        self._sentry = GuardCore(clock, self._hooks, LockWaiter(turn), self._tell)
-        self._channel = Channel(connection, self._selector, self._received, self._sentry.lost)
+        self._core = GuardCore(clock, self._hooks, LockWaiter(turn), self._tell)
+        self._channel = Channel(connection, self._selector, self._received, self._core.lost)
         self._asked_to_end = False
         self._listen_to_signals()
 
     def run(self) -> None:
         """Keep watch until there is nothing left to guard, and nobody to guard it for."""
-        while not self._sentry.finished and not (self._asked_to_end and not self._sentry.armed):
+        while not self._core.finished and not (self._asked_to_end and not self._core.armed):
             self._selector.select(self._sleep())
             # On a busy host seconds may pass between any two of these lines. A deadline counts as
             # passed only by a time before which all renewals were read.
@@ -62,18 +62,18 @@ class Loop:
             # Nothing is opened in here: what epoll tells of a number is never another's.
             for key, _ in self._selector.select(0):
                 key.data()
-            self._hooks.reap(self._sentry.ended)
-            self._sentry.act(now)
+            self._hooks.reap(self._core.ended)
+            self._core.act(now)
 
     def _sleep(self) -> float | None:
-        times = [at for at in (self._sentry.due(), self._hooks.breathe()) if at is not None]
+        times = [at for at in (self._core.due(), self._hooks.breathe()) if at is not None]
         return min(max(0.0, min(times) - self._clock()), LONGEST_SLEEP) if times else None
 
     def _received(self, line: bytes) -> None:
         if not self._channel.open:
             return  # behind a line that was not understood
         try:
-            self._sentry.receive(decode_order(line))
+            self._core.receive(decode_order(line))
         except Exception:  # noqa: BLE001
             # A bug. Whoever is armed must not suffer from it: as if the daemon were gone.
             import traceback

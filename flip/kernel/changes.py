@@ -127,7 +127,7 @@ class Changes:
             return self._made(made.plan, made.addresses)
         if made.plan.anchor is not None:  # without it they could not be removed
             for address in made.addresses:
-                self._table.ties.note(made.plan.number, address.ip, (made.plan.anchor,))
+                self._table.anchor_index.note(made.plan.number, address.ip, (made.plan.anchor,))
         return []
 
     async def _attempt(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
@@ -211,7 +211,7 @@ class Changes:
                 continue
             if error.errno == errno.ETIME and change.address in self._table.addresses:
                 undone[RemoveAddress(change.address._replace(ip=change.anchor, prefix=32))] = None
-            elif change.anchor in self._table.ties.broken:
+            elif change.anchor in self._table.anchor_index.broken:
                 undone[RemoveAddress(change.address)] = None
         for change in undone:
             await self._attempt([change])
@@ -219,15 +219,15 @@ class Changes:
     async def _retire_anchors(self) -> None:
         """Remove flip's unused anchors, which could otherwise stay ahead of the host's address."""
         table = self._table
-        while table.ties.retiring:
-            number, anchor = table.ties.retiring.pop()
+        while table.anchor_index.retiring:
+            number, anchor = table.anchor_index.retiring.pop()
             name = table.name(number)
             ours = anchor in table.order.claimed(number)
             if (
                 name is not None
                 and ours
                 and self._watch.sure
-                and not table.ties.tied_to(number, {anchor})
+                and not table.anchor_index.tied_to(number, {anchor})
             ):
                 await self._attempt([RemoveAddress(Address(name, anchor, 32))])
                 table.revision += 1

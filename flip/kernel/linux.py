@@ -169,7 +169,7 @@ class LinuxKernel:
             return f'the sysctl promote_secondaries is on for {interface} or for "all"'
         if not answers_for_host(interface):
             return f'the sysctl arp_ignore is 3 for {interface} or for "all"'
-        if anchor in self._table.ties.broken:
+        if anchor in self._table.anchor_index.broken:
             return "addresses have outlived their anchor since this node started"
         return None
 

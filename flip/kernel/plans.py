@@ -81,7 +81,7 @@ def misplaced(table: Table) -> Iterator[Address]:
         if claimed := order.claimed(link.number):
             scope = order.scope(link.number, answers_for_host(link.name))
             if ips := {ip for ip in claimed if order.is_misplaced(link.number, ip, scope)}:
-                for ip in (*ips, *table.ties.tied_to(link.number, ips)):
+                for ip in (*ips, *table.anchor_index.tied_to(link.number, ips)):
                     yield Address(link.name, ip, 32)
 
 
@@ -130,7 +130,9 @@ def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | 
     Replacing a misplaced anchor would delete its addresses, so they leave it first.
     """
     table.order.claim(number, anchor)
-    unusable = anchor in table.ties.broken or table.order.is_misplaced(number, anchor, scope)
+    unusable = anchor in table.anchor_index.broken or table.order.is_misplaced(
+        number, anchor, scope
+    )
     return None if unusable else anchor
 
 

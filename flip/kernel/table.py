@@ -57,7 +57,7 @@ class Table:
         self.order_changed: Callable[[], None] = lambda: None
         self.deaf: set[Address] = set()
         self.moved: dict[Address, int] = {}
-        self.ties = AnchorIndex()
+        self.anchor_index = AnchorIndex()
         self.revision = self.losses = 0
         self._places: dict[str, tuple[Address, ...]] = {}  # by IP address; mostly one each
 
@@ -73,7 +73,7 @@ class Table:
             self._forget(link.number)
             self.order.forget(link.number)
         self._orphans.clear()
-        self.ties.clear()
+        self.anchor_index.clear()
         for link_news in links:
             self.link_there(link_news)
         for address_news in addresses:
@@ -114,7 +114,7 @@ class Table:
         flagged = news.flags & (TENTATIVE | DETECTION_FAILED)
         serving = not flagged or bool(news.flags & OPTIMISTIC and flagged == TENTATIVE)
         label = news.label.partition(":")[2] or None  # without one it is the interface's name
-        if news.prefix == 32 and (news.anchor or self.ties):
+        if news.prefix == 32 and (news.anchor or self.anchor_index):
             self._tied(news)
         self.put(news.number, news.ip, news.prefix, Assigned(until, label, news.marked, serving))
         self.revision += self.order.add(news)
@@ -126,22 +126,24 @@ class Table:
             if news.anchor is None:
                 self.order.remove(news.number, news.ip, news.prefix)
             self.revision += others != anchors
-            self.ties.note(news.number, news.ip, others)
+            self.anchor_index.note(news.number, news.ip, others)
         else:
             self.remove(news.number, news.ip, news.prefix)
 
     def _tied(self, news: AddressMessage) -> None:
-        known = self.ties.of(news.number, news.ip) if self.has(news.number, news.ip, 32) else ()
+        known = (
+            self.anchor_index.of(news.number, news.ip) if self.has(news.number, news.ip, 32) else ()
+        )
         if news.anchor not in known:
             self.revision += bool(known)
-            self.ties.note(news.number, news.ip, (*known, news.anchor))
+            self.anchor_index.note(news.number, news.ip, (*known, news.anchor))
         if news.anchor and not news.flags & SECONDARY:
             self.revision += 1
-            self.ties.broken.add(news.anchor)
+            self.anchor_index.broken.add(news.anchor)
 
     def anchors(self, number: int, ip: str, prefix: int) -> Anchors:
         """With which anchors an address is on the interface of this number, if it is."""
-        return self.ties.of(number, ip) if prefix == 32 else UNTIED
+        return self.anchor_index.of(number, ip) if prefix == 32 else UNTIED
 
     def treats_alike(self, number: int, addresses: Sequence[Address]) -> bool:
         """Whether one plan suits all of these IPv4 addresses of one interface, each a /32."""
@@ -149,7 +151,10 @@ class Table:
         return (
             all(some.isdisjoint(addresses) for some in special if some)
             and len(set(map(self._addresses.__contains__, addresses))) == 1
-            and (not self.ties or len({self.ties.of(number, one.ip) for one in addresses}) == 1)
+            and (
+                not self.anchor_index
+                or len({self.anchor_index.of(number, one.ip) for one in addresses}) == 1
+            )
         )
 
     def has_all(self, addresses: Iterable[Address]) -> bool:
@@ -168,7 +173,7 @@ class Table:
         """An address is not there."""
         self.order.remove(number, ip, prefix)
         if prefix == 32:
-            self.ties.note(number, ip, ())
+            self.anchor_index.note(number, ip, ())
         name = self._names.get(number)
         if name is None:
             self._orphans.get(number, {}).pop((ip, prefix), None)
@@ -179,10 +184,10 @@ class Table:
         self, number: int, addresses: Iterable[Address], assigned: Assigned, anchor: str | None
     ) -> None:
         """These were put, with this anchor alone; one that was there keeps its label."""
-        name, anchors, tied = self._names.get(number), (anchor,), bool(anchor or self.ties)
+        name, anchors, tied = self._names.get(number), (anchor,), bool(anchor or self.anchor_index)
         for address in addresses:
             if tied and address.prefix == 32:
-                self.ties.note(number, address.ip, anchors)
+                self.anchor_index.note(number, address.ip, anchors)
             old = self._addresses.get(address)
             how = assigned._replace(label=old.label) if old else assigned
             if address.interface == name:

@@ -42,7 +42,7 @@ class AntiEntropy:
         clock: IReactorTime,
         rng: random.Random,
         roster: Roster,
-        contact: QuorumTracker,
+        quorum_tracker: QuorumTracker,
         health: Health,
         digests: Digests,
         interval: float,
@@ -53,7 +53,7 @@ class AntiEntropy:
         self._clock = clock
         self._rng = rng
         self._roster = roster
-        self._contact = contact
+        self._quorum_tracker = quorum_tracker
         self._health = health
         self._digests = digests
         self._interval = interval
@@ -70,23 +70,23 @@ class AntiEntropy:
     def acked(self, peer: str) -> None:
         """`peer` answered: it may be one of the quorum with which this node has to catch up."""
         if self._digests.agrees(peer):
-            self._contact.synced(peer)
-        elif not self._contact.settled and not self._contact.in_sync(peer):
+            self._quorum_tracker.synced(peer)
+        elif not self._quorum_tracker.settled and not self._quorum_tracker.in_sync(peer):
             self._try(peer)
 
     def look(self) -> None:
         """Exchange with a peer whose state has differed for too long, or that knows claims."""
-        signs, patience = self._contact.last_sign, 2 * self._interval
+        signs, patience = self._quorum_tracker.last_sign, 2 * self._interval
         overdue = [
             (since, peer)
             for peer, since in self._digests.differing.items()
             if signs.get(peer, since) - since >= patience
-            and self._contact.reachable.get(peer)
+            and self._quorum_tracker.reachable.get(peer)
             and self._may_try(peer)
         ]
         if overdue:
             self._try(min(overdue)[1])
-        elif not self._contact.in_touch and self._now - self._asked >= self._pause:
+        elif not self._quorum_tracker.in_touch and self._now - self._asked >= self._pause:
             # Where no answer comes over UDP, TCP may bring one: from behind a
             # firewall, or to a process whose id and answers another one has (D9).
             self._asked = self._now
@@ -94,7 +94,7 @@ class AntiEntropy:
                 self._begin(self._rng.choice(self._roster.others))
         # Whoever let TCP through meanwhile wants to read that it works again.
         for peer in list(self._failing()):
-            if self._contact.reachable.get(peer) and self._may_try(peer, RECHECK):
+            if self._quorum_tracker.reachable.get(peer) and self._may_try(peer, RECHECK):
                 self._try(peer)
         for member in self._roster.unread:
             # What a dead member told nobody, nobody has, and it does not count any more.
@@ -116,7 +116,7 @@ class AntiEntropy:
             self._begin(peer)
 
     def _first_reachable(self, *preferred: str) -> str | None:
-        able = [id for id in self._roster.others if self._contact.reachable.get(id)]
+        able = [id for id in self._roster.others if self._quorum_tracker.reachable.get(id)]
         for peer in preferred:
             if peer in able:
                 return peer

@@ -37,9 +37,9 @@ class Confirmations:
     where this node cannot hear it.
     """
 
-    def __init__(self, roster: Roster, contact: QuorumTracker) -> None:
+    def __init__(self, roster: Roster, quorum_tracker: QuorumTracker) -> None:
         self._roster = roster
-        self._contact = contact
+        self._quorum_tracker = quorum_tracker
         self._words: dict[str, _Word] = {}
         roster.subscribe(self._changed)
 
@@ -62,7 +62,7 @@ class Confirmations:
             raise CannotConfirm(f"There is no member {id!r}; the others are: {known}.")
         if id == self._roster.me:
             raise CannotConfirm(f"{id} is this node, and it runs. To end it, stop its process.")
-        reachable = self._contact.reachable.get(id)
+        reachable = self._quorum_tracker.reachable.get(id)
         if reachable:
             raise CannotConfirm(
                 f"{id} answers this node: it is not off. If it was switched off just now, wait"

@@ -58,7 +58,7 @@ class Detector:
         clock: IReactorTime,
         rng: random.Random,
         roster: Roster,
-        contact: QuorumTracker,
+        quorum_tracker: QuorumTracker,
         health: Health,
         questions: ProbeTransport,
         *,
@@ -71,7 +71,7 @@ class Detector:
         self._clock = clock
         self._rng = rng
         self._roster = roster
-        self._contact = contact
+        self._quorum_tracker = quorum_tracker
         self._health = health
         self._questions = questions
         self._interval = interval
@@ -115,7 +115,9 @@ class Detector:
         for id in self._probes.keys() - {member.id for member in self._roster}:
             self._probes[id].stop()
         self._rotation = [id for id in self._rotation if id in self._roster]
-        self.probe_soon(id for id in self._roster.others if id not in self._contact.reachable)
+        self.probe_soon(
+            id for id in self._roster.others if id not in self._quorum_tracker.reachable
+        )
 
     def rest(self, seconds: float) -> None:
         """Ask nobody for so long; then the rotation goes on, and nobody is asked out of turn."""
@@ -153,16 +155,16 @@ class Detector:
         Of those that were silent before, a probe that runs could accuse nobody (`_missed`), and
         this node's health may have made it long: another begins.
         """
-        unheard = self._contact.unheard()
+        unheard = self._quorum_tracker.unheard()
         for id in unheard:
-            if id in self._probes and self._contact.reachable.get(id) is False:
+            if id in self._probes and self._quorum_tracker.reachable.get(id) is False:
                 self._probes[id].stop()
         self.probe_soon(unheard)
 
     def ask_somebody(self) -> None:
         """Ping one of those that did not answer of late, whatever is due when."""
         others = self._not_left(self._roster.others)
-        silent = [id for id in others if not self._contact.reachable.get(id)]
+        silent = [id for id in others if not self._quorum_tracker.reachable.get(id)]
         if silent and self._pace.take():
             id = self._rng.choice(silent)
             running = self._probes.get(id)
@@ -235,7 +237,7 @@ class Detector:
         A probe that finds nothing new must not make others probe, or all probe
         a dead member for ever.
         """
-        if self._contact.reachable.get(id, True) and self._roster.present(id):
+        if self._quorum_tracker.reachable.get(id, True) and self._roster.present(id):
             self.probe_soon((id,))
 
     def _ask_others(self, probe: Probe) -> None:
@@ -244,7 +246,7 @@ class Detector:
             self._ask_witness()
         if not self._roster.present(probe.target):
             return  # a quorum has looked; that it is back, it proves by answering itself
-        absent, reachable = self._roster.absent, self._contact.reachable
+        absent, reachable = self._roster.absent, self._quorum_tracker.reachable
         able = [
             id
             for id in self._roster.others
@@ -272,23 +274,25 @@ class Detector:
         self._judged()
 
     def _missed(self, probe: Probe) -> None:
-        if probe.nacks_due and not probe.helped and self._contact.in_touch:
+        if probe.nacks_due and not probe.helped and self._quorum_tracker.in_touch:
             # Out of touch there is nobody to help, and nobody whom it could accuse.
             self._health.worsen("no member that was asked for help answered")
         # Doubts from before this node was in touch are doubts about its own network.
-        in_touch = self._contact.in_touch and probe.began >= self._contact.in_touch_since
-        self._contact.missed(probe.target, probe.began)
+        in_touch = (
+            self._quorum_tracker.in_touch and probe.began >= self._quorum_tracker.in_touch_since
+        )
+        self._quorum_tracker.missed(probe.target, probe.began)
         # What a witness answered before the target fell silent says nothing: the link that
         # both are behind may have failed since.
-        witnessed = self._contact.witnessed(probe.midway)
+        witnessed = self._quorum_tracker.witnessed(probe.midway)
         if in_touch and self._hears_others(probe.began, probe.target, witnessed):
             self._vote(probe.target, probe.accused, witnessed)
-        elif self._contact.in_touch and not in_touch:
+        elif self._quorum_tracker.in_touch and not in_touch:
             self.probe_soon((probe.target,))
 
     def _hears_others(self, since: float, suspect: str, witnessed: bool) -> bool:
-        needed = min(self._contact.needed(witnessed=witnessed) - 1, OTHERS)
-        return self._contact.signs_since(since, other_than=suspect) >= needed
+        needed = min(self._quorum_tracker.needed(witnessed=witnessed) - 1, OTHERS)
+        return self._quorum_tracker.signs_since(since, other_than=suspect) >= needed
 
     def _vote(self, suspect: str, incarnation: int, witnessed: bool) -> None:
         # Once a quorum has spoken, more votes only cost bytes.
@@ -297,13 +301,13 @@ class Detector:
             self._roster.accuse(suspect, incarnation, voters)
 
     def _doubt(self, probe: Probe) -> None:
-        if self._contact.reachable.get(probe.target, True):
+        if self._quorum_tracker.reachable.get(probe.target, True):
             self._sweep.doubt(probe.target)
 
     def _candidates(self) -> list[str]:
         """Members from which a sweep could learn something: silent of late, not being probed."""
         recently = self._clock.seconds() - self._timeout / 3
-        left, last_sign = self._roster.left, self._contact.last_sign
+        left, last_sign = self._roster.left, self._quorum_tracker.last_sign
         return [
             id
             for id in self._roster.others
@@ -314,13 +318,13 @@ class Detector:
         if change.member == self._roster.me:
             return
         if change.state is State.LEFT:
-            self._contact.parted(change.member)
+            self._quorum_tracker.parted(change.member)
             self._sweep.ended(change.member, missed=False)
         if change.new_votes - {self._roster.me}:
             self._look_again(change.member)
         record, before = change.record, change.record_before
         risen = record is not None and (before is None or record.incarnation > before.incarnation)
-        if risen and self._contact.reachable.get(change.member) is False:
+        if risen and self._quorum_tracker.reachable.get(change.member) is False:
             # A new life is no refutation, and others may well know of it first.
             same_life = record is not None and before is not None and record.boot == before.boot
             if same_life and change.source != change.member:
@@ -349,8 +353,8 @@ class Detector:
         if now - self._early_votes.get(suspect, -self._timeout) < self._timeout:
             return
         recently = now - self._timeout - self._interval
-        witnessed = self._contact.witnessed(recently)
-        if self._contact.in_touch and self._hears_others(recently, suspect, witnessed):
+        witnessed = self._quorum_tracker.witnessed(recently)
+        if self._quorum_tracker.in_touch and self._hears_others(recently, suspect, witnessed):
             self._early_votes[suspect] = now
             self._vote(suspect, self._roster[suspect].incarnation, witnessed)
 

@@ -58,7 +58,7 @@ class Exchange:
         rng: random.Random,
         protocol: GossipProtocol,
         roster: Roster,
-        contact: QuorumTracker,
+        quorum_tracker: QuorumTracker,
         timeout: float,
         *,
         keeps_up: Callable[[], bool],
@@ -70,7 +70,7 @@ class Exchange:
         self._rng = rng
         self._protocol = protocol
         self._roster = roster
-        self._contact = contact
+        self._quorum_tracker = quorum_tracker
         self._timeout = timeout
         self._keeps_up = keeps_up
         self._asked_about = asked_about
@@ -124,12 +124,12 @@ class Exchange:
         return nonce
 
     def _ping_received(self, sender: str, ping: Ping) -> None:
-        if self._contact.reachable.get(sender) is False:
+        if self._quorum_tracker.reachable.get(sender) is False:
             self._protocol.renumber()
         self._protocol.ack(
             sender, ping.nonce, self._roster.me, self._roster[self._roster.me].incarnation
         )
-        if not self._contact.reachable.get(sender):
+        if not self._quorum_tracker.reachable.get(sender):
             self._sign_of_life(sender)
 
     def _ack_received(self, sender: str, ack: Ack) -> None:
@@ -141,11 +141,11 @@ class Exchange:
         if question is None or question.asked != sender or question.probe.target != ack.target:
             return
         if sender == ack.target:
-            self._contact.acked(sender, question.sent)
+            self._quorum_tracker.acked(sender, question.sent)
         else:
             self._roster.witness(ack.target, ack.target_incarnation)
-            self._contact.signed(sender, question.sent)
-            self._contact.vouched(ack.target, question.sent)
+            self._quorum_tracker.signed(sender, question.sent)
+            self._quorum_tracker.vouched(ack.target, question.sent)
             question.probe.helped.add(sender)
         question.probe.answered()
         self._acked(sender)
@@ -154,7 +154,7 @@ class Exchange:
         question = self._questions.get(nack.nonce)
         if question is not None and question.asked == sender != question.probe.target:
             question.probe.helped.add(sender)
-            self._contact.signed(sender, question.sent)
+            self._quorum_tracker.signed(sender, question.sent)
 
     def _ping_req_received(self, sender: str, request: PingReq) -> None:
         if request.target not in self._roster or request.target == self._roster.me:
@@ -184,7 +184,7 @@ class Exchange:
     def _bring_back(self, errand: _Errand, ack: Ack) -> None:
         errand.timer.cancel()
         self._end_errand(ack.nonce)
-        self._contact.acked(errand.target, errand.sent)
+        self._quorum_tracker.acked(errand.target, errand.sent)
         self._protocol.ack(errand.client, errand.nonce, errand.target, ack.target_incarnation)
 
     def _end_errand(self, nonce: int) -> None:

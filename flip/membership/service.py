@@ -76,8 +76,10 @@ class Membership(Service):
         self.roster = Roster(config.id, config.servers, config.quorum, _lists(config))
         self.witness = Witnesses.of(config, reactor, rng, echo, self.judge)
         reached = self.witness.reached if self.witness else None
-        self.contact = QuorumTracker(self.roster, config.ping_timeout, reactor.seconds, reached)
-        self._confirmations = Confirmations(self.roster, self.contact)
+        self.quorum_tracker = QuorumTracker(
+            self.roster, config.ping_timeout, reactor.seconds, reached
+        )
+        self._confirmations = Confirmations(self.roster, self.quorum_tracker)
         self._seal = seal
         self._guests: tuple[str, ...] = ()
         self._dissemination = Dissemination(self.roster, self._room(config), rng)
@@ -87,7 +89,7 @@ class Membership(Service):
             rng,
             self.protocol,
             self.roster,
-            self.contact,
+            self.quorum_tracker,
             config.ping_timeout,
             keeps_up=lambda: self.health.keeps_up,
             asked_about=lambda member: self.detector.asked_about(member),
@@ -98,7 +100,7 @@ class Membership(Service):
             reactor,
             rng,
             self.roster,
-            self.contact,
+            self.quorum_tracker,
             self.health,
             self._exchange,
             interval=config.gossip_interval,
@@ -114,7 +116,7 @@ class Membership(Service):
             seal,
             self.roster,
             addresses,
-            reachable=self.contact.reachable.get,
+            reachable=self.quorum_tracker.reachable.get,
             learnt=self._learnt,
             dropped=self.protocol.drop,
         )
@@ -123,7 +125,7 @@ class Membership(Service):
             reactor,
             rng,
             self.roster,
-            self.contact,
+            self.quorum_tracker,
             self.health,
             self.protocol,
             config.gossip_interval,
@@ -132,7 +134,7 @@ class Membership(Service):
         )
         self.push = GossipBatcher(reactor, rng, self.roster, self.protocol.gossip)
         self._search = PeerSearch(reactor, self.detector.ask_somebody)
-        self.pulse = LagMonitor(reactor, _beat(config), self._late)
+        self.lag_monitor = LagMonitor(reactor, _beat(config), self._late)
         self.roster.subscribe(self._changed)
         # The journal may have followed a member that was out of order up to the bound.
         birth = min(birth, INCARNATIONS - 1)
@@ -159,16 +161,16 @@ class Membership(Service):
     @property
     def in_touch(self) -> bool:
         """Whether this node reaches a quorum, itself included (R1)."""
-        return self.contact.in_touch
+        return self.quorum_tracker.in_touch
 
     @property
     def settled(self) -> bool:
         """Whether this node may take and let go: in touch, and every member heard out."""
-        return self.contact.settled
+        return self.quorum_tracker.settled
 
     def check_pulse(self) -> None:
         """Notice a stall before acting on what was known before it."""
-        self.pulse.check()
+        self.lag_monitor.check()
 
     def on_touch(self, observer: Callable[[], None]) -> None:
         """Call `observer` whenever `in_touch` or `settled` changed."""
@@ -243,7 +245,7 @@ class Membership(Service):
         if config.witness != before.witness:
             self._ask_others(config, echo)
         witness = self.witness
-        self.contact.switch(config.ping_timeout, witness.reached if witness else None)
+        self.quorum_tracker.switch(config.ping_timeout, witness.reached if witness else None)
         self._confirmations.switch()
         self._dissemination.switch(self._room(config))
         addresses = _addresses(config)
@@ -257,7 +259,7 @@ class Membership(Service):
             ask_witness=witness.ask if witness else None,
         )
         self._reconciliation.switch(config.gossip_interval)
-        self.pulse.switch(_beat(config))
+        self.lag_monitor.switch(_beat(config))
 
     def switched(self) -> None:
         """All of this node goes by the new configuration: say so, and act on what it changed."""
@@ -279,8 +281,8 @@ class Membership(Service):
     def startService(self) -> None:
         """Begin to probe."""
         super().startService()
-        self.contact.begin_epoch()
-        self.pulse.start()
+        self.quorum_tracker.begin_epoch()
+        self.lag_monitor.start()
         if self.witness is not None:
             self.witness.start()
         self.detector.start()
@@ -293,7 +295,7 @@ class Membership(Service):
     async def _stop(self) -> None:
         await maybeDeferred(super().stopService)
         self.push.stop()
-        self.pulse.stop()
+        self.lag_monitor.stop()
         self.detector.stop()
         if self.witness is not None:
             self.witness.stop()
@@ -323,7 +325,10 @@ class Membership(Service):
         Or when a fifth of `ping_timeout` is over: a link that needs more loses its probes. At
         once where only others have brought its answers of late: it does not hear this node.
         """
-        heard, brought = self.contact.last_ack.get(member), self.contact.last_word.get(member, 0.0)
+        heard, brought = (
+            self.quorum_tracker.last_ack.get(member),
+            self.quorum_tracker.last_word.get(member, 0.0),
+        )
         if heard is None or brought - heard > self._config.ping_timeout:
             return succeed(None)
         question = Probe(
@@ -350,23 +355,23 @@ class Membership(Service):
 
     def _acked(self, peer: str) -> None:
         self._reconciliation.acked(peer)
-        if not self.contact.settled:
+        if not self.quorum_tracker.settled:
             self.judge()
 
     def _learnt(self, peer: str) -> None:
-        self.contact.synced(peer)
+        self.quorum_tracker.synced(peer)
         self.protocol.reconciled(peer)
         self.judge()
 
     def judge(self) -> None:
         """Look at the evidence again, and tell and do what follows from it."""
-        was_in_touch = self.contact.in_touch
-        if self.contact.judge():
-            if self.contact.in_touch and not was_in_touch:
+        was_in_touch = self.quorum_tracker.in_touch
+        if self.quorum_tracker.judge():
+            if self.quorum_tracker.in_touch and not was_in_touch:
                 self.detector.hear_out()
             _call_each(self._touch_observers)
         if self.running:
-            self._search.follow(in_touch=self.contact.in_touch)
+            self._search.follow(in_touch=self.quorum_tracker.in_touch)
         self._reconciliation.look()
 
     def _exchange_states(self, peer: str) -> None:
@@ -382,7 +387,7 @@ class Membership(Service):
                 " it takes and releases nothing until a quorum has answered",
                 silence=silence,
             )
-            self.contact.begin_epoch()
+            self.quorum_tracker.begin_epoch()
             _call_each(self._touch_observers)
             self.detector.ask_anew()
 
@@ -424,8 +429,8 @@ class Membership(Service):
 
 def _head(record: Record) -> tuple[object, ...]:
     """What of a record is worth telling on at once: not every single claim."""
-    fitness = record.ineligible, record.standings
-    return record.incarnation, record.status, fitness, record.config_digest
+    eligibility = record.ineligible, record.standings
+    return record.incarnation, record.status, eligibility, record.config_digest
 
 
 def _data(config: Config) -> dict[str, tuple[str, ...]]:

@@ -27,19 +27,19 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
 
 
 def _configuration(node: NodeParts) -> Iterator[Alarm]:
-    if node.keeper.difference.alarm:
-        yield Alarm(AlarmCode.CONFIG_MISMATCH, node.keeper.difference.alarm)
-    if node.agreement is not None and node.agreement.alarm is not None:
-        yield node.agreement.alarm
+    if node.reconciler.difference.alarm:
+        yield Alarm(AlarmCode.CONFIG_MISMATCH, node.reconciler.difference.alarm)
+    if node.consensus is not None and node.consensus.alarm is not None:
+        yield node.consensus.alarm
     elif node.config.joining:
         message = "join incomplete: this node has not yet received the cluster configuration"
         yield Alarm(AlarmCode.JOIN_INCOMPLETE, message)
 
 
 def _eligibility(node: NodeParts) -> Iterator[Alarm]:
-    for name, message in node.keeper.distress.alarms.items():
+    for name, message in node.reconciler.no_healthy_node.alarms.items():
         yield Alarm(AlarmCode.NO_HEALTHY_NODE, message, name, name)
-    for name, system in node.keeper.systems.items():
+    for name, system in node.reconciler.systems.items():
         if system.quarantine.alarm:
             action = f"Fix the cause, then run 'flip retry {name}'"
             yield Alarm(AlarmCode.QUARANTINED, system.quarantine.alarm, name, name, action)
@@ -59,12 +59,12 @@ def _membership(node: NodeParts) -> Iterator[Alarm]:
 
 
 def _releases(node: NodeParts) -> Iterator[Alarm]:
-    for (name, datum), error in node.keeper.leftovers.errors.items():
+    for (name, datum), error in node.reconciler.orphaned.errors.items():
         yield _release_failed(name, datum, f"left from an older configuration; {error}")
-    for name, keeper in node.keeper.systems.items():
+    for name, reconciler in node.reconciler.systems.items():
         right = node.grants.rights.get(name)
         threshold = RELEASE_FAILURES if right is None else 1
-        for datum, holding in keeper.holdings.items():
+        for datum, holding in reconciler.holdings.items():
             if holding.failures < threshold:
                 continue
             if right is not None and right.lapsed(datum):

@@ -69,9 +69,9 @@ def voting(node: NodeParts) -> dict[str, Any]:
     `silent`: for how many more seconds it grants nothing; `answered`: how long ago; `kept`: for
     how many more seconds nobody else can get it.
     """
-    now, granting = node.clock.seconds(), node.granting.voter.granted()
-    granted: dict[str, dict[str, Any]] = {name: {} for name in node.granting.voter.systems}
-    for (system, datum), (grant, answered) in sorted(granting.items()):
+    now, lease_server = node.clock.seconds(), node.lease_server.voter.granted()
+    granted: dict[str, dict[str, Any]] = {name: {} for name in node.lease_server.voter.systems}
+    for (system, datum), (grant, answered) in sorted(lease_server.items()):
         granted[system][datum] = {
             "to": grant.node,
             "number": list(grant.number),

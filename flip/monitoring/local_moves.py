@@ -30,13 +30,13 @@ class LocalMoves:
         node: str,
         clock: IReactorTime,
         journal: Journal,
-        keeper: Reconciler,
+        reconciler: Reconciler,
         moves: MoveTracker,
     ) -> None:
         self._node = node
         self._clock = clock
         self._journal = journal
-        self._keeper = keeper
+        self._reconciler = reconciler
         self._moves = moves
         self._reported: dict[Resource, str] = {}  # held according to the events
         self._unreported: dict[Resource, float] = {}  # since when the events may be out of date
@@ -49,7 +49,7 @@ class LocalMoves:
             if held.phase in (Phase.HELD, Phase.RELEASING):
                 self._reported |= {(held.system, member): held.datum for member in held.members}
                 self._changed(held.system, held.members)
-        self._keeper.ownership.subscribe(self._changed)
+        self._reconciler.ownership.subscribe(self._changed)
         self._moves.observers.append(self._moved)
 
     def stop(self) -> None:
@@ -73,7 +73,7 @@ class LocalMoves:
             or self._node not in (about.source, about.target)
         ):
             return
-        held, gained = self._keeper.ownership.held, about.target == self._node
+        held, gained = self._reconciler.ownership.held, about.target == self._node
         if gained and kind != TAKEN:
             return  # the peer released it after a split brain; the re-announcement is still due
         for member in about.members or about.data:
@@ -95,7 +95,7 @@ class LocalMoves:
             self._timer = self._clock.callLater(DELAY, self._expire)
 
     def _report(self, resources: Sequence[Resource]) -> None:
-        held = self._keeper.ownership.held
+        held = self._reconciler.ownership.held
         released = defaultdict[str, dict[str, str]](dict)
         kept = defaultdict[str, dict[str, str]](dict)
         for resource in resources:
@@ -120,5 +120,5 @@ class LocalMoves:
 
     def _undecided(self, resource: Resource) -> bool:
         """Whether the node may yet keep the resource, as after a restart."""
-        system = self._keeper.systems.get(resource[0])
+        system = self._reconciler.systems.get(resource[0])
         return system is not None and system.claims().get(self._reported[resource]) is Phase.UNSURE

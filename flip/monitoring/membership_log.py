@@ -116,21 +116,21 @@ class MembershipLogger:
                 self.note("standing", text, EventDetails(system, source=after.member))
 
     def _touch_changed(self) -> None:
-        membership, contact = self._membership, self._membership.contact
+        membership, quorum_tracker = self._membership, self._membership.quorum_tracker
         needed, all = (
-            contact.needed(witnessed=contact.witnessed(contact.epoch)),
+            quorum_tracker.needed(witnessed=quorum_tracker.witnessed(quorum_tracker.epoch)),
             len(self._config.servers),
         )
         if membership.in_touch != self._in_touch:
             self._in_touch = membership.in_touch
-            reached = all - len(contact.unreachable())
+            reached = all - len(quorum_tracker.unreachable())
             if self._in_touch:
                 self.note("in-touch", f"in touch with a quorum ({needed} of {all} needed)")
             else:
                 reaches = f"it reaches {reached} of {all}, itself included, and needs {needed}"
                 if reached >= needed:
                     reaches = "it waits for fresh answers"
-                elif reached >= contact.needed(witnessed=True):
+                elif reached >= quorum_tracker.needed(witnessed=True):
                     reaches += ", as no witness answers"
                 text = f"NOT in touch with a quorum: {reaches}; takes nothing over until it is"
                 self.warn("out-of-touch", text)

@@ -277,7 +277,7 @@ class MoveTracker:
         member, now = change.member, self._clock.seconds()
         before, after = change.record_before, change.record
         if change.state is State.DOWN:
-            heard = self._membership.contact.last_word.get(member, -math.inf)
+            heard = self._membership.quorum_tracker.last_word.get(member, -math.inf)
             # In a large cluster that is long ago: but then somebody's probe of it failed.
             probed = self._config.ping_timeout + self._config.gossip_interval
             return max(heard, self._doubted.get(member, now) - probed)

@@ -25,8 +25,8 @@ def where(node: NodeParts, name: str) -> dict[str, Any]:
     if that is not known any more), `next`: who would get it if that server failed, and `why` this
     node does not do what it should. `more` is how many are left out.
     """
-    config, cluster_view = node.config, node.keeper.cluster_view
-    own = node.keeper.claims()
+    config, cluster_view = node.config, node.reconciler.cluster_view
+    own = node.reconciler.claims()
     points: list[dict[str, Any]] = []
     more = 0
     for system, datum in _named(config, name):
@@ -48,7 +48,7 @@ def where(node: NodeParts, name: str) -> dict[str, Any]:
                 "datum": datum,
                 "servers": {id: phase.name.lower() for id, phase in claims.items()},
                 "unreached": [
-                    id for id in claims if node.membership.contact.reachable.get(id) is False
+                    id for id in claims if node.membership.quorum_tracker.reachable.get(id) is False
                 ],
             }
         )
@@ -74,11 +74,11 @@ def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:
 
 
 def _details(node: NodeParts, system: System, point: dict[str, Any]) -> dict[str, Any]:
-    datum, keeper = point["datum"], node.keeper.systems.get(system.name)
+    datum, reconciler = point["datum"], node.reconciler.systems.get(system.name)
     holder = next((id for id, phase in point["servers"].items() if phase == "held"), None)
     why = None
-    if keeper is not None:
-        why = keeper.failures().get(datum) or why_waiting(node, keeper, datum)
+    if reconciler is not None:
+        why = reconciler.failures().get(datum) or why_waiting(node, reconciler, datum)
     return {
         "since": _arrival(node, system, datum, holder) if holder else None,
         "next": _heir(node, system, datum, holder),
@@ -101,7 +101,7 @@ def _heir(node: NodeParts, system: System, datum: str, holder: str | None) -> st
     """Who gets it by the plan, when its server is not there."""
     if system.type not in ONE_OWNER:
         return None
-    candidates = node.keeper.cluster_view.candidates(system.name).servers - {holder}
+    candidates = node.reconciler.cluster_view.candidates(system.name).servers - {holder}
     division = TOPOLOGIES[system.type].divide(
         system.data,
         node.config.servers_of(system.name),

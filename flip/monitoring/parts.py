@@ -33,7 +33,7 @@ class NodeParts:
     :ivar moves: what notes there which data moved, and why.
     :ivar guard: of exclusive systems, None without one.
     :ivar addresses: what flip keeps itself, without hooks; None where there is nothing.
-    :ivar agreement: what all servers agree on; None where this node takes no part.
+    :ivar consensus: what all servers agree on; None where this node takes no part.
     :ivar health: the health checks of this server's systems.
     """
 
@@ -42,16 +42,16 @@ class NodeParts:
     started: float
     journal: Journal
     membership: Membership
-    keeper: Reconciler
+    reconciler: Reconciler
     state_hooks: StateHooks
-    chronicle: MembershipLogger
+    membership_log: MembershipLogger
     alarms: AlarmRegistry
     events: EventLog
     moves: MoveTracker
     grants: LeaseClient
-    granting: LeaseServer
+    lease_server: LeaseServer
     silence: VoterHoldDown
     guard: Guard | None
     addresses: AddressService | None
     health: HealthChecks
-    agreement: ConsensusService | None
+    consensus: ConsensusService | None

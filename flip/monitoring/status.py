@@ -38,8 +38,8 @@ def status(node: NodeParts) -> dict[str, Any]:
     - `active_alarms`: see `flip.alarms.Alarm`; `alarms`: the same as text.
     - `traffic`: counters of datagrams.
     """
-    config, membership, keeper = node.config, node.membership, node.keeper
-    record, contact = membership.own.record, membership.contact
+    config, membership, reconciler = node.config, node.membership, node.reconciler
+    record, quorum_tracker = membership.own.record, membership.quorum_tracker
     now = node.clock.seconds()
     members = {member.id: _member(node, member, now) for member in membership.roster}
     answer = {
@@ -51,7 +51,7 @@ def status(node: NodeParts) -> dict[str, Any]:
         "in_touch": membership.in_touch,
         "settled": membership.settled,
         "quorum": config.quorum,
-        "needed": contact.needed(witnessed=contact.witnessed(contact.epoch)),
+        "needed": quorum_tracker.needed(witnessed=quorum_tracker.witnessed(quorum_tracker.epoch)),
         "health": membership.health.score,
         "config": {
             "path": str(config.path),
@@ -64,7 +64,7 @@ def status(node: NodeParts) -> dict[str, Any]:
         "witness": _witness(membership, now),
         "members": members,
         "data": _data(node, members),
-        "systems": {name: _system(node, held) for name, held in keeper.systems.items()},
+        "systems": {name: _system(node, held) for name, held in reconciler.systems.items()},
         "voting": lease_status.voting(node),
         "guard": node.guard.condition._asdict() if node.guard is not None else None,
         "alarms": alarms(node),
@@ -81,8 +81,8 @@ def status(node: NodeParts) -> dict[str, Any]:
 
 def _notes(node: NodeParts) -> list[str]:
     """Return remarks about the configuration that do not affect the node's health."""
-    agreement = node.agreement
-    notes = () if agreement is None else (agreement.file_note, agreement.discarded)
+    consensus = node.consensus
+    notes = () if consensus is None else (consensus.file_note, consensus.discarded)
     return [note for note in notes if note is not None]
 
 
@@ -111,7 +111,7 @@ def _member(node: NodeParts, member: Member, now: float) -> dict[str, Any]:
       it goes by.
     """
     membership, server = node.membership, node.config.servers[member.id]
-    record, contact, sync = member.record, membership.contact, membership.sync
+    record, quorum_tracker, sync = member.record, membership.quorum_tracker, membership.sync
     own = member.id == node.config.id
     host = f"[{server.ip}]" if ":" in server.ip else server.ip
     return {
@@ -119,9 +119,9 @@ def _member(node: NodeParts, member: Member, now: float) -> dict[str, Any]:
         "status": Status(record.status).name.lower() if record else None,
         "incarnation": member.incarnation,
         "votes": sorted(member.votes),
-        "reachable": True if own else contact.reachable.get(member.id),
+        "reachable": True if own else quorum_tracker.reachable.get(member.id),
         "unreached": None if own else _unreached(node, member.id, now),
-        "last_ack": 0.0 if own else _ago(contact.last_ack.get(member.id), now),
+        "last_ack": 0.0 if own else _ago(quorum_tracker.last_ack.get(member.id), now),
         "address": f"{host}:{server.port}",
         "sync": {
             "last": _ago(sync.last.get(member.id), now),
@@ -130,15 +130,17 @@ def _member(node: NodeParts, member: Member, now: float) -> dict[str, Any]:
         "config": _compare(record, node.config.digest),
         "revision": max(record.revision - 1, 0) if record else None,
         # Its own record follows at the end of the turn; what it does is already true.
-        "systems": _claims(node.keeper.claims() if own else member.claims, server.systems, record),
+        "systems": _claims(
+            node.reconciler.claims() if own else member.claims, server.systems, record
+        ),
     }
 
 
 def _unreached(node: NodeParts, id: str, now: float) -> float | None:
-    contact = node.membership.contact
-    if contact.reachable.get(id) is not False:
+    quorum_tracker = node.membership.quorum_tracker
+    if quorum_tracker.reachable.get(id) is not False:
         return None
-    return _ago(contact.last_word.get(id, node.started), now)
+    return _ago(quorum_tracker.last_word.get(id, node.started), now)
 
 
 def _data(node: NodeParts, members: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
@@ -165,8 +167,8 @@ def _data(node: NodeParts, members: Mapping[str, Mapping[str, Any]]) -> dict[str
             for datum, phase in one["claims"].items()
             if phase == "taking"
         }
-        if name in node.keeper.systems:
-            served -= node.keeper.systems[name].failures().keys()
+        if name in node.reconciler.systems:
+            served -= node.reconciler.systems[name].failures().keys()
         served |= held.keys()
         doubled = system.type in ONE_OWNER and held.total() > len(held)
         found[name] = {
@@ -208,30 +210,32 @@ def _held(phases: Mapping[str, Phase]) -> list[str]:
     return [datum for datum, phase in phases.items() if phase in (Phase.HELD, Phase.RELEASING)]
 
 
-def _system(node: NodeParts, keeper: SystemReconciler) -> dict[str, Any]:
+def _system(node: NodeParts, reconciler: SystemReconciler) -> dict[str, Any]:
     """What this node should hold of a system, what it holds, and by data point why they differ.
 
     `groups` are the members of the data points that are more than a text; `ineligible` says why
     this node must not be given any of it; None: it may.
     """
-    name = keeper.system.name
-    held = frozenset(_held(keeper.claims()))
-    points = keeper.system.data
+    name = reconciler.system.name
+    held = frozenset(_held(reconciler.claims()))
+    points = reconciler.system.data
     return {
-        "type": keeper.system.type,
+        "type": reconciler.system.type,
         "groups": {
             point.id: list(point.members)
-            for point in keeper.system.special.values()
+            for point in reconciler.system.special.values()
             if point.members != (point.id,)
         },
-        "wanted": [datum for datum in points if datum in keeper.wanted],
+        "wanted": [datum for datum in points if datum in reconciler.wanted],
         "held": [datum for datum in points if datum in held],
-        "failed": keeper.failures(),
+        "failed": reconciler.failures(),
         "waiting": {
-            datum: why for datum in points if (why := why_waiting(node, keeper, datum)) is not None
+            datum: why
+            for datum in points
+            if (why := why_waiting(node, reconciler, datum)) is not None
         },
-        "ineligible": node.keeper.fitness.reasons(name),
-        "standing": node.keeper.fitness.standing(name).name.lower(),
+        "ineligible": node.reconciler.eligibility.reasons(name),
+        "standing": node.reconciler.eligibility.standing(name).name.lower(),
         "check": _check(node, name),
         "grants": lease_status.claimed(node, name),
         "addresses": address_status.kept(node, name),
@@ -256,11 +260,11 @@ def _check(node: NodeParts, system: str) -> dict[str, Any] | None:
     }
 
 
-def why_waiting(node: NodeParts, keeper: SystemReconciler, datum: str) -> str | None:
+def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> str | None:
     """Why this node does not (yet) do what the plan says about a data point."""
-    name = keeper.system.name
-    holding = keeper.holdings.get(datum, Holding())
-    wanted, held = datum in keeper.wanted, holding.phase is Phase.HELD
+    name = reconciler.system.name
+    holding = reconciler.holdings.get(datum, Holding())
+    wanted, held = datum in reconciler.wanted, holding.phase is Phase.HELD
     if wanted == held and holding.phase in (None, Phase.HELD):
         return None
     if holding.running is not None:
@@ -269,23 +273,23 @@ def why_waiting(node: NodeParts, keeper: SystemReconciler, datum: str) -> str | 
         if holding.phase is Phase.RELEASING:
             return "its down hook failed: nobody else may take it until one ends well"
         return "a failed hook is tried again soon"
-    if not node.keeper.readiness.open:
+    if not node.reconciler.readiness.open:
         return "this node is not in touch, or not settled yet: it takes and releases nothing"
-    if node.keeper.fitness.standing(name) is EligibilityState.UNKNOWN:
+    if node.reconciler.eligibility.standing(name) is EligibilityState.UNKNOWN:
         return "its health check has not ended yet: nothing is taken or released"
-    if not node.keeper.cluster_view.planning():
+    if not node.reconciler.cluster_view.planning():
         return "this node takes nothing over until all members run the same configuration"
-    claims = node.keeper.cluster_view.claims(name, datum) if keeper.single_owner else {}
+    claims = node.reconciler.cluster_view.claims(name, datum) if reconciler.single_owner else {}
     if wanted and claims:
         return "claimed by " + ", ".join(
             f"{id} ({phase.name.lower() if phase else 'not heard from yet'})"
             for id, phase in sorted(claims.items())
         )
-    obstacle = node.keeper.cluster_view.obstacle(name, datum) if wanted else None
+    obstacle = node.reconciler.cluster_view.obstacle(name, datum) if wanted else None
     if obstacle is not None:
         return obstacle
     if not wanted and holding.phase is not None:
-        return f"{keeper.owners.get(datum, 'its next owner')} is not ready to take it"
+        return f"{reconciler.owners.get(datum, 'its next owner')} is not ready to take it"
     if wanted and holding.phase is Phase.TAKING:
         return lease_status.why_waiting(node, name, datum)
     return "its turn comes"

@@ -67,7 +67,7 @@ class Attempts:
 
     def __init__(
         self,
-        book: ResourceTable,
+        resource_table: ResourceTable,
         clock: IReactorTime,
         runner: Runner,
         permit: Permit,
@@ -75,9 +75,9 @@ class Attempts:
         quarantine: Quarantine,
         journal: Journal,
     ) -> None:
-        self.hook_log = HookLog(book.system.name, clock)
+        self.hook_log = HookLog(resource_table.system.name, clock)
         self.durations: defaultdict[tuple[str, bool], Durations] = defaultdict(Durations)
-        self._book = book
+        self._resource_table = resource_table
         self._clock = clock
         self._runner = runner
         self._provider = runner if isinstance(runner, Provider) else None
@@ -95,7 +95,7 @@ class Attempts:
     @property
     def provided(self) -> bool:
         """Whether the system's present hooks can be run `together`."""
-        return self._provider is not None and self._book.hooks["down"].provided
+        return self._provider is not None and self._resource_table.hooks["down"].provided
 
     async def together(self, jobs: Sequence[Job]) -> list[AttemptResult]:
         """`alive` and `down` for many, of which none is outdated or has failed before."""
@@ -103,7 +103,9 @@ class Attempts:
         began, calls = self._clock.seconds(), []
         untouched = [(holding.started, holding.begun) for _, _, holding in jobs]
         for event, datum, holding in jobs:
-            calls.append((self._begin if event == "alive" else self._book.down)(datum, holding))
+            calls.append(
+                (self._begin if event == "alive" else self._resource_table.down)(datum, holding)
+            )
             holding.running, holding.overtaken = event, False
         running = maybeDeferred(self._provider.run_all, calls)
         results = await running.addErrback(lambda failure: [_failed(failure)] * len(calls))
@@ -127,7 +129,7 @@ class Attempts:
         """`alive` is next; what undoes it is told to whoever watches over the right to it."""
         holding.started, holding.begun, holding.again = True, True, False
         holding.cleaning = False
-        call, down = self._book.alive(datum), self._book.down(datum, holding)
+        call, down = self._resource_table.alive(datum), self._resource_table.down(datum, holding)
         self._permit.begin(datum, down)
         if holding.phase is Phase.TAKING and len(call.members) > 1:
             # What is held stays, when to run `alive` once more fails for one member of a group.
@@ -154,7 +156,7 @@ class Attempts:
 
     async def down(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `down`."""
-        call = self._book.down(datum, holding)
+        call = self._resource_table.down(datum, holding)
         error = await self._run(call, holding)
         end = self._after_down(holding, error)
         never_live = end is AttemptResult.FAILED and holding.phase is not None and holding.fresh
@@ -205,16 +207,16 @@ class Attempts:
 
         Of an exclusive data point that is not enough.
         """
-        return not error.killed and not self._book.system.exclusive
+        return not error.killed and not self._resource_table.system.exclusive
 
     async def _doubt(self, datum: str, holding: Holding) -> AttemptResult:
         """Do not keep others from what neither `alive` nor `down` can do anything about here.
 
         Where a hook can look its word counts, else that of many failures.
         """
-        if "verify" in self._book.hooks:
+        if "verify" in self._resource_table.hooks:
             holding.running = "check"
-            ended = await attempt(self._runner, self._book.look(datum))
+            ended = await attempt(self._runner, self._resource_table.look(datum))
             holding.running = None
             if self._stopped:
                 return AttemptResult.UNDECIDED
@@ -225,9 +227,11 @@ class Attempts:
         if not vain:
             return AttemptResult.FAILED
         text = (
-            f"{self._book.system.name}: {datum} was never live here, so others may take it although"
+            f"{self._resource_table.system.name}: {datum} was never live here, so others may take it although"
             f" its down hook fails ({holding.error})"
         )
         _log.warn("{text}", text=text)
-        self._journal.note_event("never-live", text, EventDetails(self._book.system.name, (datum,)))
+        self._journal.note_event(
+            "never-live", text, EventDetails(self._resource_table.system.name, (datum,))
+        )
         return AttemptResult.GONE

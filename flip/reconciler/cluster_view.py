@@ -143,7 +143,7 @@ class ClusterView:
         """Take in a change; returns the data points whose claims it touched."""
         self._planning = self._differing = None
         self._wildcards.clear()
-        if _fitness(change.record) != _fitness(change.record_before) or (
+        if _eligibility(change.record) != _eligibility(change.record_before) or (
             change.state is not change.state_before
         ):
             self._standings.clear()
@@ -360,7 +360,7 @@ def _rank(record: Record | None) -> tuple[int, bytes] | None:
     return rank(record) if record is not None else None
 
 
-def _fitness(record: Record | None) -> object:
+def _eligibility(record: Record | None) -> object:
     """What of a member's record `standings` depends on."""
     return (record.status, record.ineligible, record.standings) if record is not None else None
 

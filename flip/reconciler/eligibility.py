@@ -151,7 +151,7 @@ def penalty(downs: int) -> float:
     return 0.0 if downs < 2 else min(LONGEST_PENALTY, 2.0 ** min(downs - 2, 6))
 
 
-def count_down(roster: Roster, journal: Journal, fitness: Eligibility, *, acting: bool) -> bool:
+def count_down(roster: Roster, journal: Journal, eligibility: Eligibility, *, acting: bool) -> bool:
     """Count that this node was voted down, and draw the conclusion.
 
     Late news, of an incarnation that it has refuted and acted since, counts for the next
@@ -171,5 +171,5 @@ def count_down(roster: Roster, journal: Journal, fitness: Eligibility, *, acting
         )
         _log.warn("{text}", text=text)
         journal.note_event("flapping", text)
-        fitness.exclude(FLAPPING, seconds, standing=EligibilityState.FAILING)
+        eligibility.exclude(FLAPPING, seconds, standing=EligibilityState.FAILING)
     return news and not late

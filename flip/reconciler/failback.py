@@ -37,28 +37,28 @@ class Failback:
     """Drains this node for systems that it lists.
 
     :param systems: all systems that this server lists.
-    :param fitness: where that is declared.
+    :param eligibility: where that is declared.
     """
 
     def __init__(
         self,
         config: Config,
         systems: Iterable[str],
-        fitness: Eligibility,
+        eligibility: Eligibility,
         cluster_view: ClusterView,
         journal: Journal,
         membership: Membership,
     ) -> None:
         self._me = config.id
         self._systems = {name: config.systems[name] for name in systems}
-        self._fitness = fitness
+        self._eligibility = eligibility
         self._cluster_view = cluster_view
         self._journal = journal
         self._membership = membership
         self._undecided = set(self._systems)  # since this node started
         self._settled = False
         self._veterans: set[str] = set()  # who acted before this node came
-        self._keepers: dict[str, frozenset[str]] = {}
+        self._reconcilers: dict[str, frozenset[str]] = {}
         self._returning: set[str] = set()  # until it is known who keeps this node out
         self._standings = dict.fromkeys(self._systems, EligibilityState.FIT)  # at the last turn
 
@@ -66,7 +66,7 @@ class Failback:
         """Declare what an operator said in an earlier life of this node."""
         drained = [name for name in self._systems if name in self._journal.drained]
         if drained:
-            self._fitness.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
+            self._eligibility.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
 
     def switch(self, config: Config, systems: Iterable[str]) -> None:
         """Go by another configuration.
@@ -81,11 +81,11 @@ class Failback:
             name: self._standings.get(name, EligibilityState.FIT) for name in self._systems
         }
         self._returning &= self._systems.keys()
-        for name in self._keepers.keys() - self._systems.keys():
-            del self._keepers[name]
+        for name in self._reconcilers.keys() - self._systems.keys():
+            del self._reconcilers[name]
         drained = [name for name in added if name in self._journal.drained]
         if drained:
-            self._fitness.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
+            self._eligibility.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
         for name in added:
             self._return(name)
 
@@ -111,7 +111,7 @@ class Failback:
         """Look for what can be served again, and at who serves; to be called in each turn."""
         settled = self._membership.settled
         for system in self._systems:
-            before, now = self._standings[system], self._fitness.standing(system)
+            before, now = self._standings[system], self._eligibility.standing(system)
             self._standings[system] = now
             if not self._settled:
                 # This node has heard everybody out, and is about to act; or is the first to start.
@@ -127,16 +127,16 @@ class Failback:
         self._settled = True
         for system in sorted(self._returning):
             self._return(system)
-        for system, keepers in list(self._keepers.items()):
-            if not self._fitness.excluded(RETURNED, system):
-                del self._keepers[system]
-            elif not keepers & self._cluster_view.fit(system):
-                del self._keepers[system]
-                gone = ", ".join(sorted(keepers))
+        for system, reconcilers in list(self._reconcilers.items()):
+            if not self._eligibility.excluded(RETURNED, system):
+                del self._reconcilers[system]
+            elif not reconcilers & self._cluster_view.fit(system):
+                del self._reconcilers[system]
+                gone = ", ".join(sorted(reconcilers))
                 self._note(
                     system, "undrained", f"{system}: {gone} gone, so {self._me} serves again"
                 )
-                self._fitness.admit(RETURNED, system)
+                self._eligibility.admit(RETURNED, system)
 
     def drain(self, systems: Iterable[str]) -> Deferred[bool]:
         """Serve these systems only as a last resort, until `undrain`.
@@ -147,21 +147,21 @@ class Failback:
             if system not in self._journal.drained:
                 self._journal.drain(system)
                 self._note(system, "drained", f"{system}: {self._me} is drained")
-            self._fitness.exclude(DRAINED, None, (system,), EligibilityState.DRAINED)
+            self._eligibility.exclude(DRAINED, None, (system,), EligibilityState.DRAINED)
         return self._journal.durable()
 
     def undrain(self, systems: Iterable[str]) -> Deferred[bool]:
         """Let this node serve again, whatever drained it; returns what `drain` does."""
         for system in systems:
-            waits = system in self._keepers or system in self._returning
-            if self._fitness.excluded(DRAINED, system) or waits:
+            waits = system in self._reconcilers or system in self._returning
+            if self._eligibility.excluded(DRAINED, system) or waits:
                 self._note(system, "undrained", f"{system}: {self._me} is drained no more")
             self._journal.undrain(system)
-            self._keepers.pop(system, None)
+            self._reconcilers.pop(system, None)
             self._returning.discard(system)
-            self._fitness.admit(DRAINED, system)
-            self._fitness.admit(RETURNED, system)
-        self._fitness.declare()
+            self._eligibility.admit(DRAINED, system)
+            self._eligibility.admit(RETURNED, system)
+        self._eligibility.declare()
         return self._journal.durable()
 
     def _return(self, system: str) -> None:
@@ -170,28 +170,28 @@ class Failback:
         if not seconds:
             return
         if not self._membership.settled:
-            self._keepers.pop(system, None)
+            self._reconcilers.pop(system, None)
             self._returning.add(system)
             self._keep_out(system, math.inf)
             return
-        keepers = self._cluster_view.serving(system)
+        reconcilers = self._cluster_view.serving(system)
         if system in self._undecided:
-            keepers &= self._veterans
+            reconcilers &= self._veterans
         self._undecided.discard(system)
-        if keepers:
-            self._keepers[system] = keepers
+        if reconcilers:
+            self._reconcilers[system] = reconcilers
             ends = "until 'flip undrain'" if math.isinf(seconds) else f"for {seconds:g} s"
-            names = ", ".join(sorted(keepers))
+            names = ", ".join(sorted(reconcilers))
             text = f"{system}: {self._me} was away; {ends} its data stays with {names}"
             self._note(system, "returned", text)
             self._keep_out(system, seconds)
         elif system in self._returning:
-            self._fitness.admit(RETURNED, system)
+            self._eligibility.admit(RETURNED, system)
         self._returning.discard(system)
 
     def _keep_out(self, system: str, seconds: float) -> None:
         limit = None if math.isinf(seconds) else seconds
-        self._fitness.exclude(RETURNED, limit, (system,), EligibilityState.RETURNED)
+        self._eligibility.exclude(RETURNED, limit, (system,), EligibilityState.RETURNED)
 
     def _note(self, system: str, kind: str, text: str) -> None:
         _log.info("{text}", text=text)

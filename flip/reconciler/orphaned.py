@@ -176,11 +176,11 @@ class Overlap:
     def __init__(
         self,
         systems: Mapping[str, SystemReconciler],
-        leftovers: OrphanedResources,
+        orphaned: OrphanedResources,
         hooks: Mapping[str, Mapping[str, Hook]],
     ) -> None:
         self._systems = systems
-        self._leftovers = leftovers
+        self._orphaned = orphaned
         self._hooks = hooks
         self._waiting: dict[Point, list[Point]] = {}
 
@@ -192,17 +192,17 @@ class Overlap:
         known: dict[str, list[Held]] = {name: [] for name in self._systems}
         left = []
         for one in held:
-            keeper = self._systems.get(one.system)
-            if keeper is not None and one.datum in keeper.points:
+            reconciler = self._systems.get(one.system)
+            if reconciler is not None and one.datum in reconciler.points:
                 known[one.system].append(one)
             else:
                 left.append(one)
-        self._leftovers.remember(left)
+        self._orphaned.remember(left)
         self._remember([*left, *(one for recorded in known.values() for one in recorded)])
         return known
 
     def _remember(self, recorded: Iterable[Held]) -> None:
-        owners = {name: _owners(keeper.system) for name, keeper in self._systems.items()}
+        owners = {name: _owners(reconciler.system) for name, reconciler in self._systems.items()}
         alike: dict[tuple[str, ...], list[str]] = {}  # by what `down` is, which systems have it
         for name, hooks in self._hooks.items():
             if not hooks["down"].provided:  # flip itself knows what is whose
@@ -212,7 +212,7 @@ class Overlap:
                 for member in held.members if name in self._systems else ():
                     point = name, owners[name].get(member, member)
                     former = held.system, held.datum
-                    if (point != former or former in self._leftovers) and (
+                    if (point != former or former in self._orphaned) and (
                         point[1] in self._systems[name].points
                     ):
                         self._waiting.setdefault(point, []).append(former)
@@ -223,10 +223,10 @@ class Overlap:
         self._waiting.clear()
         outdated = (
             holding.outdated
-            for keeper in self._systems.values()
-            for holding in keeper.holdings.values()
+            for reconciler in self._systems.values()
+            for holding in reconciler.holdings.values()
         )
-        self._remember([*self._leftovers.left(), *(one for one in outdated if one is not None)])
+        self._remember([*self._orphaned.left(), *(one for one in outdated if one is not None)])
 
     def concerns(self, system: str) -> bool:
         """Whether any data point of a system may have to wait."""
@@ -248,10 +248,10 @@ class Overlap:
 
     def _is_left(self, former: Point) -> bool:
         system, datum = former
-        keeper = self._systems.get(system)
-        holding = None if keeper is None else keeper.holdings.get(datum)
+        reconciler = self._systems.get(system)
+        holding = None if reconciler is None else reconciler.holdings.get(datum)
         outdated = holding is not None and holding.outdated is not None
-        return outdated or former in self._leftovers
+        return outdated or former in self._orphaned
 
 
 def _owners(system: System) -> dict[str, str]:

@@ -24,7 +24,7 @@ _log = Logger()
 class SystemPlacement:
     """Who should hold what of one system, by this node's view.
 
-    :param book: what this node claims of the system.
+    :param resource_table: what this node claims of the system.
     :ivar owners: by data point; empty where each server stands alone.
     :ivar wanted: what this node should hold.
     :ivar deputed: what it serves as well, as long as nobody does.
@@ -34,7 +34,7 @@ class SystemPlacement:
     def __init__(
         self,
         config: Config,
-        book: ResourceTable,
+        resource_table: ResourceTable,
         clock: IReactorTime,
         turn: PassScheduler,
         cluster_view: ClusterView,
@@ -44,7 +44,7 @@ class SystemPlacement:
         self.deputed: frozenset[str] = frozenset()
         self.candidates = Candidates(frozenset())
         self._me = config.id
-        self._book = book
+        self._resource_table = resource_table
         self._clock = clock
         self._turn = turn
         self._cluster_view = cluster_view
@@ -56,7 +56,7 @@ class SystemPlacement:
         self._go_by(config)
 
     def _go_by(self, config: Config) -> None:
-        self._system = self._book.system
+        self._system = self._resource_table.system
         self._servers = config.servers_of(self._system.name)
         self._topology = TOPOLOGIES[self._system.type]
         self._wishes = wishes(config, self._system.name)
@@ -153,7 +153,7 @@ class SystemPlacement:
         """No server is fit: everything stays with whoever has it."""
         self.stop()
         self._eligible, self._stayed = self.candidates.servers, True
-        name, mine = self._system.name, self._book.claims()
+        name, mine = self._system.name, self._resource_table.claims()
         standings = self._cluster_view.standings(name)
         dealt = self.deal(
             frozenset(id for id, word in standings.items() if word is EligibilityState.UNFIT)
@@ -180,7 +180,7 @@ class SystemPlacement:
         if word in (EligibilityState.FIT, EligibilityState.FAILING):
             own = data
         elif self.candidates.way is PlacementMode.STAY:
-            mine = self._book.claims()
+            mine = self._resource_table.claims()
             own = frozenset(
                 datum
                 for datum in data

@@ -62,16 +62,16 @@ class Quarantine:
 
     def __init__(
         self,
-        book: ResourceTable,
+        resource_table: ResourceTable,
         clock: IReactorTime,
-        fitness: Eligibility,
+        eligibility: Eligibility,
         cluster_view: ClusterView,
         journal: Journal,
     ) -> None:
         self.given_up: dict[str, str] = {}
-        self._book = book
+        self._resource_table = resource_table
         self._clock = clock
-        self._fitness = fitness
+        self._eligibility = eligibility
         self._cluster_view = cluster_view
         self._journal = journal
         self._cause: str | None = None
@@ -130,7 +130,7 @@ class Quarantine:
 
     @property
     def _system(self) -> System:
-        return self._book.system
+        return self._resource_table.system
 
     @property
     def alarm(self) -> str:
@@ -189,13 +189,13 @@ class Quarantine:
 
     def update(self) -> None:
         """Look at what is held here, and what is mended; to be called in each turn."""
-        before, self._unfit = self._unfit, self._fitness.unfit(self._system.name)
+        before, self._unfit = self._unfit, self._eligibility.unfit(self._system.name)
         for what in sorted(before - self._unfit - self._mended):
             # It may have been the cause of the failures as well.
             if self._cause is not None:
                 self._mended.add(what)
                 self._let_in(f"not so any more: {what}")
-        holds = Phase.HELD in self._book.claims().values()
+        holds = Phase.HELD in self._resource_table.claims().values()
         if self._cause is None:
             if not holds:
                 self._stir()
@@ -237,7 +237,7 @@ class Quarantine:
         """Another number when a hook's program or its configuration is another one."""
         system, version = self._system, 0
         configs = (system.config, *(point.config for point in system.special.values()))
-        programs = (path for hook in self._book.hooks.values() for path in hook.argv)
+        programs = (path for hook in self._resource_table.hooks.values() for path in hook.argv)
         for one in (system.hook_timeout, *configs, *((path, _stamp(path)) for path in programs)):
             version = crc32(repr(one).encode(errors="backslashreplace"), version)
         return version
@@ -263,14 +263,14 @@ class Quarantine:
         self._cause, self._trying, self._in_the_way = cause, False, False
         self._looks, self._refused = 0, None
         self._failed = set(self.given_up)
-        self._nothing_held = not any(map(self._holds, self._book.holdings))
+        self._nothing_held = not any(map(self._holds, self._resource_table.holdings))
         text = (
             f"{self._system.name}: {what}, so others take over; {self._prospect()}"
             " ('flip retry' gives it data at once)"
         )
         _log.error("{text}", text=text)
         self._journal.note_event("gave-up", text, EventDetails(self._system.name))
-        self._fitness.exclude(cause, None, (self._system.name,), EligibilityState.FAILING)
+        self._eligibility.exclude(cause, None, (self._system.name,), EligibilityState.FAILING)
         self._look_later()
 
     def _prospect(self) -> str:
@@ -289,7 +289,7 @@ class Quarantine:
         text = f"{self._system.name}: this node may be given data again ({why})"
         _log.info("{text}", text=text)
         self._journal.note_event("let-in", text, EventDetails(self._system.name))
-        self._fitness.admit(cause, self._system.name)
+        self._eligibility.admit(cause, self._system.name)
 
     def _look_later(self) -> None:
         if self._stopped or self._look is not None:
@@ -361,11 +361,11 @@ class Quarantine:
         return any(standings.get(id) is not EligibilityState.UNFIT for id in holders)
 
     def _claims(self, datum: str) -> bool:
-        holding = self._book.holdings.get(datum)
+        holding = self._resource_table.holdings.get(datum)
         return holding is not None and holding.phase is not None
 
     def _holds(self, datum: str) -> bool:
-        holding = self._book.holdings.get(datum)
+        holding = self._resource_table.holdings.get(datum)
         return holding is not None and holding.phase is Phase.HELD
 
 

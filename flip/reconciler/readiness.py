@@ -27,7 +27,7 @@ class Readiness:
     :param large: whether this is one of many. A move that is soon taken back costs all of them
         more than its data is worth: sixty nodes that start on one host would not come to rest.
     :param new: whether this node may be new: it has no memory of an earlier life.
-    :param fitness: where a node says that it cannot settle.
+    :param eligibility: where a node says that it cannot settle.
     :ivar open: whether this node may take and let go.
     :ivar isolated: whether it has been out of touch for long.
     :ivar leaving: whether it stops, and lets go of everything.
@@ -38,7 +38,7 @@ class Readiness:
         clock: IReactorTime,
         membership: Membership,
         turn: PassScheduler,
-        fitness: Eligibility,
+        eligibility: Eligibility,
         *,
         delay: float,
         timeout: float,
@@ -54,7 +54,7 @@ class Readiness:
         self._membership = membership
         self.switch(delay=delay, timeout=timeout, patience=patience, large=large)
         self._turn = turn
-        self._fitness = fitness
+        self._eligibility = eligibility
         self._timers: dict[str, IDelayedCall] = {}
 
     def switch(self, *, delay: float, timeout: float, patience: float, large: bool) -> None:
@@ -80,7 +80,7 @@ class Readiness:
         if self._membership.settled:
             self._cancel("patience")
             self._new = False
-            self._fitness.admit(CANNOT_SETTLE)
+            self._eligibility.admit(CANNOT_SETTLE)
             if not self.open:
                 self._after("opening", self._delay, self.enter)
         else:
@@ -137,7 +137,7 @@ class Readiness:
             self._cancel(name)
             self._wait(name, seconds, times + 1)
         else:
-            self._fitness.exclude(CANNOT_SETTLE, None, standing=EligibilityState.FAILING)
+            self._eligibility.exclude(CANNOT_SETTLE, None, standing=EligibilityState.FAILING)
 
     def _after(self, name: str, seconds: float, call: Callable[[], None]) -> None:
         """Call once, unless that is pending or has happened since the last `_cancel`."""

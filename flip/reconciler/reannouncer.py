@@ -68,12 +68,12 @@ class Reannouncer:
             # It is back: what it claims it may have held all the time.
             points |= {(name, datum): None for name in claims for datum in claims[name]}
         for name, datum in points:
-            keeper = self._systems.get(name)
-            if keeper is None or not keeper.single_owner:
+            reconciler = self._systems.get(name)
+            if reconciler is None or not reconciler.single_owner:
                 continue
             phase = claims.get(name, {}).get(datum)
             if phase is None:  # it let go
-                keeper.announce((datum,))
+                reconciler.announce((datum,))
             elif phase is Phase.HELD:
                 self._conflicts.setdefault((name, datum), False)
 
@@ -86,11 +86,11 @@ class Reannouncer:
         answered = self._answered.get(member, math.inf)
         if not back and self._clock.seconds() - answered <= self._rotation:
             return  # it answers in its turn: a packet has overtaken others
-        for name, keeper in self._systems.items():
-            if keeper.single_owner:
-                taken = [one for one, held in keeper.holdings.items() if held.taken > answered]
+        for name, reconciler in self._systems.items():
+            if reconciler.single_owner:
+                taken = [one for one, held in reconciler.holdings.items() if held.taken > answered]
                 self._conflicts |= {(name, datum): True for datum in taken}
-                keeper.mark(taken)  # so that there is a turn to speak in
+                reconciler.mark(taken)  # so that there is a turn to speak in
 
     def speak(self) -> None:
         """Announce what others hold too and this node keeps, once a plan with them is made.
@@ -109,9 +109,9 @@ class Reannouncer:
 
     def repeat(self) -> None:
         """Announce all that is held again, as soon as this node is in touch and keeps it."""
-        for keeper in self._systems.values():
-            if keeper.single_owner:
-                keeper.announce(keeper.claims())
+        for reconciler in self._systems.values():
+            if reconciler.single_owner:
+                reconciler.announce(reconciler.claims())
 
 
 def _has_gap(change: Change) -> bool:

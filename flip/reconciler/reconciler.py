@@ -72,34 +72,36 @@ class Reconciler:
         self._runner = runner
         self._grants = grants
         self._turn = PassScheduler(clock, self._take_turn)
-        self._bulletin = ClaimBatcher(clock, self._turn)
+        self._claim_batcher = ClaimBatcher(clock, self._turn)
         self._stopped = self._in_touch = self._all_due = False
         self._emptied: list[Deferred[None]] = []
         listed = [config.systems[name] for name in hooks]
         self.ownership = LocalOwnership()
-        self.cluster_view = ClusterView(config, membership.roster, membership.contact.reachable)
-        self.fitness = Eligibility(clock, self._turn, membership, hooks)
+        self.cluster_view = ClusterView(
+            config, membership.roster, membership.quorum_tracker.reachable
+        )
+        self.eligibility = Eligibility(clock, self._turn, membership, hooks)
         self.readiness = Readiness(
             clock,
             membership,
             self._turn,
-            self.fitness,
+            self.eligibility,
             **_times(config, listed),
             new=not journal.clean or {one.phase for one in journal.held()} == {Phase.UNSURE},
         )
         self.failback = Failback(
-            config, hooks, self.fitness, self.cluster_view, journal, membership
+            config, hooks, self.eligibility, self.cluster_view, journal, membership
         )
-        self._hearing = ClaimConflictCheck(self.cluster_view, clock, _lately(config, listed))
+        self._conflict_check = ClaimConflictCheck(self.cluster_view, clock, _lately(config, listed))
         self.systems = {system.name: self._keep(system, hooks[system.name]) for system in listed}
-        self.leftovers = OrphanedResources(config.id, clock, self._turn, journal, runner)
-        self._overlap = Overlap(self.systems, self.leftovers, hooks)
+        self.orphaned = OrphanedResources(config.id, clock, self._turn, journal, runner)
+        self._overlap = Overlap(self.systems, self.orphaned, hooks)
         self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
         self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
-        self.distress = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
+        self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         self._last_word = Reannouncer(
-            self.systems, self.cluster_view, clock, membership.contact.last_ack, config
+            self.systems, self.cluster_view, clock, membership.quorum_tracker.last_ack, config
         )
         self._ending: frozenset[str] = frozenset()  # systems that `prepare` found something of
         self._vacated: Callable[[], None] = _nothing
@@ -109,17 +111,17 @@ class Reconciler:
         clock, turn, cluster_view, journal = (
             self._clock, self._turn, self.cluster_view, self._journal
         )  # fmt: skip
-        book = ResourceTable(self._config.id, system, hooks, journal, self.ownership)
+        resource_table = ResourceTable(self._config.id, system, hooks, journal, self.ownership)
         right = self._grants.rights.get(system.name)
         return SystemReconciler(
-            book,
+            resource_table,
             clock,
             turn,
             cluster_view,
             journal,
-            SystemPlacement(self._config, book, clock, turn, cluster_view),
-            Quarantine(book, clock, self.fitness, cluster_view, journal),
-            self._hearing,
+            SystemPlacement(self._config, resource_table, clock, turn, cluster_view),
+            Quarantine(resource_table, clock, self.eligibility, cluster_view, journal),
+            self._conflict_check,
             UnrestrictedPermit() if right is None else right,
             self._runner if right is None else right.guard,
             self._runner,
@@ -152,9 +154,9 @@ class Reconciler:
         self._config, self._vacated = config, vacated
         listed = [config.systems[name] for name in hooks]
         left = self.cluster_view.switch(config)
-        self.fitness.switch(hooks)
+        self.eligibility.switch(hooks)
         self.readiness.switch(**_times(config, listed))
-        self._hearing.switch(_lately(config, listed))
+        self._conflict_check.switch(_lately(config, listed))
         with self._journal.batch():
             for system in listed:
                 name = system.name
@@ -188,7 +190,7 @@ class Reconciler:
         self._membership.roster.subscribe(self._member_changed)
         self._membership.on_touch(self._touch_changed)
         self._membership.on_found_down(self._found_down)
-        self._membership.contact.on_reached(self._reached)
+        self._membership.quorum_tracker.on_reached(self._reached)
         self._grants.on_changed(self._right_changed)
         self.readiness.update()
 
@@ -196,18 +198,18 @@ class Reconciler:
         """Cancel all timers and heed nothing more; hooks that run are left to end."""
         self._stopped = True
         self._turn.stop()
-        self._bulletin.stop()
+        self._claim_batcher.stop()
         self.readiness.stop()
-        self.fitness.stop()
-        self.leftovers.stop()
+        self.eligibility.stop()
+        self.orphaned.stop()
         self.difference.stop()
         for system in self.systems.values():
             system.stop()
 
     def claims(self) -> dict[str, Mapping[str, Phase]]:
         """Everything that this node claims."""
-        claims = {name: keeper.claims() for name, keeper in self.systems.items()}
-        for name, phases in self.leftovers.claims().items():
+        claims = {name: reconciler.claims() for name, reconciler in self.systems.items()}
+        for name, phases in self.orphaned.claims().items():
             claims[name] = {**claims.get(name, {}), **phases}
         return {name: phases for name, phases in claims.items() if phases}
 
@@ -221,8 +223,10 @@ class Reconciler:
     @property
     def holds_outdated(self) -> bool:
         """Whether anything acquired under an earlier configuration remains to be released."""
-        holdings = (one for keeper in self.systems.values() for one in keeper.holdings.values())
-        return any(self.leftovers.left()) or any(one.outdated is not None for one in holdings)
+        holdings = (
+            one for reconciler in self.systems.values() for one in reconciler.holdings.values()
+        )
+        return any(self.orphaned.left()) or any(one.outdated is not None for one in holdings)
 
     def reannounce(self) -> None:
         """Announce everything that this node holds again, as after a split brain."""
@@ -230,10 +234,10 @@ class Reconciler:
 
     def retry(self, system: str | None = None) -> None:
         """Try failed hooks again now and declare this node eligible again."""
-        for name, keeper in self.systems.items():
+        for name, reconciler in self.systems.items():
             if system in (None, name):
-                keeper.retry()
-        self.leftovers.retry()
+                reconciler.retry()
+        self.orphaned.retry()
 
     def retry_if_here(self, system: str) -> None:
         """The same for a system that may have ended, or not have begun anew yet."""
@@ -246,11 +250,11 @@ class Reconciler:
         :raises CannotRelease: this node does not claim it, or serves it.
         """
         name = f"{system}: {datum}"
-        keeper = self.systems.get(system)
-        phase = keeper.claims().get(datum) if keeper is not None else None
-        if (system, datum) in self.leftovers:
-            self.leftovers.forsake((system, datum))
-        elif keeper is None or phase is None:
+        reconciler = self.systems.get(system)
+        phase = reconciler.claims().get(datum) if reconciler is not None else None
+        if (system, datum) in self.orphaned:
+            self.orphaned.forsake((system, datum))
+        elif reconciler is None or phase is None:
             raise CannotRelease(f"{name} is not claimed by {self._config.id}.")
         elif phase in SERVING:
             raise CannotRelease(
@@ -258,7 +262,7 @@ class Reconciler:
                 " To move it away, say 'flip drain', or stop this node."
             )
         else:
-            keeper.forsake(datum)
+            reconciler.forsake(datum)
         text = f"{name}: the claim was dropped by force, its down hook has not ended well"
         _log.warn("{text}", text=text)
         self._journal.note_event("forsaken", text, EventDetails(system, (datum,)))
@@ -326,8 +330,8 @@ class Reconciler:
 
     def _reached(self, member: str) -> None:
         # What is held here for an heir that did not answer can go to it now.
-        for keeper in self.systems.values():
-            keeper.mark(tuple(keeper.holdings))
+        for reconciler in self.systems.values():
+            reconciler.mark(tuple(reconciler.holdings))
 
     def _right_changed(self, system: str, data: Iterable[str]) -> None:
         if not self._stopped and system in self.systems:
@@ -339,7 +343,7 @@ class Reconciler:
             return
         self._membership.check_pulse()  # or it may seem ready as it was before a stall
         if count_down(
-            self._membership.roster, self._journal, self.fitness, acting=self.readiness.open
+            self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
         ):
             self.failback.away()
         self._last_word.repeat()
@@ -355,7 +359,7 @@ class Reconciler:
         self._judge_itself()
         self._divide()
         self.difference.update()
-        self.distress.update()
+        self.no_healthy_node.update()
         if self._all_due:
             self._all_due = False
             for system in self.systems.values():
@@ -365,7 +369,7 @@ class Reconciler:
                 system.consider()
         self._publish()
         if self.readiness.open or self.readiness.leaving:
-            self.leftovers.act()
+            self.orphaned.act()
         for system in self.systems.values():
             system.run_hooks()
         if any(not self.systems[name].holdings for name in self._ending):
@@ -381,12 +385,12 @@ class Reconciler:
         for system in self.systems.values():
             system.quarantine.update()
         self.failback.update()
-        self.fitness.declare()
+        self.eligibility.declare()
 
     def _divide(self) -> None:
         """See who should hold what."""
         for name, system in self.systems.items():
-            system.look(self.readiness, self.fitness.standing(name))
+            system.look(self.readiness, self.eligibility.standing(name))
         self._last_word.speak()
         self._overlap.mark()
 
@@ -401,14 +405,14 @@ class Reconciler:
         for system in self.systems.values():
             system.dropped.clear()
         claims, crowded = self.claims(), [name for name, one in self.systems.items() if one.crowded]
-        if self._bulletin.is_due(self._membership.own.claims, claims, crowded):
+        if self._claim_batcher.is_due(self._membership.own.claims, claims, crowded):
             self._membership.amend(claims=claims, concerns=frozenset(concerned))
         self._grants.act()
-        for member, question in self._hearing.questions().items():
+        for member, question in self._conflict_check.questions().items():
             self._membership.consult(member).addCallback(self._answered, member, question)
 
     def _answered(self, verdict: object, member: str, question: Question) -> None:
-        if heard := self._hearing.answered(member, question):
+        if heard := self._conflict_check.answered(member, question):
             self._heed(heard)
 
 
@@ -437,5 +441,5 @@ def _delay(systems: Iterable[System]) -> float:
 
 def _standing(record: Record | None) -> object:
     """What of a member's record changes what may be done about many data points."""
-    fitness = record and (record.status, record.ineligible, record.standings)
-    return record and (fitness, rank(record))
+    eligibility = record and (record.status, record.ineligible, record.standings)
+    return record and (eligibility, rank(record))

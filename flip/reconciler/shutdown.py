@@ -22,19 +22,21 @@ STEP = 0.02  # seconds between two looks
 _log = Logger()
 
 
-async def leave(clock: IReactorTime, membership: Membership, keeper: Reconciler) -> bool:
+async def leave(clock: IReactorTime, membership: Membership, reconciler: Reconciler) -> bool:
     """Leave the cluster; returns whether nothing is held any more.
 
     A node that could not let go of everything never says that it left: the
     others vote it down, and its journal remembers what to clean up.
     """
-    held = keeper.claims()
-    emptied = keeper.release_all()
+    held = reconciler.claims()
+    emptied = reconciler.release_all()
     membership.amend(status=Status.LEAVING)
     try:
         await emptied.addTimeout(RELEASE_LIMIT, clock)
     except defer.TimeoutError:
-        left = [f"{system}: {datum}" for system, data in keeper.claims().items() for datum in data]
+        left = [
+            f"{system}: {datum}" for system, data in reconciler.claims().items() for datum in data
+        ]
         _log.error(
             "stopping although {count} data points could not be released within {limit:.0f} s:"
             " {left}; the others wait until they have voted this node down, and its next start"
@@ -45,7 +47,7 @@ async def leave(clock: IReactorTime, membership: Membership, keeper: Reconciler)
         )
         return False
     deadline = clock.seconds() + HANDOVER_LIMIT
-    while not _handed_over(keeper, held) and clock.seconds() < deadline:
+    while not _handed_over(reconciler, held) and clock.seconds() < deadline:
         await deferLater(clock, STEP)
     membership.amend(status=Status.LEFT)
     for _ in range(GOOD_BYES):
@@ -54,13 +56,13 @@ async def leave(clock: IReactorTime, membership: Membership, keeper: Reconciler)
     return True
 
 
-def _handed_over(keeper: Reconciler, held: Mapping[str, Mapping[str, Phase]]) -> bool:
+def _handed_over(reconciler: Reconciler, held: Mapping[str, Mapping[str, Phase]]) -> bool:
     """Whether everything that can be held by another member is."""
     return all(
-        Phase.HELD in keeper.cluster_view.claims(system, datum).values()
+        Phase.HELD in reconciler.cluster_view.claims(system, datum).values()
         for system, data in held.items()
-        if system in keeper.systems
-        and keeper.systems[system].single_owner
-        and not keeper.cluster_view.alone(system)
+        if system in reconciler.systems
+        and reconciler.systems[system].single_owner
+        and not reconciler.cluster_view.alone(system)
         for datum in data
     )

@@ -28,7 +28,7 @@ class Situations:
     system: System
     cluster_view: ClusterView
     division: SystemPlacement
-    hearing: ClaimConflictCheck
+    conflict_check: ClaimConflictCheck
     permit: Permit
     acting: bool
     ending: bool
@@ -37,7 +37,7 @@ class Situations:
     def step(self, datum: str, holding: Holding) -> Step:
         """What to do next about a data point."""
         name, division = self.system.name, self.division
-        permitted, heard = self.permit.permitted(datum), self.hearing.over(name, datum)
+        permitted, heard = self.permit.permitted(datum), self.conflict_check.over(name, datum)
         if not self._uniform:
             return decide(self._situation(datum, holding, permitted, heard))
         likeness = (  # all that `_situation` asks about one data point
@@ -69,7 +69,7 @@ class Situations:
         rivals = (cluster_view.rivals if single_owner else cluster_view.hindrance)(name, datum)
         owner = division.owners.get(datum)
         idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
-        begins = idle and has_hearings(self.system)
+        begins = idle and checks_conflicts(self.system)
         return Situation(
             phase=holding.phase,
             started=holding.started,
@@ -98,6 +98,6 @@ class Situations:
         return holding.phase in (Phase.UNSURE, Phase.RELEASING) and not holding.recorded
 
 
-def has_hearings(system: System) -> bool:
+def checks_conflicts(system: System) -> bool:
     """Where voters decide, or everybody has everything, there is nothing to say to a claim."""
     return system.type in ONE_OWNER and not system.exclusive

@@ -39,7 +39,7 @@ from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.resource_table import Holding, ResourceTable
-from flip.reconciler.situations import Situations, has_hearings
+from flip.reconciler.situations import Situations, checks_conflicts
 from flip.reconciler.verification import CHECK, Verification
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
@@ -53,7 +53,7 @@ class SystemReconciler:
     """Keeps the data points of one system.
 
     :param permit: the right to serve its data points.
-    :param hearing: what others have to say where nobody votes on that.
+    :param conflict_check: what others have to say where nobody votes on that.
     :param looker: runs the hook that only looks, where that is not `runner`.
     :ivar acting: whether this node may take and let go (R1).
     :ivar ending: whether it lets go of everything.
@@ -63,14 +63,14 @@ class SystemReconciler:
 
     def __init__(
         self,
-        book: ResourceTable,
+        resource_table: ResourceTable,
         clock: IReactorTime,
         turn: PassScheduler,
         cluster_view: ClusterView,
         journal: Journal,
         division: SystemPlacement,
         quarantine: Quarantine,
-        hearing: ClaimConflictCheck,
+        conflict_check: ClaimConflictCheck,
         permit: Permit,
         runner: Runner,
         looker: Runner,
@@ -79,20 +79,24 @@ class SystemReconciler:
         self.quarantine = quarantine
         self.acting = self.ending = self.in_touch = self._releases = False
         self.dropped: list[str] = []
-        self._book = book
+        self._resource_table = resource_table
         self._clock = clock
         self._cluster_view = cluster_view
         self._journal = journal
-        self._hearing = hearing
+        self._conflict_check = conflict_check
         self._permit = permit
         self._due = UniqueQueue(turn)
-        self._go_by(book.system)
+        self._go_by(resource_table.system)
         self._handover = Handover(clock, turn, self._is_served)
-        self._hook_queue = HookQueue(clock, turn, limit(book.system), patience(book.system))
-        self._attempts = Attempts(
-            book, clock, runner, permit, self._hook_queue, quarantine, journal
+        self._hook_queue = HookQueue(
+            clock, turn, limit(resource_table.system), patience(resource_table.system)
         )
-        self._looks = Verification(book, clock, turn, self._due, looker, quarantine, journal)
+        self._attempts = Attempts(
+            resource_table, clock, runner, permit, self._hook_queue, quarantine, journal
+        )
+        self._looks = Verification(
+            resource_table, clock, turn, self._due, looker, quarantine, journal
+        )
 
     def _go_by(self, system: System) -> None:
         self.system = system
@@ -102,9 +106,9 @@ class SystemReconciler:
     def switch(self, config: Config, hooks: Mapping[str, Hook]) -> None:
         """Go by another configuration; hooks that run go on."""
         system, shared = config.systems[self.system.name], not self.single_owner
-        if (system, hooks) != (self.system, self._book.hooks):
+        if (system, hooks) != (self.system, self._resource_table.hooks):
             self._go_by(system)
-            self._book.switch(system, hooks)
+            self._resource_table.switch(system, hooks)
             self._hook_queue.switch(limit(system), patience(system))
             self._looks.switch()
             self.quarantine.switch()
@@ -116,7 +120,7 @@ class SystemReconciler:
     @property
     def hooks(self) -> Mapping[str, Hook]:
         """Its hooks, by event."""
-        return self._book.hooks
+        return self._resource_table.hooks
 
     @property
     def durations(self) -> Mapping[tuple[str, bool], Durations]:
@@ -141,7 +145,7 @@ class SystemReconciler:
     @property
     def holdings(self) -> Mapping[str, Holding]:
         """What this node knows and does about each data point; none is as good as a blank one."""
-        return self._book.holdings
+        return self._resource_table.holdings
 
     @property
     def single_owner(self) -> bool:
@@ -155,7 +159,7 @@ class SystemReconciler:
 
     def claims(self) -> Mapping[str, Phase]:
         """What this node claims of this system."""
-        return self._book.claims()
+        return self._resource_table.claims()
 
     def failures(self) -> dict[str, str]:
         """What failed last, by data point: hooks that are retried, and what was given up."""
@@ -169,7 +173,7 @@ class SystemReconciler:
     def remember(self, recorded: Iterable[Held], *, complete: bool) -> None:
         """Claim as unsure what may be left of an earlier life (R4); see `ResourceTable.remember`."""
         # Of an exclusive system everything is let go of first, whatever the journal says.
-        self._book.remember(recorded, complete=complete and not self.system.exclusive)
+        self._resource_table.remember(recorded, complete=complete and not self.system.exclusive)
         self._looks.start()
 
     def look(self, readiness: Readiness, standing: EligibilityState) -> None:
@@ -178,7 +182,7 @@ class SystemReconciler:
         :param standing: how well it can serve this system.
         """
         self._mark_own(self.division.update())
-        self._hearing.look(self.system.name, self.division)
+        self._conflict_check.look(self.system.name, self.division)
         before = self.acting, self.ending, self._releases
         # Its health has to be known, and to the plan.
         known = standing is not EligibilityState.UNKNOWN and not self.division.without_me
@@ -224,7 +228,7 @@ class SystemReconciler:
 
     def doubt(self, data: Collection[str]) -> None:
         """Treat data points as possibly active here, like those at a start without a journal."""
-        self._book.doubt(data)
+        self._resource_table.doubt(data)
         self.mark(data)
 
     def pending(self, datum: str) -> bool:
@@ -235,7 +239,7 @@ class SystemReconciler:
 
     def configured(self, datum: str) -> tuple[tuple[str, ...], str]:
         """A data point's members, and its configuration as JSON."""
-        return self._book.present(datum)
+        return self._resource_table.present(datum)
 
     def lose(self, data: Iterable[str]) -> None:
         """What was held is not here any more, and by now others may hold it: nothing is sure."""
@@ -247,7 +251,7 @@ class SystemReconciler:
             if holding.running is not None:
                 continue  # the end of the hook that runs says how it is
             if holding.phase is Phase.HELD:
-                self._book.claim(datum, holding, Phase.UNSURE)
+                self._resource_table.claim(datum, holding, Phase.UNSURE)
             self.mark((datum,))
 
     def stop(self) -> None:
@@ -284,7 +288,7 @@ class SystemReconciler:
             return
         # Hooks of one data point never overlap: it stays here until this one ends.
         holding.phase, holding.outdated = None, None
-        self._book.forget(datum)
+        self._resource_table.forget(datum)
         self.dropped.append(datum)
 
     def consider(self) -> None:
@@ -318,11 +322,13 @@ class SystemReconciler:
         step = now.step(datum, holding)
         if step in (Step.CLAIM, Step.ASK, Step.TAKE):
             if holding.phase is not Phase.TAKING:
-                self._book.claim(datum, holding, Phase.TAKING)
+                self._resource_table.claim(datum, holding, Phase.TAKING)
                 holding.taken = self._clock.seconds()
             if step is Step.ASK:
                 self._permit.pursue(datum)
-                if has_hearings(self.system) and not self._hearing.open(self.system.name, datum):
+                if checks_conflicts(self.system) and not self._conflict_check.open(
+                    self.system.name, datum
+                ):
                     self.mark((datum,))  # nobody has anything to say to it once it is published
             if step is Step.TAKE and holding.retry is None:
                 self._hook_queue.add(datum, HookPriority.ALIVE)
@@ -338,7 +344,7 @@ class SystemReconciler:
 
     def _situations(self) -> Situations:
         ending = self.ending or (self._releases and self.acting)
-        parts = self._cluster_view, self.division, self._hearing, self._permit
+        parts = self._cluster_view, self.division, self._conflict_check, self._permit
         return Situations(self.system, *parts, self.acting, ending)
 
     def _announcing(self, datum: str, holding: Holding) -> bool:
@@ -354,7 +360,7 @@ class SystemReconciler:
 
     def _release(self, datum: str, holding: Holding) -> None:
         if holding.phase is not Phase.RELEASING:
-            self._book.claim(datum, holding, Phase.RELEASING)
+            self._resource_table.claim(datum, holding, Phase.RELEASING)
         if holding.retry is None:
             urgency = HookPriority.DOWN if holding.recorded else HookPriority.CLEANING
             self._hook_queue.add(
@@ -363,9 +369,9 @@ class SystemReconciler:
 
     def _drop(self, datum: str, holding: Holding) -> None:
         holding.stop_waiting()
-        self._book.drop(datum)
+        self._resource_table.drop(datum)
         self._permit.relinquish(datum)
-        self._hearing.close(self.system.name, datum)
+        self._conflict_check.close(self.system.name, datum)
         self.dropped.append(datum)
 
     def run_hooks(self) -> None:
@@ -387,7 +393,9 @@ class SystemReconciler:
         if together:
             self._begin(together, self._attempts.together(together))
         if not self._hook_queue.outstanding:
-            self._attempts.hook_log.idle(more=bool(self._due) or self._book.held < len(self.wanted))
+            self._attempts.hook_log.idle(
+                more=bool(self._due) or self._resource_table.held < len(self.wanted)
+            )
         self._looks.go_on()
 
     def _event(self, datum: str, holding: Holding, step: Step) -> str | None:
@@ -416,10 +424,10 @@ class SystemReconciler:
         gone, due = [], []
         for end, (_, datum, holding) in zip(ends, jobs, strict=True):
             if end is AttemptResult.HELD and holding.phase is Phase.TAKING:
-                self._book.hold(datum)
+                self._resource_table.hold(datum)
                 self.quarantine.given_up.pop(datum, None)
             elif end is AttemptResult.HELD and holding.phase is Phase.HELD:
-                self._book.announced(datum)
+                self._resource_table.announced(datum)
             elif end is AttemptResult.GONE:
                 gone.append(datum)
                 self._drop(datum, holding)

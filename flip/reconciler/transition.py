@@ -17,9 +17,9 @@ from flip.reconciler.system import SystemReconciler
 Hooks = Mapping[str, Mapping[str, Hook]]  # per system, by event
 
 
-def outlives(keeper: SystemReconciler, config: Config) -> bool:
+def outlives(reconciler: SystemReconciler, config: Config) -> bool:
     """Whether a keeper can go on under another configuration."""
-    before, name = keeper.system, keeper.system.name
+    before, name = reconciler.system, reconciler.system.name
     if name not in config.me.systems:
         return False
     after = config.systems[name]

@@ -39,7 +39,7 @@ class Verification:
 
     def __init__(
         self,
-        book: ResourceTable,
+        resource_table: ResourceTable,
         clock: IReactorTime,
         turn: PassScheduler,
         due: UniqueQueue,
@@ -47,7 +47,7 @@ class Verification:
         quarantine: Quarantine,
         journal: Journal,
     ) -> None:
-        self._book = book
+        self._resource_table = resource_table
         self._turn = turn
         self._due = due
         self._runner = runner
@@ -56,25 +56,31 @@ class Verification:
         self._looks: dict[str, Deferred[HookResult | HookFailed]] = {}  # but for what is ended
         self._in_round = False
         self._gone = 0
-        self._hook_queue = HookQueue(clock, turn, self._at_once(), patience(book.system))
-        self._loop = repeating(clock, self._look_at_all, f"looking after {book.system.name}")
+        self._hook_queue = HookQueue(clock, turn, self._at_once(), patience(resource_table.system))
+        self._loop = repeating(
+            clock, self._look_at_all, f"looking after {resource_table.system.name}"
+        )
 
     def start(self) -> None:
         """Look every `check_interval`, if there is anything to look with."""
-        if "verify" in self._book.hooks:
-            self._loop.start(self._book.system.check_interval, now=False)
+        if "verify" in self._resource_table.hooks:
+            self._loop.start(self._resource_table.system.check_interval, now=False)
 
     def switch(self) -> None:
         """Go by another configuration, as the book does."""
-        self._hook_queue.switch(self._at_once(), patience(self._book.system))
-        interval = self._book.system.check_interval if "verify" in self._book.hooks else None
+        self._hook_queue.switch(self._at_once(), patience(self._resource_table.system))
+        interval = (
+            self._resource_table.system.check_interval
+            if "verify" in self._resource_table.hooks
+            else None
+        )
         if self._loop.running and self._loop.interval != interval:
             self._loop.stop()
         if not self._loop.running:
             self.start()
 
     def _at_once(self) -> int:
-        return CONCURRENCY if self._book.system.provider is None else PROVIDED
+        return CONCURRENCY if self._resource_table.system.provider is None else PROVIDED
 
     def stop(self) -> None:
         """Look no more; what runs is ended."""
@@ -95,15 +101,17 @@ class Verification:
 
         What flip provides itself it also has to look after from now on.
         """
-        hook = self._book.hooks.get("verify")
-        return holding.kept and not (hook is None or hook.provided or self._book.system.exclusive)
+        hook = self._resource_table.hooks.get("verify")
+        return holding.kept and not (
+            hook is None or hook.provided or self._resource_table.system.exclusive
+        )
 
     async def keep(self, datum: str, holding: Holding) -> AttemptResult:
         """Look whether what an earlier life left is here."""
         holding.kept = False
         if not await self._look(datum, holding):
             return AttemptResult.UNDECIDED
-        name = self._book.system.name
+        name = self._resource_table.system.name
         _log.info("{system}: {datum} is here already", system=name, datum=datum)
         return AttemptResult.HELD
 
@@ -111,9 +119,11 @@ class Verification:
         if self._in_round:
             return  # the last one has not ended
         self._in_round = True
-        held = [datum for datum, phase in self._book.claims().items() if phase is Phase.HELD]
-        if self._book.hooks["verify"].provided and isinstance(self._runner, Provider):
-            held = self._runner.doubtful(self._book.system.name, held)
+        held = [
+            datum for datum, phase in self._resource_table.claims().items() if phase is Phase.HELD
+        ]
+        if self._resource_table.hooks["verify"].provided and isinstance(self._runner, Provider):
+            held = self._runner.doubtful(self._resource_table.system.name, held)
         for datum in held:
             self._hook_queue.add(datum, HookPriority.CLEANING)
         self._turn.ask()
@@ -123,7 +133,7 @@ class Verification:
         if not self._in_round:
             return
         for datum in self._hook_queue.ready():
-            holding = self._book.holdings.get(datum)
+            holding = self._resource_table.holdings.get(datum)
             if holding is None or holding.phase is not Phase.HELD:
                 continue
             if holding.running is None and not holding.again and holding.retry is None:
@@ -142,7 +152,7 @@ class Verification:
     async def _look(self, datum: str, holding: Holding) -> bool | None:
         """Whether it is here; None: that was not found out."""
         holding.running = CHECK
-        look = self._looks[datum] = attempt(self._runner, self._book.look(datum))
+        look = self._looks[datum] = attempt(self._runner, self._resource_table.look(datum))
         result = await look
         holding.running = None
         self._due.mark((datum,))
@@ -156,15 +166,17 @@ class Verification:
 
     def _tell(self, datum: str, reason: str) -> None:
         self._gone += 1
-        text = f"{self._book.system.name}: {datum} is not here, so alive runs again ({reason})"
+        text = f"{self._resource_table.system.name}: {datum} is not here, so alive runs again ({reason})"
         if self._gone <= LISTED:
             _log.warn("{text}", text=text)
-            self._journal.note_event("drift", text, EventDetails(self._book.system.name, (datum,)))
+            self._journal.note_event(
+                "drift", text, EventDetails(self._resource_table.system.name, (datum,))
+            )
 
     def _tell_of_many(self) -> None:
         gone, self._gone = self._gone, 0
         if gone > LISTED:
-            name = self._book.system.name
+            name = self._resource_table.system.name
             text = f"{name}: {gone} data points were not here, so alive runs again"
             _log.warn("{text}", text=text)
             self._journal.note_event("drift", text, EventDetails(name))

@@ -76,12 +76,12 @@ class ConfigCommands:
         self._former_keys = former_keys
 
     @property
-    def agreement(self) -> ConsensusService:
+    def consensus(self) -> ConsensusService:
         """The node's part in the consensus."""
-        agreement = self._running().agreement
-        if agreement is None:
+        consensus = self._running().consensus
+        if consensus is None:
             raise CannotAgree("This node takes no part in the consensus.")
-        return agreement
+        return consensus
 
     def apply(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Make the cluster match `file` or, with `dry`, only report the effect.
@@ -115,18 +115,18 @@ class ConfigCommands:
         :raises ConfigError: the file is invalid, or cannot follow the committed one.
         :raises CannotAgree: it is refused.
         """
-        agreement = self.agreement
+        consensus = self.consensus
         for _ in range(ATTEMPTS):
             now = self._predecessor()
             file, unchanged = await self._host.elsewhere(self._resolve, target, now)
             answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": now.files[-1]}
-            answer |= {"revision": agreement.number}
+            answer |= {"revision": consensus.number}
             if unchanged:
-                decision = await agreement.confirm()
+                decision = await consensus.confirm()
                 if decision.outcome is not Outcome.DECIDED:
                     return answer | self._told(decision)
                 if self._predecessor().file == now.file:
-                    return answer | {"outcome": IN_FORCE, "revision": agreement.number}
+                    return answer | {"outcome": IN_FORCE, "revision": consensus.number}
                 continue
             if seen not in (None, now.files[-1]):
                 break
@@ -137,14 +137,14 @@ class ConfigCommands:
                 raise refusal(answer["refusals"])
             if (committed := await self._commit(now, file)) is not None:
                 return answer | self._told(committed)
-        return {"outcome": OVERTAKEN, "changes": [], "moves": [], "revision": agreement.number}
+        return {"outcome": OVERTAKEN, "changes": [], "moves": [], "revision": consensus.number}
 
     def _predecessor(self) -> Revision:
         """Return the revision that a change follows; before the first one, what that would be."""
-        agreement, config = self.agreement, self._running().config
-        if not agreement.number:
-            return first(agreement.shared, dict.fromkeys(config.servers, ""))
-        revision = decode(agreement.predecessor)
+        consensus, config = self.consensus, self._running().config
+        if not consensus.number:
+            return first(consensus.shared, dict.fromkeys(config.servers, ""))
+        revision = decode(consensus.predecessor)
         if not revision.includes(config.id):
             raise CannotAgree("This server was taken out of the cluster: ask another one.")
         return revision
@@ -168,7 +168,7 @@ class ConfigCommands:
         :raises ConfigError: it cannot follow the committed configuration, even by force.
         :raises CannotAgree: it has a revoked key.
         """
-        agreement, parts = self.agreement, self._running()
+        consensus, parts = self.consensus, self._running()
         now = with_revoked(now or self._predecessor(), await self._former_keys())
         wanted = await self._host.elsewhere(with_file, now, encode(now), file)
         if not {*wanted.keys}.isdisjoint(now.revoked):
@@ -180,17 +180,17 @@ class ConfigCommands:
         except ConfigError as error:
             raise ConfigError(NEW_FILE, error.problems) from None
         # Nodes that are lost permanently neither vote nor grant leases any more.
-        hindering = own_obstacles if agreement.bereft else obstacles
+        hindering = own_obstacles if consensus.majority_lost else obstacles
         if problems := tuple(one.problem for one in hindering(before, after)):
             raise ConfigError(NEW_FILE, problems)
-        answers = await agreement.examine(wanted)
-        present = [*filter(agreement.attendance.present, wanted.members)]
+        answers = await consensus.examine(wanted)
+        present = [*filter(consensus.acceptor_set.present, wanted.members)]
         change = effects.Proposal(before, after, final, self._held(), present, answers)
         outages, moved = await self._host.elsewhere(_predict, change)
         # Before the first revision, an older node objects to any file but its own.
-        heeded = [id for id, one in answers.items() if one.running or agreement.number]
-        informed = {id for id, one in answers.items() if one.in_force >= agreement.number}
-        behind = [id for id in agreement.behind() if id not in informed]
+        heeded = [id for id, one in answers.items() if one.running or consensus.number]
+        informed = {id for id, one in answers.items() if one.in_force >= consensus.number}
+        behind = [id for id in consensus.behind() if id not in informed]
         refusals = [
             *complaints({id: answers[id] for id in heeded}),
             *outages,
@@ -225,7 +225,7 @@ class ConfigCommands:
             stale = _essence(now) != _essence(reviewed)
             return None if stale else with_file(with_revoked(now, former_keys), document, file)
 
-        decision = await self.agreement.change(amend, force=True)
+        decision = await self.consensus.change(amend, force=True)
         return None if stale else decision
 
     def drop_key(self, request: Mapping[str, Any]) -> Deferred[Answer]:
@@ -239,20 +239,20 @@ class ConfigCommands:
         return Deferred.fromCoroutine(self._drop_key(dry=dry, force=force))
 
     async def _drop_key(self, *, dry: bool, force: bool) -> Answer:
-        agreement, clock = self.agreement, self._running().clock
-        decision = await agreement.confirm()
+        consensus, clock = self.consensus, self._running().clock
+        decision = await consensus.confirm()
         if decision.outcome is not Outcome.DECIDED:
             return self._told(decision) | {"away": []}
         deadline = clock.seconds() + KEY_WAIT
         while self._is_rotating() and clock.seconds() < deadline:
             await deferLater(clock, KEY_POLL)
-        reviewed, away = self._predecessor(), agreement.behind()
+        reviewed, away = self._predecessor(), consensus.behind()
         if len(reviewed.keys) == 1:
-            return {"outcome": IN_FORCE, "revision": agreement.number, "away": []}
+            return {"outcome": IN_FORCE, "revision": consensus.number, "away": []}
         if not reviewed.sealing:
             raise CannotAgree(f"{', '.join(away)}: the new key is not active there; see its log.")
         if dry:
-            return {"outcome": NOT_ASKED, "revision": agreement.number, "away": away}
+            return {"outcome": NOT_ASKED, "revision": consensus.number, "away": away}
         if away and not force:
             raise refusal([*effects.lockouts(reviewed, without_old_key(reviewed, b""), away)])
 
@@ -263,26 +263,26 @@ class ConfigCommands:
                 raise CannotAgree("The key was changed again in the meantime.")
             return without_old_key(now, document)
 
-        return self._told(await agreement.change(amend)) | {"away": away}
+        return self._told(await consensus.change(amend)) | {"away": away}
 
     def _is_rotating(self) -> bool:
         """Return whether a present node does not encrypt with the newest key yet."""
-        revision, attendance = self.agreement.revision, self.agreement.attendance
+        revision, acceptor_set = self.consensus.revision, self.consensus.acceptor_set
         if revision is None or not revision.old_key:
             return False
-        return not (revision.sealing and attendance.all_follow(revision.wanted))
+        return not (revision.sealing and acceptor_set.all_follow(revision.wanted))
 
     def config(self, request: Mapping[str, Any]) -> Answer:
         """Return the active cluster-wide settings and their revision.
 
         Revision 0 means that each node runs its own file.
         """
-        agreement, config = self.agreement, self._running().config
+        consensus, config = self.consensus, self._running().config
         return {
-            "revision": agreement.number,
-            "file": dict(agreement.shared),
-            "seen": file_digest(agreement.shared),
-            "former": agreement.former,
+            "revision": consensus.number,
+            "file": dict(consensus.shared),
+            "seen": file_digest(consensus.shared),
+            "former": consensus.former,
             "key_file": config.key_file and str(config.key_file),
         }
 
@@ -291,8 +291,8 @@ class ConfigCommands:
             "outcome": decision.outcome.value,
             "missing": decision.missing,
             "complaints": decision.complaints,
-            "without_vote": self.agreement.without_vote,
-            "revision": self.agreement.number,
+            "without_vote": self.consensus.without_vote,
+            "revision": self.consensus.number,
         }
 
 

@@ -47,13 +47,13 @@ _log = Logger()
 class FileEdits:
     """Commits the edits in a node's file."""
 
-    def __init__(self, node: Reload, proposing: ConfigCommands) -> None:
+    def __init__(self, node: Reload, config_commands: ConfigCommands) -> None:
         self._node = node
-        self._proposing = proposing
+        self._config_commands = config_commands
 
     @property
-    def _agreement(self) -> ConsensusService:
-        return self._proposing.agreement
+    def _consensus(self) -> ConsensusService:
+        return self._config_commands.consensus
 
     async def reload(self, file: Values) -> list[str]:
         """Commit the cluster-wide edits in a valid file, then activate its node-local settings.
@@ -61,7 +61,7 @@ class FileEdits:
         :returns: the lines of a report.
         :raises FlipError: it is not in effect. Nothing has changed, except with `PartlyReloaded`.
         """
-        node, agreement, wanted = self._node, self._agreement, shared(file)
+        node, consensus, wanted = self._node, self._consensus, shared(file)
         with node.staging(file):
             if problems := [*own_obstacles(node.loaded.config, await node.parse(file))]:
                 raise ConfigError(node.host.path, tuple(one.problem for one in problems))
@@ -75,8 +75,8 @@ class FileEdits:
                 if report:
                     raise PartlyReloaded(str(error)) from error
                 raise
-        if not agreement.number:
-            await agreement.accept(wanted)
+        if not consensus.number:
+            await consensus.accept(wanted)
         return [*report, *(change for change in local if change not in report)]
 
     async def commit(self, wanted: Values, *, overrule: bool = False) -> list[str]:
@@ -86,23 +86,23 @@ class FileEdits:
         :returns: the lines of a report; none if the file has no edits.
         :raises FlipError: they were not committed.
         """
-        agreement = self._agreement
+        consensus = self._consensus
         if "cluster" not in self._node.shared:
             return []  # a node that is still joining has nothing to change but its own file
-        if await self._node.elsewhere(_is_unedited, agreement.base, wanted):
+        if await self._node.elsewhere(_is_unedited, consensus.base, wanted):
             return []
-        if not agreement.number:
-            await agreement.confirm()  # a node that has lost its state learns the revision here
+        if not consensus.number:
+            await consensus.confirm()  # a node that has lost its state learns the revision here
         try:
             answer = await self._submit(wanted, overrule)
         except EditConflict:
-            number = agreement.number  # the conflict may be with an outdated revision
-            await agreement.confirm()
-            if agreement.number == number:
+            number = consensus.number  # the conflict may be with an outdated revision
+            await consensus.confirm()
+            if consensus.number == number:
                 raise
             answer = await self._submit(wanted, overrule)
         _check(answer)
-        await agreement.accept(wanted)
+        await consensus.accept(wanted)
         for change in answer["changes"]:
             _log.info("committed from this node's file: {change}", change=change)
         done = "already committed" if answer["outcome"] == IN_FORCE else "committed for all nodes"
@@ -112,24 +112,24 @@ class FileEdits:
     async def _submit(self, wanted: Values, overrule: bool) -> Answer:
         def target(committed: Values) -> Values:
             # The base is looked up late, because learning a revision can invalidate it.
-            result = edited(self._agreement.base, wanted, committed, overrule)
+            result = edited(self._consensus.base, wanted, committed, overrule)
             if result is not wanted and result is not committed:
                 _check_combination(self._node.host, result)
             return result
 
-        return await self._proposing.submit(target)
+        return await self._config_commands.submit(target)
 
     async def _reload_locally(self, file: Values, why: NoFirstRevision) -> list[str]:
         try:
-            outages = (await self._proposing.review(shared(file))).outages
+            outages = (await self._config_commands.review(shared(file))).outages
         except ConfigError:
             outages = []  # `take` applies the rules for a local reload
         if outages:
             raise refusal(outages)
         changes = await self._node.take(file)
-        if self._agreement.number:
+        if self._consensus.number:
             raise CannotAgree("The first revision was committed in the meantime; reload again.")
-        await self._agreement.accept(shared(file))
+        await self._consensus.accept(shared(file))
         _log.warn("the file was applied to this node only: {why}", why=why.details)
         return [*changes, f"applied to this node only; reload the other nodes as well. {why}"]
 

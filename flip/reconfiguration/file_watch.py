@@ -37,12 +37,12 @@ class FileWatch:
     """
 
     def __init__(
-        self, running: Callable[[], NodeParts], node: Reload, proposing: ConfigCommands
+        self, running: Callable[[], NodeParts], node: Reload, config_commands: ConfigCommands
     ) -> None:
         self._running = running
         self._node = node
-        self._proposing = proposing
-        self._edits = FileEdits(node, proposing)
+        self._config_commands = config_commands
+        self._edits = FileEdits(node, config_commands)
         self._lock = DeferredLock()
         self._timer: IDelayedCall | None = None
         self._stopped = False
@@ -56,28 +56,28 @@ class FileWatch:
         node.on_followed(lambda: self._schedule(0))
 
     @property
-    def _agreement(self) -> ConsensusService:
-        return self._proposing.agreement
+    def _consensus(self) -> ConsensusService:
+        return self._config_commands.consensus
 
     def start(self) -> None:
         """Compare the file with which the node has started with the base."""
-        if self._running().agreement is None:
+        if self._running().consensus is None:
             return
-        loaded, agreement = self._node.loaded, self._agreement
-        file, base = shared(loaded.file), agreement.base
+        loaded, consensus = self._node.loaded, self._consensus
+        file, base = shared(loaded.file), consensus.base
         if loaded.invalid is not None:
             self._requested = True
-        elif not agreement.number:
+        elif not consensus.number:
             if base != loaded.shared:
-                agreement.accept(loaded.shared)
+                consensus.accept(loaded.shared)
             self._requested = file != loaded.shared
         else:
             if "cluster" not in file:  # the file of an invitation has no edits
                 base = file
             elif base is None:
-                base = legacy_base(agreement.page, file)
-            if base is not None and base != agreement.base:
-                agreement.accept(base)
+                base = legacy_base(consensus.page, file)
+            if base is not None and base != consensus.base:
+                consensus.accept(base)
             self._requested = base != file
         if self._requested and loaded.invalid is None and base is not None:
             self._node.pending = fingerprint(file)
@@ -97,7 +97,7 @@ class FileWatch:
         return self._lock.run(lambda: Deferred.fromCoroutine(self._reload()))
 
     async def _reload(self) -> list[str]:
-        if self._running().agreement is None:
+        if self._running().consensus is None:
             return await self._node.reload()
         before = self._node.fingerprint
         try:
@@ -106,13 +106,13 @@ class FileWatch:
             self._requested, self._reason = True, summary(error)
             self._schedule(0)
             raise
-        if not self._agreement.number and self._node.fingerprint != before:
+        if not self._consensus.number and self._node.fingerprint != before:
             self._replaced, self._unreloaded = before, [*self._running().membership.roster.others]
         self._settle()
         self._schedule(0)
-        if self._agreement.number:
+        if self._consensus.number:
             self._note((await self._compare(self._node.loaded.file)).behind)
-        behind = self._agreement.file_note
+        behind = self._consensus.file_note
         if not report:
             _log.info("{path} says nothing new", path=self._node.host.path)
         return [*report, behind] if behind else report
@@ -131,7 +131,7 @@ class FileWatch:
         if self._stopped:
             return
         try:
-            if self._agreement.number:
+            if self._consensus.number:
                 again = await self._compare_with_revision()
             else:
                 again = await self._compare_with_peers()
@@ -144,18 +144,18 @@ class FileWatch:
 
     async def _compare_with_revision(self) -> bool:
         """Advance the base if the file's edits are committed; return whether to look again."""
-        agreement, loaded = self._agreement, self._node.loaded
+        consensus, loaded = self._consensus, self._node.loaded
         self._running().alarms.set(AlarmCode.CONFIG_MISMATCH, None, "file")
-        if loaded.invalid is None and "cluster" not in loaded.file and not agreement.has_base:
-            await agreement.accept(shared(loaded.file))  # the file of an invitation has no edits
+        if loaded.invalid is None and "cluster" not in loaded.file and not consensus.has_base:
+            await consensus.accept(shared(loaded.file))  # the file of an invitation has no edits
         file = await self._node.read()
         found, started_with_it = await self._compare(file), file == loaded.file
         if not found.outstanding and not found.is_base:
             # This node's revision may be outdated until it has heard from a quorum.
-            if not (self._running().membership.settled and agreement.attendance.is_latest()):
+            if not (self._running().membership.settled and consensus.acceptor_set.is_latest()):
                 self._schedule(PAUSE)
                 return True
-            await agreement.accept(shared(file))
+            await consensus.accept(shared(file))
         # Without a base, the file of an earlier revision is taken to be merely outdated.
         if not found.outstanding or (found.is_earlier and not self._reason):
             if self._requested and local(file) != local(loaded.file):
@@ -164,7 +164,7 @@ class FileWatch:
             self._settle()
             self._note(found.behind)
             return bool(found.behind)
-        if self._requested or (started_with_it and not agreement.has_base):
+        if self._requested or (started_with_it and not consensus.has_base):
             self._alarm(f"has edits that are not committed ({few(found.outstanding, LISTED)})")
             if started_with_it and self._is_due() and await self._all_restarted(file):
                 await self._attempt(shared(file))
@@ -172,7 +172,7 @@ class FileWatch:
 
     async def _compare(self, file: Values) -> Comparison:
         """Compare a file with the base and the revision, unless none of them has changed."""
-        page = self._agreement.page
+        page = self._consensus.page
         inputs = file, page.base, page.document
         if self._compared is None or self._compared[0] != inputs:
             self._compared = inputs, await self._node.elsewhere(compare, shared(file), page)
@@ -187,8 +187,8 @@ class FileWatch:
             self._alarm("was not reloaded")
         else:
             self._settle()
-        present = filter(self._agreement.attendance.present, self._unreloaded)
-        answers = await self._agreement.poll(present)
+        present = filter(self._consensus.acceptor_set.present, self._unreloaded)
+        answers = await self._consensus.poll(present)
         stale = [id for id, answer in answers.items() if answer.running == self._replaced]
         self._unreloaded = [id for id in self._unreloaded if id in stale or id not in answers]
         message = f"{few(stale)} still runs the previous file" if stale else None
@@ -198,8 +198,8 @@ class FileWatch:
     async def _resolve_restart(self) -> None:
         """Apply the file of the start, unless a peer still runs the previous one without it."""
         node, peers = self._node, self._running().membership.roster.others
-        answers = await self._agreement.poll(filter(self._agreement.attendance.present, peers))
-        if self._agreement.number:
+        answers = await self._consensus.poll(filter(self._consensus.acceptor_set.present, peers))
+        if self._consensus.number:
             return
         others = {id: one for id, one in answers.items() if one.pending != node.pending}
         waiting = [id for id, one in others.items() if one.running == node.fingerprint]
@@ -216,8 +216,8 @@ class FileWatch:
 
     async def _all_restarted(self, file: Values) -> bool:
         """Return whether every member that the file keeps has started with it uncommitted."""
-        agreement, parts = self._agreement, self._running()
-        revision = agreement.revision
+        consensus, parts = self._consensus, self._running()
+        revision = consensus.revision
         if revision is None or not parts.membership.settled:
             return False
         members = [id for id in revision.members if id in file["servers"]]
@@ -225,7 +225,7 @@ class FileWatch:
             return False
         # One at a time, starting with the last that disagreed: usually one question is enough.
         for id in sorted(members, key=lambda id: id != self._laggard):
-            answers = await agreement.poll([id] if agreement.attendance.present(id) else [])
+            answers = await consensus.poll([id] if consensus.acceptor_set.present(id) else [])
             if id not in answers or answers[id].pending != self._node.pending:
                 self._laggard = id
                 return False
@@ -233,20 +233,20 @@ class FileWatch:
 
     async def _attempt(self, file: Values, *, locally: bool = False) -> None:
         """Commit the file of the start; where no first revision is possible, just run it."""
-        node, agreement = self._node, self._agreement
+        node, consensus = self._node, self._consensus
         try:
             if not locally:
                 try:
                     await self._edits.commit(file, overrule=True)
                 except (NoFirstRevision, ConfigError):
-                    if agreement.number:
+                    if consensus.number:
                         raise
                     locally = True
             if locally:
                 await node.take(node.loaded.file, restarting=True)
-                if agreement.number:  # it was learnt in the meantime, and takes precedence
+                if consensus.number:  # it was learnt in the meantime, and takes precedence
                     return
-                await agreement.accept(file)
+                await consensus.accept(file)
         except FlipError as error:
             self._reason, self._retry_at = summary(error), self._running().clock.seconds() + RETRY
         else:
@@ -262,9 +262,9 @@ class FileWatch:
         self._running().alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message)
 
     def _note(self, behind: list[str]) -> None:
-        self._agreement.file_note = None
+        self._consensus.file_note = None
         if behind:
-            self._agreement.file_note = (
+            self._consensus.file_note = (
                 f"{self._node.host.path} is behind the cluster ({few(behind, LISTED)});"
                 " 'flip config' prints the committed settings"
             )

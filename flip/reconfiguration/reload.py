@@ -24,7 +24,7 @@ from flip.config.locations import ValidationIssue
 from flip.consensus.active_config import ActiveConfig, build, committed, configure, resolve
 from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.revision import Revision, Values, fingerprint, local
-from flip.consensus.voters import follows, untimely
+from flip.consensus.voters import blockers, follows
 from flip.errors import CheckFailed, ConfigError
 from flip.exclusive.lease import kept
 from flip.log import Logger
@@ -95,7 +95,7 @@ class Reload:
         lease = max((fence.lease for fence in revision.fences), default=0.0) if revision else 0.0
         # Without its journal a node does not know what it held before the start.
         aware = parts.journal.clean or parts.clock.seconds() - parts.started > kept(lease)
-        return aware and not parts.keeper.holds_outdated
+        return aware and not parts.reconciler.holds_outdated
 
     async def examine(self, revision: Revision) -> tuple[str, ...]:
         """See `Configurable`."""
@@ -139,15 +139,15 @@ class Reload:
 
     def retire(self, *, retired: bool) -> None:
         """See `Configurable`."""
-        keeper = self._running().keeper
+        reconciler = self._running().reconciler
         if retired:
-            keeper.release_all()
+            reconciler.release_all()
         else:
-            keeper.readiness.stay()
+            reconciler.readiness.stay()
 
     def reannounce(self) -> None:
         """See `Configurable`."""
-        self._running().keeper.reannounce()
+        self._running().reconciler.reannounce()
 
     def read(self) -> Deferred[Values]:
         """Read and validate the file; the programs that it names need not exist.
@@ -210,8 +210,8 @@ class Reload:
 
     @property
     def _revision(self) -> Revision | None:
-        agreement = self._running().agreement
-        return None if agreement is None else agreement.revision
+        consensus = self._running().consensus
+        return None if consensus is None else consensus.revision
 
     def _build(self, file: Values, revision: Revision | None) -> ActiveConfig:
         if revision is not None:
@@ -227,7 +227,7 @@ class Reload:
         before, after = self.loaded.config, loaded.config
         problems = [*own_obstacles(before, after)]
         if not after.revision and not after.joining and not restarting:
-            problems = [*obstacles(before, after), *self._untimely(after)]
+            problems = [*obstacles(before, after), *self._blockers(after)]
             problems += moved_exclusive(before, after)
         if problems:
             raise ConfigError(str(after.path), tuple({one.problem: None for one in problems}))
@@ -255,12 +255,12 @@ class Reload:
             _log.warn("doubtful configuration: {doubt}", doubt=doubt)
         return changed
 
-    def _untimely(self, after: Config) -> Iterator[ValidationIssue]:
+    def _blockers(self, after: Config) -> Iterator[ValidationIssue]:
         """Yield the reasons why a local reload has to wait for other nodes."""
         parts = self._running()
         before, membership = self.loaded.config, parts.membership
         for id in before.servers.keys() - after.servers.keys():
-            if membership.roster.present(id) and membership.contact.reachable.get(id):
+            if membership.roster.present(id) and membership.quorum_tracker.reachable.get(id):
                 message = f"{id} still runs: stop it first, so that it releases its data points"
                 yield ValidationIssue(("servers",), message)
         if not counts_otherwise(before, after):
@@ -277,11 +277,11 @@ class Reload:
 
     def _voters(self, after: Config) -> Iterator[ValidationIssue]:
         parts = self._running()
-        return untimely(
+        return blockers(
             self.loaded.config,
             after,
             parts.membership.roster,
-            since=parts.keeper.difference.since,
+            since=parts.reconciler.difference.since,
             now=parts.clock.seconds(),
         )
 

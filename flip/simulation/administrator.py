@@ -93,7 +93,9 @@ class Administrator:
 
     def _apply(self, file: File) -> Task:
         request = {"file": dict(file)}
-        while not _is_committed((yield from self._ask(lambda one: one.proposing.apply(request)))):
+        while not _is_committed(
+            (yield from self._ask(lambda one: one.config_commands.apply(request)))
+        ):
             if not any(node.committed for node in self._nodes()):
                 yield from self._align()
 
@@ -106,7 +108,7 @@ class Administrator:
     def _drop_key(self) -> Task:
         request = {"force": False}
         while not _is_committed(
-            (yield from self._ask(lambda one: one.proposing.drop_key(request)))
+            (yield from self._ask(lambda one: one.config_commands.drop_key(request)))
         ):
             if not any(node.committed for node in self._nodes()):
                 return
@@ -120,7 +122,7 @@ class Administrator:
             result = yield from self._command(machine, lambda one: one.file_watch.reload())
             # A node whose base is older than the previous file misses edits that undo that one.
             node = _node(machine)
-            behind = node and node.parts.agreement and node.parts.agreement.file_note
+            behind = node and node.parts.consensus and node.parts.consensus.file_note
             if isinstance(result, EditConflict) or (machine.id in self._unseen and behind):
                 yield from self._apply(self._file)
                 return
@@ -187,7 +189,7 @@ class Administrator:
         """Stop the servers that were removed, and restart those that were locked out."""
         for machine in self._world.machines.values():
             node = _node(machine)
-            alarm = node and node.parts.agreement and node.parts.agreement.alarm
+            alarm = node and node.parts.consensus and node.parts.consensus.alarm
             if machine.id not in self._file["servers"]:
                 if alarm and alarm.code is AlarmCode.NODE_REMOVED:
                     machine.retired = True
@@ -209,8 +211,8 @@ class Administrator:
 
     def _has_accepted(self, machine: Machine) -> bool:
         node = _node(machine)
-        agreement = None if node is None else node.parts.agreement
-        return agreement is not None and agreement.base == shared(self._file)
+        consensus = None if node is None else node.parts.consensus
+        return consensus is not None and consensus.base == shared(self._file)
 
     def _is_member(self, id: str) -> bool:
         return any(id in node.config.servers for node in self._nodes()) or not self._nodes()

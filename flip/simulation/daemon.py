@@ -25,7 +25,7 @@ from flip.simulation.checks import SimulatedProber
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import guard_of
 from flip.simulation.hooks import SimulatedHooks
-from flip.simulation.host import SimulatedHost, found_hooks, ledger
+from flip.simulation.host import SimulatedHost, acceptor_store, found_hooks
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
@@ -51,7 +51,7 @@ class SimulatedNode(Node):
 
         stored, loaded = None, _loaded(machine.config)
         if machine.file is not None:
-            stored = ledger(mount, f"{machine.id}{life}", elsewhere, machine.wall)
+            stored = acceptor_store(mount, f"{machine.id}{life}", elsewhere, machine.wall)
             loaded = starting(host, host.read(), machine.id, stored.page)
             machine.adopt(loaded.config)
 
@@ -59,8 +59,8 @@ class SimulatedNode(Node):
             return SimulatedProber(machine, reactor, of.config)
 
         self._reload = Reload(loaded, lambda: self.parts, maybeDeferred, self._switch, host, prober)
-        self.proposing = ConfigCommands(lambda: self.parts, self._reload)
-        self.file_watch = FileWatch(lambda: self.parts, self._reload, self.proposing)
+        self.config_commands = ConfigCommands(lambda: self.parts, self._reload)
+        self.file_watch = FileWatch(lambda: self.parts, self._reload, self.config_commands)
         super().__init__(
             loaded.config,
             reactor,
@@ -85,7 +85,7 @@ class SimulatedNode(Node):
     @property
     def committed(self) -> Revision | None:
         """The latest revision that this node knows."""
-        return None if self.parts.agreement is None else self.parts.agreement.revision
+        return None if self.parts.consensus is None else self.parts.consensus.revision
 
     @property
     def fingerprint(self) -> str:

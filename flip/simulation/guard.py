@@ -68,13 +68,13 @@ class GuardProcess:
         self._acting = False
         self._hooks = GuardedHooks(machine, self)
         turn = LockWaiter(MachineTurn(machine, self.name))
-        self._sentry = GuardCore(self.reactor.seconds, self._hooks, turn, self._tell)
+        self._core = GuardCore(self.reactor.seconds, self._hooks, turn, self._tell)
         self.reactor.at_end.append(self._ended)
         daemon.at_end.append(self._daemon_ended)
 
     def send(self, order: Order) -> None:
         """An order of the daemon's is on its way."""
-        self.deliver(lambda: self._sentry.receive(order))
+        self.deliver(lambda: self._core.receive(order))
 
     def close(self) -> Deferred[None]:
         """The daemon says no more."""
@@ -100,7 +100,7 @@ class GuardProcess:
 
     def ended(self, number: int, failure: str | None) -> None:
         """A hook has ended."""
-        self.deliver(lambda: self._sentry.ended(number, failure))
+        self.deliver(lambda: self._core.ended(number, failure))
 
     def _ended(self) -> None:
         self._hooks.guard_ended()
@@ -108,7 +108,7 @@ class GuardProcess:
 
     def _daemon_ended(self) -> None:
         """The other end of the pipe is closed, whatever closed it."""
-        self.deliver(self._sentry.lost)
+        self.deliver(self._core.lost)
 
     def _tell(self, report: Report) -> None:
         self._daemon.deliver(lambda: self._received(report))
@@ -123,11 +123,11 @@ class GuardProcess:
         self._acting = False
         if self.reactor.dead:
             return
-        self._sentry.act()
-        if self._sentry.finished:
+        self._core.act()
+        if self._core.finished:
             self._machine.end(self.name)
             return
-        due = self._sentry.due()
+        due = self._core.due()
         if self._wake is not None and self._wake.active():
             self._wake.cancel()
         self._wake = None

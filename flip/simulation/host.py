@@ -100,7 +100,9 @@ def _hooks(system: System) -> dict[str, Hook]:
     return found | {event: Hook(name, (name,)) for event, name in programs.items() if name}
 
 
-def ledger(disk: Disk, name: str, elsewhere: Elsewhere, now: Callable[[], float]) -> AcceptorStore:
+def acceptor_store(
+    disk: Disk, name: str, elsewhere: Elsewhere, now: Callable[[], float]
+) -> AcceptorStore:
     """Return the consensus state on a machine's disk.
 
     :param name: the identity of a new disk.

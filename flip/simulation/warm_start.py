@@ -29,7 +29,7 @@ def acquaint(machines: Collection[Machine], rng: random.Random) -> None:
         membership.sync.give_up()
         _be_answered(membership)
     for machine in machines:
-        machine.running_node.parts.keeper.readiness.enter()
+        machine.running_node.parts.reconciler.readiness.enter()
     updates = [membership.roster[membership.roster.me].update for membership in members]
     for machine in machines:
         node = machine.running_node
@@ -39,10 +39,10 @@ def acquaint(machines: Collection[Machine], rng: random.Random) -> None:
 
 
 def _be_answered(membership: Membership) -> None:
-    contact = membership.contact
+    quorum_tracker = membership.quorum_tracker
     for id in membership.roster.others:
-        contact.acked(id, contact.epoch)
-        contact.synced(id)
+        quorum_tracker.acked(id, quorum_tracker.epoch)
+        quorum_tracker.synced(id)
     membership.judge()
 
 

@@ -327,9 +327,9 @@ def describe(machine: Machine) -> str:
     """One line on what a node believes."""
     if machine.node is None:
         return "not running"
-    membership, keeper = machine.node.parts.membership, machine.node.parts.keeper
+    membership, reconciler = machine.node.parts.membership, machine.node.parts.reconciler
     states = {member.id: membership.roster.state(member.id).value for member in membership.roster}
-    wanted = {name: sorted(system.wanted) for name, system in keeper.systems.items()}
+    wanted = {name: sorted(system.wanted) for name, system in reconciler.systems.items()}
     claims = {
         name: {datum: phase.name for datum, phase in phases.items()}
         for name, phases in membership.own.claims.items()

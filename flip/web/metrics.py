@@ -125,12 +125,12 @@ class Metrics:
         yield _durations(
             "flip_probe_round_trip_seconds",
             "From a ping to the answer of whom it asked.",
-            {(): node.membership.contact.round_trips},
+            {(): node.membership.quorum_tracker.round_trips},
         )
         yield _durations(
             "flip_event_loop_lag_seconds",
             "By how much the node's own timer was late, which rings at least twice a second.",
-            {(): node.membership.pulse.lateness},
+            {(): node.membership.lag_monitor.lateness},
         )
         no_runs = dict.fromkeys(HOOK_OUTCOMES, Durations())
         yield _durations(
@@ -138,8 +138,8 @@ class Metrics:
             "Hooks that have ended.",
             {
                 (name, event, "ok" if well else "failed"): took
-                for name, keeper in node.keeper.systems.items()
-                for (event, well), took in {**no_runs, **keeper.durations}.items()
+                for name, reconciler in node.reconciler.systems.items()
+                for (event, well), took in {**no_runs, **reconciler.durations}.items()
             },
             ("system", "event", "result"),
         )

@@ -107,7 +107,7 @@ class ProviderCase(SynchronousTestCase):
             self.recorded,
             together=self._together,
         )
-        self.upkeep = AddressMaintainer(
+        self.maintainer = AddressMaintainer(
             self.clock,
             self.kernel,
             self.keeping,
@@ -117,13 +117,13 @@ class ProviderCase(SynchronousTestCase):
             trouble=self.troubles.append,
         )
         self.renewals = RenewalScheduler(
-            self.clock, by_name, self.keeping, self.lifetimes, self.upkeep
+            self.clock, by_name, self.keeping, self.lifetimes, self.maintainer
         )
         self.repair = Repair(
             self.clock,
             self.kernel,
             self.keeping,
-            self.upkeep,
+            self.maintainer,
             restored=self.restored.extend,
             note=lambda kind, text: self.notes.append((kind, text)),
         )

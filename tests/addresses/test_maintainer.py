@@ -31,7 +31,7 @@ class OrdinaryTests(ProviderCase):
     def setUp(self) -> None:
         super().setUp()
         self.renewals.start()
-        self.addCleanup(self.upkeep.stop)
+        self.addCleanup(self.maintainer.stop)
         self.addCleanup(self.renewals.stop)
 
     def test_renewed(self) -> None:
@@ -170,7 +170,7 @@ class ExclusiveTests(ProviderCase):
         super().setUp()
         self.guard = KernelGuard(self.provider, self.lifetimes, self.renewals)
         self.renewals.start()
-        self.addCleanup(self.upkeep.stop)
+        self.addCleanup(self.maintainer.stop)
         self.addCleanup(self.renewals.stop)
 
     def arm(self, seconds: float, *points: tuple[str, str]) -> None:

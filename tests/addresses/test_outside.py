@@ -40,7 +40,7 @@ class LinksTests(SynchronousTestCase):
         self.clock = Clock()
         self.kernel = FakeKernel(self.clock)
         other = addresses(name="other", config={"interface": "eth1"})
-        self.fitness = Eligibility(
+        self.eligibility = Eligibility(
             self.clock,
             PassScheduler(self.clock, lambda: None),
             StandIn(config(addresses(), other)).as_membership(),
@@ -53,7 +53,7 @@ class LinksTests(SynchronousTestCase):
             self.clock,
             self.kernel,
             systems,
-            self.fitness,
+            self.eligibility,
             self.recovered.append,
             note=lambda kind, text: self.notes.append(text),
             ended=lambda kind, text: self.notes.append(text),
@@ -63,16 +63,16 @@ class LinksTests(SynchronousTestCase):
 
     def test_start(self) -> None:
         """An interface that does not exist is a reason from the start."""
-        assert_that(self.fitness.ineligible, equal_to(("other",)))
-        assert_that(self.fitness.reasons("other"), equal_to("there is no interface eth1"))
+        assert_that(self.eligibility.ineligible, equal_to(("other",)))
+        assert_that(self.eligibility.reasons("other"), equal_to("there is no interface eth1"))
 
     def test_down_and_up(self) -> None:
         """Down is a reason, up takes it back; other systems are not concerned."""
         self.kernel.link("eth0", ETH0._replace(up=False))
-        assert_that(self.fitness.reasons("ip"), equal_to("link down: eth0"))
+        assert_that(self.eligibility.reasons("ip"), equal_to("link down: eth0"))
         assert_that(self.recovered, empty())
         self.kernel.link("eth0", ETH0)
-        assert_that([self.fitness.reasons("ip"), self.recovered], equal_to([None, ["ip"]]))
+        assert_that([self.eligibility.reasons("ip"), self.recovered], equal_to([None, ["ip"]]))
 
     def test_told(self) -> None:
         """A link that was away for a second is told of, once, and for how long."""
@@ -89,9 +89,9 @@ class LinksTests(SynchronousTestCase):
         """From down to gone and back there is always one reason."""
         self.kernel.link("eth0", ETH0._replace(up=False))
         self.kernel.link("eth0", None)
-        assert_that(self.fitness.reasons("ip"), equal_to("there is no interface eth0"))
+        assert_that(self.eligibility.reasons("ip"), equal_to("there is no interface eth0"))
         self.kernel.link("eth0", ETH0)
-        assert_that(self.fitness.reasons("ip"), none())
+        assert_that(self.eligibility.reasons("ip"), none())
 
     def test_interfaces(self) -> None:
         """Those of data points with an interface of their own count, too."""
@@ -109,7 +109,7 @@ class LinksTests(SynchronousTestCase):
         """A link that is back before observers hear that it was down is no news: so no reason."""
         with patch.object(self.kernel, "links", lambda: {"eth0": ETH0._replace(up=False)}):
             self.links.look()  # the configuration changes in that moment
-        assert_that(self.fitness.reasons("ip"), none())
+        assert_that(self.eligibility.reasons("ip"), none())
 
 
 class RosterCase(SynchronousTestCase):

@@ -90,7 +90,7 @@ class AddressesCase(SynchronousTestCase):
             else HOOKS
             for one in self.systems
         }
-        self.keeper = Reconciler(
+        self.reconciler = Reconciler(
             self.config,
             self.clock,
             self.membership.as_membership(),
@@ -99,8 +99,8 @@ class AddressesCase(SynchronousTestCase):
             hooks,
             asking(self.config, self.clock, Wire()),
         )
-        self.keeper.start()
-        self.addresses.start(self.config, self.keeper, self.membership.roster)
+        self.reconciler.start()
+        self.addresses.start(self.config, self.reconciler, self.membership.roster)
         self.addCleanup(self.stop)
         for other in ("flip1", "flip2"):
             self.others.say(other)
@@ -109,7 +109,7 @@ class AddressesCase(SynchronousTestCase):
 
     def stop(self) -> None:
         self.addresses.stop()
-        self.keeper.stop()
+        self.reconciler.stop()
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def settle(self, seconds: float = 0.2) -> None:
@@ -118,7 +118,7 @@ class AddressesCase(SynchronousTestCase):
 
     def claims(self, name: str = "ip") -> dict[str, str]:
         """What this node claims, by data point."""
-        return {d: phase.name for d, phase in self.keeper.claims().get(name, {}).items()}
+        return {d: phase.name for d, phase in self.reconciler.claims().get(name, {}).items()}
 
 
 class LifeTests(AddressesCase):
@@ -159,7 +159,7 @@ class LifeTests(AddressesCase):
         spots = frozenset(("eth0", ip) for ip in (ONE, TWO, THREE))
         self.build(companions=(RouteOrRule("routes", route._asdict(), spots),))
         assert_that(self.kernel.routes.there, equal_to([route._replace(metric=1)]))
-        self.keeper.release_all()
+        self.reconciler.release_all()
         self.settle()
         assert_that([*self.kernel.ips(), *self.kernel.routes.there], empty())
 
@@ -216,7 +216,7 @@ class LifeTests(AddressesCase):
     def test_clean_stop(self) -> None:
         """When the node leaves nothing stays behind."""
         self.build()
-        self.keeper.release_all()
+        self.reconciler.release_all()
         self.settle()
         assert_that([self.claims(), self.kernel.ips()], equal_to([{}, []]))
 
@@ -272,7 +272,7 @@ class WaitTests(AddressesCase):
         self.others.accuse("flip2", "me", "flip1")
         self.settle(4.0)
         assert_that(self.kernel.ips(), equal_to([mine]))
-        reason = self.keeper.cluster_view.obstacle("ip", rest[0])
+        reason = self.reconciler.cluster_view.obstacle("ip", rest[0])
         assert_that(str(reason), contains_string("flip1 is down"))
         self.settle(0.3)
         assert_that(self.kernel.ips(), equal_to([ONE, TWO, THREE]))
@@ -313,7 +313,7 @@ class ChangeTests(AddressesCase):
         old = Held("old", "10.0.9.9", Phase.HELD, ("address",), CONFIG, ("10.0.9.9",))
         self.build(left=(old,))
         self.assertNotIn("10.0.9.9", self.kernel.ips())
-        self.assertNotIn("old", self.keeper.claims())
+        self.assertNotIn("old", self.reconciler.claims())
 
 
 class RecordTests(SynchronousTestCase):

@@ -63,14 +63,14 @@ class HealthCase(SynchronousTestCase):
         one = config(system(check=check(rise, fall)))
         membership = StandIn(one)
         membership.roster.subscribe(self.changed)
-        turn = PassScheduler(self.clock, lambda: self.fitness.declare())
-        self.fitness = Eligibility(self.clock, turn, membership.as_membership(), ("ip",))
+        turn = PassScheduler(self.clock, lambda: self.eligibility.declare())
+        self.eligibility = Eligibility(self.clock, turn, membership.as_membership(), ("ip",))
         self.prober = Prober()
         self.health = HealthChecks(
             one,
             self.clock,
             self.prober,
-            self.fitness,
+            self.eligibility,
             lambda kind, text, about: self.events.append((kind, text)),
         )
         self.addCleanup(self.health.stop)
@@ -83,7 +83,7 @@ class HealthCase(SynchronousTestCase):
             self.said.append(word)
 
     def word(self) -> EligibilityState:
-        return self.fitness.standing("ip")
+        return self.eligibility.standing("ip")
 
     def pass_time(self, seconds: float) -> None:
         """Time passes as it does where nobody stands still."""
@@ -114,7 +114,7 @@ class RiseAndFallTests(HealthCase):
     def test_unknown(self) -> None:
         """Until its first check has ended a node takes nothing."""
         assert_that(self.word(), equal_to(EligibilityState.UNKNOWN))
-        assert_that(self.fitness.reasons("ip"), equal_to(UNKNOWN))
+        assert_that(self.eligibility.reasons("ip"), equal_to(UNKNOWN))
 
     def test_first_good(self) -> None:
         """The first result decides at once."""
@@ -125,7 +125,7 @@ class RiseAndFallTests(HealthCase):
         """Also the other way, and nobody hears in between that it is fit."""
         self.end(False)
         assert_that(self.said, equal_to([EligibilityState.UNKNOWN, EligibilityState.UNFIT]))
-        assert_that(self.fitness.reasons("ip"), equal_to(FAILS))
+        assert_that(self.eligibility.reasons("ip"), equal_to(FAILS))
 
     def test_fall(self) -> None:
         """It takes `fall` failures in a row; one success in between begins anew."""
@@ -271,7 +271,7 @@ class TroubleTests(HealthCase):
 
     def test_result_that_raises(self) -> None:
         """What follows from a result may fail; the checks go on."""
-        self.broken = self.patch(self.fitness, "admit", self.fail_once)
+        self.broken = self.patch(self.eligibility, "admit", self.fail_once)
         self.end(True)
         assert_that(self.prober.begun, equal_to(2))
         assert_that(self.flushLoggedErrors(RuntimeError), has_length(1))

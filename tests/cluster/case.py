@@ -94,8 +94,8 @@ def at_rest(world: World) -> bool:
     if not nodes or any(node.parts.membership.roster.digest != digest for node in nodes):
         return False  # soon, where many nodes are asked after every step
     return all(
-        claims.keys() == keeper.wanted and all(phase is Phase.HELD for phase in claims.values())
+        claims.keys() == reconciler.wanted and all(phase is Phase.HELD for phase in claims.values())
         for node in nodes
-        for keeper in node.parts.keeper.systems.values()
-        for claims in (keeper.claims(),)
+        for reconciler in node.parts.reconciler.systems.values()
+        for claims in (reconciler.claims(),)
     )

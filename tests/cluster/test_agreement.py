@@ -54,9 +54,9 @@ class AgreementCase(ClusterTestCase):
         world.run(SETTLING)
         return world
 
-    def agreement(self, world: World, id: str) -> ConsensusService:
+    def consensus(self, world: World, id: str) -> ConsensusService:
         """A node's part in it."""
-        found = world[id].running_node.parts.agreement
+        found = world[id].running_node.parts.consensus
         assert found is not None
         return found
 
@@ -64,7 +64,7 @@ class AgreementCase(ClusterTestCase):
         """An administrator asks a node for another file."""
         file = shared(description)
         return Deferred.fromCoroutine(
-            self.agreement(world, id).change(
+            self.consensus(world, id).change(
                 lambda now, page: None if now.file == file else with_file(now, page, file)
             )
         )
@@ -77,7 +77,7 @@ class AgreementCase(ClusterTestCase):
     def decided(self, world: World, asked: Deferred[Decision]) -> None:
         """It is in force on all nodes."""
         self.successful(world, asked)
-        numbers = {self.agreement(world, id).number for id in world.machines if world[id].node}
+        numbers = {self.consensus(world, id).number for id in world.machines if world[id].node}
         assert_that(len(numbers), equal_to(1), f"{numbers}")
 
 
@@ -96,9 +96,9 @@ class ChangeTests(AgreementCase):
         """What is in force already changes nothing."""
         world = self.running(larger(3, 6))
         self.decided(world, self.apply(world, "n1", larger(3, 7)))
-        number = self.agreement(world, "n0").number
+        number = self.consensus(world, "n0").number
         self.decided(world, self.apply(world, "n2", larger(3, 7)))
-        assert_that(self.agreement(world, "n0").number, equal_to(number))
+        assert_that(self.consensus(world, "n0").number, equal_to(number))
 
     def test_all_for_the_first(self) -> None:
         """The first change takes all servers; who is missing is named."""
@@ -120,9 +120,9 @@ class ChangeTests(AgreementCase):
         base = world.configure(larger(3, 9))
         self.await_holdings(world, planned(base))
         assert_that(
-            self.agreement(world, "n2").number, equal_to(self.agreement(world, "n0").number)
+            self.consensus(world, "n2").number, equal_to(self.consensus(world, "n0").number)
         )
-        formers = [self.agreement(world, id).former for id in ("n0", "n2")]
+        formers = [self.consensus(world, id).former for id in ("n0", "n2")]
         assert_that(formers, equal_to([shared(larger(3, 8)), None]))
 
     def test_minority(self) -> None:
@@ -150,7 +150,7 @@ class ChangeTests(AgreementCase):
     def finished(self, world: World) -> None:
         """They have finished it, and wait for nobody to go on."""
         world.run(10)
-        numbers = [self.agreement(world, id).number for id in ("n1", "n2")]
+        numbers = [self.consensus(world, id).number for id in ("n1", "n2")]
         assert_that(numbers, equal_to([3, 3]))
         asked = self.apply(world, "n1", larger(3, 9))
         world.run_until(lambda: bool(asked.called), 1)
@@ -276,10 +276,10 @@ class MemberTests(AgreementCase):
         self.decided(world, self.apply(world, "n1", larger(3, 9)))
         world["n3"].start()
         world.run(70)
-        assert_that(self.agreement(world, "n3").trouble, contains_string("'flip invite n3'"))
+        assert_that(self.consensus(world, "n3").trouble, contains_string("'flip invite n3'"))
         self.successful(world, self.apply(world, "n1", larger(4, 9)))
         world.run(30)
-        assert_that(self.agreement(world, "n3").trouble, equal_to(""))
+        assert_that(self.consensus(world, "n3").trouble, equal_to(""))
         assert_that(len(holdings(world)["n3"]), equal_to(2))
 
     def test_less(self) -> None:
@@ -296,7 +296,7 @@ class MemberTests(AgreementCase):
             assert_that(before[id] - after[id], equal_to(set()))
         assert_that(dark.longest, less_than(0.1))
         assert_that([*world["n0"].running_node.config.servers], equal_to(["n0", "n1", "n2"]))
-        assert_that(self.agreement(world, "n3").trouble, contains_string("stop it"))
+        assert_that(self.consensus(world, "n3").trouble, contains_string("stop it"))
         world["n3"].leave()
         world.await_end(world["n3"], 10)
         self.decided(world, self.apply(world, "n1", larger(3, 9)))
@@ -307,7 +307,7 @@ class MemberTests(AgreementCase):
         without = larger(2, 4)
         del without["servers"]["n0"]
         self.apply(world, "n0", without)
-        world.run_until(lambda: "stop it" in self.agreement(world, "n0").trouble, 20)
+        world.run_until(lambda: "stop it" in self.consensus(world, "n0").trouble, 20)
         world["n0"].reboot()
         without["ping_timeout"] = 1400
         self.successful(world, self.apply(world, "n1", without))
@@ -320,7 +320,7 @@ class MemberTests(AgreementCase):
             wrong["servers"][name] = wrong["servers"].pop(id)
         self.successful(world, self.apply(world, "n0", wrong))
         world.run(15)
-        revision = self.agreement(world, "n0").revision
+        revision = self.consensus(world, "n0").revision
         assert revision is not None
         assert_that({*revision.members}, equal_to({"n0", "n1", "n2"}))
         self.decided(world, self.apply(world, "n1", larger(3, 6)))
@@ -336,7 +336,7 @@ class MemberTests(AgreementCase):
             world.run(5)
             world["n2"].start(world.configuration_of("n2"))
             world.run(20)
-            revision = self.agreement(world, "n0").revision
+            revision = self.consensus(world, "n0").revision
             assert revision is not None
             # One revision each: nobody remembers the disk of before, and gives that one its vote.
             found = revision.number, revision.members["n2"]
@@ -373,7 +373,7 @@ class MemberTests(AgreementCase):
         world.run(30)
         decision = self.successResultOf(asked)
         assert_that(decision, equal_to(Decision(Outcome.UNCHANGED, ("n1", "n2"))))
-        assert_that(self.agreement(world, "n0").without_vote, equal_to(["n2"]))
+        assert_that(self.consensus(world, "n0").without_vote, equal_to(["n2"]))
         world["n1"].start()
         world.run(5)
         self.decided(world, self.apply(world, "n0", larger(3, 8)))
@@ -423,7 +423,7 @@ class KeyTests(AgreementCase):
     def test_dropped(self) -> None:
         """The old key ends by a change of its own."""
         world, _ = self.rotated()
-        asked = self.agreement(world, "n2").change(
+        asked = self.consensus(world, "n2").change(
             lambda now, page: without_old_key(now, page) if now.old_key else None
         )
         self.decided(world, Deferred.fromCoroutine(asked))
@@ -454,8 +454,8 @@ class LostMajorityTests(AgreementCase):
         """Who asked for something before it died is not let in for that: one new era is enough."""
         world = self.running(larger(3, 6))
         self.decided(world, self.apply(world, "n1", larger(3, 7)))
-        left = self.agreement(world, "n2")
-        left.attendance.disks["n1"] = left.revision.members["n1"]
+        left = self.consensus(world, "n2")
+        left.acceptor_set.disks["n1"] = left.revision.members["n1"]
         self.burned(world, "n0", "n1")
         world.run(10)
         self.decided(world, self.apply(world, "n2", larger(3, 8)))
@@ -469,7 +469,7 @@ class LostMajorityTests(AgreementCase):
         self.decided(world, self.apply(world, "n2", larger(3, 8)))
         world.run(10)
         assert_that(holdings(world)["n2"], equal_to({f"d{n}" for n in range(8)}))
-        assert_that(self.agreement(world, "n2").number, equal_to(ERA))
+        assert_that(self.consensus(world, "n2").number, equal_to(ERA))
         world["n0"].start()
         world["n1"].start()
         world.run(30)
@@ -499,7 +499,7 @@ class LostMajorityTests(AgreementCase):
         world["n1"].start(world.configuration_of("n1"))
         world.run(20)
         self.decided(world, self.apply(world, "n1", larger(2, 6)))
-        assert_that(self.agreement(world, "n0").number, greater_than(ERA))
+        assert_that(self.consensus(world, "n0").number, greater_than(ERA))
 
     def test_last_voter(self) -> None:
         """Of an exclusive system the one that is left serves all, when a change names it alone."""
@@ -509,7 +509,7 @@ class LostMajorityTests(AgreementCase):
         world = self.running(description)
         self.decided(world, self.apply(world, "n0", description | {"ping_timeout": 1400}))
         self.burned(world, "n0", "n1")
-        assert_that(self.agreement(world, "n2").bereft, equal_to(True))
+        assert_that(self.consensus(world, "n2").majority_lost, equal_to(True))
         changed = copy.deepcopy(description)
         del changed["servers"]["n0"], changed["servers"]["n1"]
         changed["cluster"]["system"]["ip"]["voters"] = ["n2"]
@@ -579,7 +579,7 @@ class ExclusiveTests(AgreementCase):
         world.run(3)
         for id in lost:
             world[id].start(world.configuration_of(id))
-        while not all(self.agreement(world, id).number for id in lost):
+        while not all(self.consensus(world, id).number for id in lost):
             world.run(0.02)
         world.cut(("n0",), lost)  # they know what is in force, and have no vote yet
         world.run(12)
@@ -601,7 +601,7 @@ class ExclusiveTests(AgreementCase):
         world.heal()
         world.run(40)
         assert_that(sum(map(len, holdings(world).values())), equal_to(4))
-        assert_that(self.agreement(world, "n0").number, greater_than(ERA - 1))
+        assert_that(self.consensus(world, "n0").number, greater_than(ERA - 1))
 
     def test_dead_owner(self) -> None:
         """A server that died with data is left out: what it was granted is over in time."""

@@ -51,10 +51,10 @@ class FaultTests(AgreementCase):
         world.run(60)
         self.successful(world, self.apply(world, "n0", self.file(after, ping_timeout=1700)))
         world.run(30)
-        revision = self.agreement(world, "n0").revision
+        revision = self.consensus(world, "n0").revision
         assert revision is not None
         assert_that(revision.members.keys(), equal_to(world.machines.keys()))
-        assert_that(self.agreement(world, "n0").without_vote, empty())
+        assert_that(self.consensus(world, "n0").without_vote, empty())
         assert_that([*chain(*holdings(world).values())], has_length(DATA))
 
     def file(self, servers: int, **settings: Any) -> Mapping[str, Any]:

@@ -35,7 +35,7 @@ class RefusalTests(AgreementCase):
         asked = self.apply(world, "n1", larger(3, 8))
         world.run(3)
         self.refused(asked, "n2: no such hook")
-        assert_that(self.agreement(world, "n1").number, equal_to(2))
+        assert_that(self.consensus(world, "n1").number, equal_to(2))
 
     def test_two_are_left(self) -> None:
         """Of those that are left of a lost majority none decides without the others."""

@@ -50,7 +50,7 @@ class CauseTests(ClusterTestCase):
         world["flip1"].ailing.fails.clear()
         self.expect_moves(world, (*back, "fit"))
 
-        failback = world["flip1"].running_node.parts.keeper.failback
+        failback = world["flip1"].running_node.parts.reconciler.failback
         failback.drain(["ip"])
         self.expect_moves(world, (*there, "drained"))
         failback.undrain(["ip"])
@@ -58,10 +58,10 @@ class CauseTests(ClusterTestCase):
 
         changed = copy.deepcopy(description)
         changed["servers"]["flip"]["weight"] = 9
-        agreement = world["flip2"].running_node.parts.agreement
-        assert agreement is not None
+        consensus = world["flip2"].running_node.parts.consensus
+        assert consensus is not None
         file = shared(changed)
-        change = agreement.change(lambda now, page: with_file(now, page, file))
+        change = consensus.change(lambda now, page: with_file(now, page, file))
         Deferred.fromCoroutine(change)
         self.expect_moves(world, (*there, "configuration"))
 

@@ -136,10 +136,10 @@ class DisagreementTests(ClusterTestCase):
         """Every node says which members run another configuration, and who plans."""
         world = self.disagreeing("flip1", priorities={"flip": 0, "flip1": 1}, config_version=1)
         world.run(SETTLING)
-        alarm = world["flip"].running_node.parts.keeper.difference.alarm
+        alarm = world["flip"].running_node.parts.reconciler.difference.alarm
         assert_that(alarm, contains_string("flip1"))
         assert_that(alarm, contains_string("this node's configuration"))
-        alarm = world["flip1"].running_node.parts.keeper.difference.alarm
+        alarm = world["flip1"].running_node.parts.reconciler.difference.alarm
         assert_that(alarm, contains_string("the other configuration"))
 
     def test_alarm_ends(self) -> None:
@@ -151,7 +151,7 @@ class DisagreementTests(ClusterTestCase):
         world["flip1"].start(world.configuration_of("flip1", base))
         world.run(SETTLING)
         for machine in world.machines.values():
-            assert_that(machine.running_node.parts.keeper.difference.alarm, equal_to(""))
+            assert_that(machine.running_node.parts.reconciler.difference.alarm, equal_to(""))
 
     def test_no_fight(self) -> None:
         """Two orders name two owners for one data point: it has one all the same (K3)."""
@@ -254,7 +254,7 @@ class AddingTests(ClusterTestCase):
             world.run(boot)
             world[id].start(world.configuration_of(id))
             world.run_until(
-                lambda id=id: world[id].running_node.parts.keeper.readiness.open, SETTLING
+                lambda id=id: world[id].running_node.parts.reconciler.readiness.open, SETTLING
             )
             world.run(pause)
         self.await_holdings(world, planned(world.base))

@@ -66,7 +66,7 @@ class ChecksCase(ClusterTestCase):
         return len(world[id].runs)
 
     def word(self, world: World, id: str) -> str:
-        return world[id].running_node.parts.keeper.fitness.standing("ip").name
+        return world[id].running_node.parts.reconciler.eligibility.standing("ip").name
 
 
 class UnfitTests(ChecksCase):
@@ -221,7 +221,7 @@ class FailbackTests(ChecksCase):
         world.run(10)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
         assert_that(self.word(world, "flip1"), equal_to("RETURNED"))
-        world["flip1"].running_node.parts.keeper.failback.undrain(("ip",))
+        world["flip1"].running_node.parts.reconciler.failback.undrain(("ip",))
         world.fault("drain of flip1", began=False)
         self.await_holdings(world, ALL_ACTIVE, HANDOFF)
 
@@ -333,5 +333,5 @@ class FailbackTests(ChecksCase):
         self.await_holdings(world, FLIP1_DOWN, 5)
         self.heal(world, "flip1")
         world.run(3)
-        fitness = world["flip1"].running_node.parts.keeper.fitness
-        assert_that(fitness.reasons("ip") or "", contains_string("flip undrain"))
+        eligibility = world["flip1"].running_node.parts.reconciler.eligibility
+        assert_that(eligibility.reasons("ip") or "", contains_string("flip undrain"))

@@ -51,7 +51,7 @@ class CrossingTests(ClusterTestCase):
         )
         world.start()
         if older:  # they ask only voters, where there are some
-            world[older].running_node.parts.keeper.systems["s"]._voted = True
+            world[older].running_node.parts.reconciler.systems["s"]._voted = True
         world.run(CALM)
         return world
 

@@ -67,7 +67,7 @@ class ExclusiveTestCase(ClusterTestCase):
 
     def granted(self, world: World, voter: str, datum: str) -> str | None:
         """To whom a voter has granted a data point."""
-        granted = world[voter].running_node.parts.granting.voter.granted()
+        granted = world[voter].running_node.parts.lease_server.voter.granted()
         return granted["ip", datum][0].node if ("ip", datum) in granted else None
 
 
@@ -225,7 +225,7 @@ class TakeoverTests(ExclusiveTestCase):
             world = self.exclusive(seed)
             for event in ("alive", "down"):
                 world["flip1"].slow.add((event, TWO))
-            world["flip1"].running_node.parts.keeper.systems["ip"].announce((TWO,))
+            world["flip1"].running_node.parts.reconciler.systems["ip"].announce((TWO,))
             world.run(world.rng.uniform(0, 1))
             world.cut(("flip1",), ("flip", "flip2"))
             world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
@@ -237,7 +237,7 @@ class TakeoverTests(ExclusiveTestCase):
             world["flip1"].hanging.add(("alive", TWO))
             world["flip1"].slow.add(("down", TWO))
             world.run(world.rng.uniform(0, 1))
-            world["flip1"].running_node.parts.keeper.systems["ip"].announce((TWO,))
+            world["flip1"].running_node.parts.reconciler.systems["ip"].announce((TWO,))
             world.cut(("flip1",), ("flip", "flip2"))
             world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
 
@@ -450,9 +450,9 @@ class RescueTests(ExclusiveTestCase):
         world["flip1"].leave()
         world.run(2)
         world["flip1"].cease(("ip", TWO))
-        keeper = world["flip1"].running_node.parts.keeper
-        world.run_until(lambda: keeper.systems["ip"].holdings[TWO].running is None, 1)
-        keeper.forsake("ip", TWO)
+        reconciler = world["flip1"].running_node.parts.reconciler
+        world.run_until(lambda: reconciler.systems["ip"].holdings[TWO].running is None, 1)
+        reconciler.forsake("ip", TWO)
         world.await_served("flip", {ONE, TWO}, 1)
 
     def test_clock_step(self) -> None:

@@ -214,7 +214,9 @@ class FullDiskTests(ClusterTestCase):
             flip.kill()
             flip.disk.writable = room
             flip.start()
-            assert_that(flip.running_node.parts.keeper.claims()["ip"].keys(), equal_to({ONE, TWO}))
+            assert_that(
+                flip.running_node.parts.reconciler.claims()["ip"].keys(), equal_to({ONE, TWO})
+            )
             world["flip1"].start()
             world.run(SETTLING)
             self.expect(world, ALL_ACTIVE)
@@ -235,7 +237,7 @@ class HookTests(ClusterTestCase):
         assert record is not None
         assert_that(record.ineligible, equal_to(("ip",)))
         world["flip1"].failing.clear()
-        world["flip1"].running_node.parts.keeper.retry()
+        world["flip1"].running_node.parts.reconciler.retry()
         self.await_holdings(world, ALL_ACTIVE, 5)
 
     def test_retry_after(self) -> None:
@@ -277,7 +279,7 @@ class HookTests(ClusterTestCase):
         """While a `down` hangs nobody else takes the data point; then it moves."""
         world = self.story(hook_timeout=3000)
         world["flip1"].hanging.add(("down", TWO))
-        world["flip1"].running_node.parts.keeper.fitness.exclude("the test says so", None)
+        world["flip1"].running_node.parts.reconciler.eligibility.exclude("the test says so", None)
         world.run(10)
         assert_that(world["flip"].held(), equal_to({ONE}))
         world["flip1"].hanging.clear()

@@ -115,7 +115,7 @@ class HookTests(QuarantineCase):
         """An operator knows."""
         world = self.broken()
         world["flip1"].failing.clear()
-        world["flip1"].running_node.parts.keeper.retry()
+        world["flip1"].running_node.parts.reconciler.retry()
         self.await_holdings(world, ALL_ACTIVE, 2)
 
     def test_new_start(self) -> None:

@@ -172,7 +172,7 @@ class SystemTests(ReloadTestCase):
         world.run_until(lambda: self.serving(world) == [], SETTLING)
         world.run(1)
         for machine in world.machines.values():
-            assert_that([*machine.running_node.parts.keeper.systems], equal_to(["ip"]))
+            assert_that([*machine.running_node.parts.reconciler.systems], equal_to(["ip"]))
             assert_that(machine.running_node.parts.config, equal_to(machine.config))
         self.expect(world, planned(world.base))
 

@@ -15,7 +15,7 @@ def alarms(machine):
 
 
 def drain(machine):
-    machine.running_node.parts.keeper.failback.drain(("ip",))
+    machine.running_node.parts.reconciler.failback.drain(("ip",))
     machine.world.fault(f"drain of {machine.id}")
 
 
@@ -54,7 +54,7 @@ class StateHookTests(ClusterTestCase):
         usual, machine.hook_time = machine.hook_time, Uniform(5, 5)
         world.run(1)
         machine.hook_time = usual
-        world["flip1"].running_node.parts.keeper.failback.undrain(("ip",))
+        world["flip1"].running_node.parts.reconciler.failback.undrain(("ip",))
         world.fault("drain of flip1", began=False)
         self.converge()
 

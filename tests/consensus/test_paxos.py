@@ -28,7 +28,7 @@ class Host:
         self.world, self.id = world, id
         self.saved: bytes | None = None
         self.disks = self.lives = 0
-        self.council: Paxos | None = None
+        self.paxos: Paxos | None = None
 
     def start(self) -> None:
         """A new life of it."""
@@ -53,13 +53,15 @@ class Host:
         def ask(to: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
             return world.ask(self.id, to, question) if self.lives == life else Deferred()
 
-        self.ledger = AcceptorStore(read(self.saved, self.name), save, elsewhere, lambda: 0.0)
-        self.council = Paxos(
+        self.acceptor_store = AcceptorStore(
+            read(self.saved, self.name), save, elsewhere, lambda: 0.0
+        )
+        self.paxos = Paxos(
             self.id,
             rng.getrandbits(60),
             world.clock,
             rng,
-            self.ledger,
+            self.acceptor_store,
             ask,
             world.members,
             lambda document: len(json.loads(document)["earlier"]),
@@ -95,12 +97,12 @@ class World:
     def spare(self) -> bool:
         """Whether a disk may be lost: all have a vote, and not only one server knows that."""
         last = self.decided.get(max(self.decided, default=0), b"")
-        aware = [host for host in self.hosts.values() if host.ledger.page.document == last]
+        aware = [host for host in self.hosts.values() if host.acceptor_store.page.document == last]
         members = json.loads(last)["members"] if last else {}
         return len(members) > 2 and len(aware) > 1 and members == self.disks()
 
     def disks(self) -> dict[str, str]:
-        return {id: host.ledger.page.disk for id, host in self.hosts.items()}
+        return {id: host.acceptor_store.page.disk for id, host in self.hosts.items()}
 
     def learnt(self, number: int, document: bytes) -> None:
         """No number has two revisions."""
@@ -118,9 +120,9 @@ class World:
                 done.errback(SyncFailed("(no answer)"))
 
         def arrive() -> None:
-            council = self.hosts[target].council
-            if council is not None and not self.parted(source, target):
-                answer = Deferred.fromCoroutine(council.answer(source, question))
+            paxos = self.hosts[target].paxos
+            if paxos is not None and not self.parted(source, target):
+                answer = Deferred.fromCoroutine(paxos.answer(source, question))
                 answer.addCallbacks(back, lambda _: None)
 
         def back(answer: ConsensusResponse) -> None:
@@ -160,9 +162,9 @@ class World:
             value["earlier"].append(crc32(document))
             return json.dumps(value).encode()
 
-        council = self.hosts[id].council
-        assert council is not None
-        return Deferred.fromCoroutine(council.decide(amend))
+        paxos = self.hosts[id].paxos
+        assert paxos is not None
+        return Deferred.fromCoroutine(paxos.decide(amend))
 
 
 class CouncilTests(SynchronousTestCase):
@@ -176,13 +178,13 @@ class CouncilTests(SynchronousTestCase):
         world.run(rng.choice([0.05, 5]))
         for tag in range(1, rng.randrange(3, 9)):
             id = rng.choice([*world.hosts])
-            if world.hosts[id].council is not None:
+            if world.hosts[id].paxos is not None:
                 told.append((tag, world.propose(id, tag)))
             world.run(rng.choice([0.0, 0.01, 0.1, 3.0]))
             fault = rng.random()
             if fault < 0.3:
                 victim = world.hosts[rng.choice([*world.hosts])]
-                victim.council = None
+                victim.paxos = None
                 victim.lives += 1  # what it still writes is lost
                 if fault < 0.1 and world.spare:
                     victim.saved = None
@@ -226,7 +228,7 @@ class RefusalTests(SynchronousTestCase):
         world = World(1, 3)
         world.loss = 0.0
         for id in "ab":
-            member = world.hosts[id].council
+            member = world.hosts[id].paxos
             assert member is not None
             question = ConsensusRequest(0, 0, RequestType.PREPARE, 1, Ballot(9, 1, "a"))
             Deferred.fromCoroutine(member.answer("a", question))
@@ -255,18 +257,18 @@ class LateDiskTests(SynchronousTestCase):
         """What it had accepted is not told as what is in force."""
         world = World(1, 3)
         member = world.hosts["b"]
-        assert member.council is not None
+        assert member.paxos is not None
         old, new, latest = (Ballot(number, 1, "a") for number in (1, 2, 3))
         accept = ConsensusRequest(0, 0, RequestType.ACCEPT, 1, old, b'"lost"')
-        accepted = Deferred.fromCoroutine(member.council.answer("a", accept))
+        accepted = Deferred.fromCoroutine(member.paxos.answer("a", accept))
         world.run(1)
         assert_that(self.successResultOf(accepted).promised, equal_to(old))
         prepare = ConsensusRequest(0, 0, RequestType.PREPARE, 1, latest)
-        promised = Deferred.fromCoroutine(member.council.answer("c", prepare))
+        promised = Deferred.fromCoroutine(member.paxos.answer("c", prepare))
         told = ConsensusRequest(0, 0, RequestType.TELL, 1, new, b'"decided"')
-        self.successResultOf(Deferred.fromCoroutine(member.council.answer("a", told)))
+        self.successResultOf(Deferred.fromCoroutine(member.paxos.answer("a", told)))
         world.run(1)
-        asker = world.hosts["c"].council
+        asker = world.hosts["c"].paxos
         assert asker is not None
         asker.learn(self.successResultOf(promised))
         assert_that(world.broken, empty())
@@ -278,12 +280,12 @@ class BugTests(SynchronousTestCase):
     def test_told(self) -> None:
         """Who does not answer is only missing; a bug leaves its traceback, too."""
         world = World(1, 2)
-        council = world.hosts["a"].council
-        assert council is not None
+        paxos = world.hosts["a"].paxos
+        assert paxos is not None
         for error, told in ((SyncFailed("(no answer)"), 0), (ZeroDivisionError(), 1)):
             self.patch(world, "ask", lambda *_, error=error: fail(error))
             question = ConsensusRequest(0, 0, RequestType.TELL, 1, Ballot(0, 0, ""))
-            answers = Deferred.fromCoroutine(council.ask_each(["b"], question))
+            answers = Deferred.fromCoroutine(paxos.ask_each(["b"], question))
             assert_that(self.successResultOf(answers), empty())
             assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(told))
 
@@ -305,7 +307,7 @@ class LostDiskTests(SynchronousTestCase):
             world.run(0.01)
         a, b = world.hosts["a"], world.hosts["b"]
         for host in (a, b):
-            host.council = None
+            host.paxos = None
             host.lives += 1
         b.saved = None
         b.start()

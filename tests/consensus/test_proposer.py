@@ -30,9 +30,12 @@ class ProposerTests(SynchronousTestCase):
         }
         self.acceptors = {
             id: Acceptor(
-                ledger, lambda *news: self.learnt.append(news[1]), lambda *_: False, lambda *_: b""
+                acceptor_store,
+                lambda *news: self.learnt.append(news[1]),
+                lambda *_: False,
+                lambda *_: b"",
             )
-            for id, ledger in self.ledgers.items()
+            for id, acceptor_store in self.ledgers.items()
         }
         self.proposer = Proposer(
             "a",

@@ -25,11 +25,11 @@ class NewcomerTests(SynchronousTestCase):
         self.revision = with_member(before, encode(before), "d", "disk")
         self.document = encode(self.revision)
         page = AcceptorState("disk", self.revision.number, self.document)
-        ledger = AcceptorStore(
+        acceptor_store = AcceptorStore(
             page, lambda content: None, lambda work: succeed(work()), lambda: 0.0
         )
         self.roster = Roster("a", "abcd", 3, {})
-        self.attendance = AcceptorSet("a", ledger, self.roster)
+        self.acceptor_set = AcceptorSet("a", acceptor_store, self.roster)
 
     def hear(self, **revisions: int) -> None:
         """By which revision each of these says that it goes."""
@@ -43,23 +43,23 @@ class NewcomerTests(SynchronousTestCase):
         Who has not would divide the data among the others, and some of it would move twice.
         """
         self.hear(b=2, c=1, d=2)
-        assert_that(next_step(self.revision, self.document, self.attendance), none())
+        assert_that(next_step(self.revision, self.document, self.acceptor_set), none())
         self.hear(c=2)
-        step = next_step(self.revision, self.document, self.attendance)
+        step = next_step(self.revision, self.document, self.acceptor_set)
         assert step is not None
         assert_that(step().newcomers, equal_to(()))
 
     def test_own(self) -> None:
         """This node has to go by that revision itself."""
         self.hear(b=2, c=2, d=2)
-        self.attendance.runs = 1
-        assert_that(next_step(self.revision, self.document, self.attendance), none())
+        self.acceptor_set.runs = 1
+        assert_that(next_step(self.revision, self.document, self.acceptor_set), none())
 
     def test_away(self) -> None:
         """Nobody waits for who is down."""
         self.hear(b=2, c=1, d=2)
         self.roster.accuse("c", 1, "abd")
-        step = next_step(self.revision, self.document, self.attendance)
+        step = next_step(self.revision, self.document, self.acceptor_set)
         assert step is not None
         assert_that(step().newcomers, equal_to(()))
 
@@ -75,7 +75,7 @@ class LeavingTests(SynchronousTestCase):
         revision = with_file(before, encode(before), FILE | {"servers": servers})
         revision = replace(revision, members=revision.members | dict.fromkeys(joined, "disk"))
         page = AcceptorState("disk", revision.number, encode(revision))
-        ledger = AcceptorStore(
+        acceptor_store = AcceptorStore(
             page, lambda content: None, lambda work: succeed(work()), lambda: 0.0
         )
         roster = Roster("a", [*revision.members], 2, {})
@@ -85,7 +85,7 @@ class LeavingTests(SynchronousTestCase):
             roster.merge((Update(id, record, b""),), id)
         for id in "cd":
             roster.accuse(id, 0, "ab")
-        return next_step(revision, page.document, AcceptorSet("a", ledger, roster))
+        return next_step(revision, page.document, AcceptorSet("a", acceptor_store, roster))
 
     def test_half_is_not_enough(self):
         """No member leaves until a majority of the wanted servers runs the revision."""

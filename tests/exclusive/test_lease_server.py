@@ -52,8 +52,8 @@ class GrantingTestCase(SynchronousTestCase):
         voter = Voter(
             self.config, self.journal, patience=1.5, now=self.clock.seconds(), silent_until=0.0
         )
-        self.granting = LeaseServer(self.clock, self.wire.post(), voter, self.keep)
-        self.addCleanup(self.granting.stop)
+        self.lease_server = LeaseServer(self.clock, self.wire.post(), voter, self.keep)
+        self.addCleanup(self.lease_server.stop)
 
     def keep(self, grants: Mapping[Point, Grant]) -> Deferred[bool]:
         """What the disk does with new grants: `disk`, or what it should."""
@@ -204,7 +204,7 @@ class AnswerTests(GrantingTestCase):
         """After the stop nobody is granted anything by a timer."""
         self.request("flip1", 9)
         self.request("flip2", 8)
-        self.granting.stop()
+        self.lease_server.stop()
         self.wire.news()
         self.clock.advance(10)
         assert_that([self.wire.news(), self.clock.getDelayedCalls()], equal_to([[], []]))

@@ -91,23 +91,23 @@ class Bed:
         self.hooks = RecordedHooks()
         self.turn = GivenTurn()
         self.told: list[Report] = []
-        self.sentry = GuardCore(
+        self.core = GuardCore(
             self.clock.seconds, self.hooks, LockWaiter(self.turn), self.told.append
         )
-        self.sentry.receive(Begin(TIMEOUT))
+        self.core.receive(Begin(TIMEOUT))
         self._orders = 0
 
     def arm(self, *points: Point, after: float = 10.0) -> None:
         """Set deadlines, so many seconds from now."""
         times = tuple((point, self.clock.seconds() + after) for point in points)
-        self.sentry.receive(Arm(times, tuple(call("down", datum) for _, datum in points)))
-        self.sentry.act()
+        self.core.receive(Arm(times, tuple(call("down", datum) for _, datum in points)))
+        self.core.act()
 
     def order(self, event: str, datum: str = "a") -> int:
         """Order a hook; returns the number of the order."""
         self._orders += 1
-        self.sentry.receive(Run(self._orders, call(event, datum)))
-        self.sentry.act()
+        self.core.receive(Run(self._orders, call(event, datum)))
+        self.core.act()
         return self._orders
 
     def hold(self, *points: Point, after: float = 10.0) -> None:
@@ -121,23 +121,23 @@ class Bed:
     def end(self, datum: str = "a", failure: str | None = None, said: str = "") -> None:
         """A hook ends."""
         number, _ = self.hooks.running.pop(datum)
-        self.sentry.ended(number, failure, said)
-        self.sentry.act()
+        self.core.ended(number, failure, said)
+        self.core.act()
 
     def lose(self) -> None:
         """The daemon is gone."""
-        self.sentry.lost()
-        self.sentry.act()
+        self.core.lost()
+        self.core.act()
 
     def wait(self, seconds: float) -> None:
         """Let time pass as the loop does: from one thing that is due to the next."""
         end = self.clock.seconds() + seconds
         for _ in range(10_000):
-            due = self.sentry.due()
+            due = self.core.due()
             if due is None or due > end:
                 break
             self.clock.rightNow = max(self.clock.seconds(), due)
-            self.sentry.act()
+            self.core.act()
         else:
             raise AssertionError("it is always due")
         self.clock.rightNow = end

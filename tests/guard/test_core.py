@@ -105,13 +105,13 @@ class OrderTests(SentryTestCase):
         """Ends an `alive` with its group, once, and nothing else."""
         self.bed.arm(A)
         self.bed.order("alive")
-        self.bed.sentry.receive(Kill(A))
-        self.bed.sentry.receive(Kill(A))
-        self.bed.sentry.receive(Kill(B))
+        self.bed.core.receive(Kill(A))
+        self.bed.core.receive(Kill(A))
+        self.bed.core.receive(Kill(B))
         assert_that(self.bed.hooks.signals, equal_to(["KILL a"]))
         self.bed.end(failure="killed by SIGKILL")
         self.bed.order("down")
-        self.bed.sentry.receive(Kill(A))
+        self.bed.core.receive(Kill(A))
         assert_that(self.bed.hooks.signals, equal_to(["KILL a"]))
 
     def test_kill_of_what_waits(self) -> None:
@@ -119,7 +119,7 @@ class OrderTests(SentryTestCase):
         self.bed.turn.free = False
         self.bed.arm(A)
         number = self.bed.order("alive")
-        self.bed.sentry.receive(Kill(A))
+        self.bed.core.receive(Kill(A))
         assert_that(self.bed.ended(number), equal_to(["alive: cancelled"]))
         self.bed.turn.free = True
         self.bed.wait(1)
@@ -129,7 +129,7 @@ class OrderTests(SentryTestCase):
         """A `down` that waits is not run any more when nothing is left of the data point."""
         self.bed.turn.free = False
         number = self.bed.order("down")
-        self.bed.sentry.receive(Disarm((A,)))
+        self.bed.core.receive(Disarm((A,)))
         assert_that(self.bed.ended(number), equal_to([None]))
         self.bed.turn.free = True
         self.bed.wait(1)
@@ -137,7 +137,7 @@ class OrderTests(SentryTestCase):
 
     def test_ping(self) -> None:
         """Is answered at once."""
-        self.bed.sentry.receive(GuardPing(7))
+        self.bed.core.receive(GuardPing(7))
         assert_that(self.bed.told, equal_to([GuardPong(7)]))
 
 
@@ -165,8 +165,8 @@ class TimeoutTests(SentryTestCase):
 
     def test_grace_of_long_timeouts(self) -> None:
         """Is a second, not more."""
-        self.bed.sentry.receive(Run(1, call("down", timeout=10.0)))
-        self.bed.sentry.act()
+        self.bed.core.receive(Run(1, call("down", timeout=10.0)))
+        self.bed.core.act()
         self.bed.wait(8.99)
         assert_that(self.bed.hooks.signals, empty())
         self.bed.wait(0.02)
@@ -207,16 +207,16 @@ class DeadlineTests(SentryTestCase):
                 ]
             ),
         )
-        assert_that(self.bed.sentry.armed, equal_to(False))
+        assert_that(self.bed.core.armed, equal_to(False))
 
     def test_due(self) -> None:
         """The loop sleeps until the deadline, and for ever when there is none."""
-        assert_that(self.bed.sentry.due(), equal_to(None))
+        assert_that(self.bed.core.due(), equal_to(None))
         self.bed.arm(A, after=2.0)
-        assert_that(self.bed.sentry.due(), equal_to(102.0))
-        self.bed.sentry.receive(Disarm((A,)))
+        assert_that(self.bed.core.due(), equal_to(102.0))
+        self.bed.core.receive(Disarm((A,)))
         self.bed.wait(5)
-        assert_that(self.bed.sentry.due(), equal_to(None))
+        assert_that(self.bed.core.due(), equal_to(None))
 
     def test_renewed(self) -> None:
         """A later deadline takes the place of the former, an earlier one too."""
@@ -238,11 +238,11 @@ class DeadlineTests(SentryTestCase):
         points = [("ip", f"p{n}") for n in range(3 * BATCH)]
         self.bed.hold(*points, after=1.0)
         self.bed.clock.advance(1.0)
-        self.bed.sentry.act()
+        self.bed.core.act()
         assert_that(self.bed.news(), has_length(BATCH))
-        assert_that(self.bed.sentry.due(), equal_to(self.bed.clock.seconds()))
-        self.bed.sentry.act()
-        self.bed.sentry.act()
+        assert_that(self.bed.core.due(), equal_to(self.bed.clock.seconds()))
+        self.bed.core.act()
+        self.bed.core.act()
         assert_that(self.bed.news(), has_length(2 * BATCH))
 
     def test_alive_runs(self) -> None:
@@ -265,7 +265,7 @@ class DeadlineTests(SentryTestCase):
         self.bed.wait(5)
         assert_that(self.bed.news(), equal_to(["down a"]))
         assert_that(self.bed.let_go(), empty())
-        assert_that(self.bed.sentry.armed, equal_to(False))
+        assert_that(self.bed.core.armed, equal_to(False))
 
     def test_ordered_down_fails(self) -> None:
         """Then the guard goes on with it, if the deadline has passed."""
@@ -307,7 +307,7 @@ class DeadlineTests(SentryTestCase):
         number = self.bed.order("alive")
         (reason,) = self.bed.ended(number)
         self.assertIn("let go of in the meantime", reason or "")
-        self.bed.sentry.receive(Disarm((A,)))
+        self.bed.core.receive(Disarm((A,)))
         self.bed.arm(A)
         number = self.bed.order("alive")
         self.bed.end()
@@ -348,7 +348,7 @@ class DeadlineTests(SentryTestCase):
         self.bed.wait(0.5)
         self.bed.end(failure="exit status 1")
         self.bed.news()
-        self.bed.sentry.receive(Disarm((A,)))
+        self.bed.core.receive(Disarm((A,)))
         self.bed.wait(100)
         assert_that(self.bed.news(), empty())
 
@@ -361,16 +361,16 @@ class LostTests(SentryTestCase):
         self.bed.hold(A, B)
         self.bed.lose()
         assert_that(sorted(self.bed.news()), equal_to(["down a", "down b"]))
-        assert_that(self.bed.sentry.finished, equal_to(False))
+        assert_that(self.bed.core.finished, equal_to(False))
         self.bed.end("a")
         self.bed.end("b")
-        assert_that(self.bed.sentry.finished, equal_to(True))
+        assert_that(self.bed.core.finished, equal_to(True))
         assert_that(self.bed.turn.held, equal_to(False))
 
     def test_nothing(self) -> None:
         """With nothing armed there is nothing to wait for."""
         self.bed.lose()
-        assert_that(self.bed.sentry.finished, equal_to(True))
+        assert_that(self.bed.core.finished, equal_to(True))
 
     def test_alive_runs(self) -> None:
         """It is killed first."""
@@ -385,7 +385,7 @@ class LostTests(SentryTestCase):
         """It is killed all the same: nobody would ever let go of what it makes live."""
         self.bed.arm(A)
         self.bed.order("alive")
-        self.bed.sentry.receive(Disarm((A,)))
+        self.bed.core.receive(Disarm((A,)))
         self.bed.lose()
         assert_that(self.bed.hooks.signals, equal_to(["KILL a"]))
 
@@ -396,7 +396,7 @@ class LostTests(SentryTestCase):
         self.bed.lose()
         self.bed.turn.free = True
         self.bed.wait(1)
-        assert_that((self.bed.news(), self.bed.sentry.finished), equal_to(([], True)))
+        assert_that((self.bed.news(), self.bed.core.finished), equal_to(([], True)))
 
     def test_orders_that_wait(self) -> None:
         """Are forgotten: nobody is there for whom an `alive` would be."""
@@ -412,24 +412,24 @@ class LostTests(SentryTestCase):
         """It is seen to its end, also of what is not armed."""
         self.bed.order("down", "b")
         self.bed.lose()
-        assert_that(self.bed.sentry.finished, equal_to(False))
+        assert_that(self.bed.core.finished, equal_to(False))
         self.bed.wait(1.0)
         assert_that(self.bed.hooks.signals, equal_to(["TERM b", "KILL b"]))
         self.bed.end("b", failure="killed by SIGKILL")
-        assert_that(self.bed.sentry.finished, equal_to(True))
+        assert_that(self.bed.core.finished, equal_to(True))
 
     def test_failing(self) -> None:
         """It stays until `down` has ended well; between two tries another guard may take over."""
         self.bed.hold(A)
         self.bed.lose()
         self.bed.end(failure="exit status 1")
-        assert_that((self.bed.turn.held, self.bed.sentry.finished), equal_to((False, False)))
+        assert_that((self.bed.turn.held, self.bed.core.finished), equal_to((False, False)))
         self.bed.wait(0.5)
         assert_that((self.bed.turn.held, len(self.bed.news())), equal_to((True, 2)))
         self.bed.end(failure="exit status 1")
         self.bed.turn.free = False
         self.bed.wait(2)
-        assert_that(self.bed.sentry.finished, equal_to(True))
+        assert_that(self.bed.core.finished, equal_to(True))
         (_, note) = self.bed.notes()
         self.assertIn("its successor has taken over", note)
 
@@ -442,11 +442,11 @@ class StallTests(SentryTestCase):
         self.bed.hold(A, after=1.0)
         read = self.bed.clock.seconds()
         self.bed.clock.advance(5.0)
-        self.bed.sentry.act(read)
+        self.bed.core.act(read)
         self.bed.arm(A, after=1.0)
         assert_that((self.bed.news(), self.bed.let_go()), equal_to(([], [])))
         self.bed.clock.advance(5.0)
-        self.bed.sentry.act()
+        self.bed.core.act()
         assert_that(self.bed.news(), equal_to(["down a"]))
 
 
@@ -605,9 +605,9 @@ class LawTests(SynchronousTestCase):
                 case ("arm", str(datum), float(after)):
                     bed.arm(("ip", datum), after=after)
                 case ("disarm", str(datum)) if datum not in live:
-                    bed.sentry.receive(Disarm((("ip", datum),)))
+                    bed.core.receive(Disarm((("ip", datum),)))
                 case ("kill", str(datum)):
-                    bed.sentry.receive(Kill(("ip", datum)))
+                    bed.core.receive(Kill(("ip", datum)))
                 case ("end", str(datum), bool(good)) if datum in bed.hooks.running:
                     end(datum, good=good)
                 case ("wait", float(seconds)):
@@ -617,15 +617,15 @@ class LawTests(SynchronousTestCase):
             end(next(iter(bed.hooks.running)), good=True)
             look()
         assert_that([n for n in numbers if len(bed.ended(n)) != 1], empty())
-        bed.sentry.lost()
+        bed.core.lost()
         for _ in range(100):
             bed.wait(0.6)
             look()
             for datum in list(bed.hooks.running):
                 end(datum, good=True)
             look()
-            if bed.sentry.finished:
+            if bed.core.finished:
                 break
-        assert_that((bed.sentry.finished, live), equal_to((True, set())))
-        due = bed.sentry.due()
+        assert_that((bed.core.finished, live), equal_to((True, set())))
+        due = bed.core.due()
         assert_that(due is None or due < math.inf, equal_to(True))

@@ -32,12 +32,12 @@ class GroupTests(SynchronousTestCase):
 
     def arm(self, after: float = 10.0) -> None:
         at = self.bed.clock.seconds() + after
-        self.bed.sentry.receive(Arm(((WEB, at),), (call("down"),)))
+        self.bed.core.receive(Arm(((WEB, at),), (call("down"),)))
 
     def order(self, event: str) -> int:
         self.orders += 1
-        self.bed.sentry.receive(Run(self.orders, call(event)))
-        self.bed.sentry.act()
+        self.bed.core.receive(Run(self.orders, call(event)))
+        self.bed.core.act()
         return self.orders
 
     def signals(self) -> list[str]:

@@ -41,13 +41,13 @@ class ReconciliationTests(ClockTestCase):
     def build(self, members: Roster) -> AntiEntropy:
         """One that knows of these members."""
         self.roster = members
-        self.contact = QuorumTracker(members, 1.5, self.clock.seconds)
+        self.quorum_tracker = QuorumTracker(members, 1.5, self.clock.seconds)
         self.health = Health(self.clock.seconds)
         return AntiEntropy(
             self.clock,
             random.Random(1),
             members,
-            self.contact,
+            self.quorum_tracker,
             self.health,
             self.states,
             INTERVAL,
@@ -57,8 +57,8 @@ class ReconciliationTests(ClockTestCase):
 
     def in_touch(self) -> None:
         for member in "bcde":
-            self.contact.acked(member, self.clock.seconds())
-        self.contact.judge()
+            self.quorum_tracker.acked(member, self.clock.seconds())
+        self.quorum_tracker.judge()
 
     def test_agreement(self) -> None:
         """Equal digests are as good as an exchange."""
@@ -66,8 +66,8 @@ class ReconciliationTests(ClockTestCase):
         self.states.agreeing.update("bc")
         self.reconciliation.acked("b")
         self.reconciliation.acked("c")
-        self.contact.judge()
-        assert_that((self.begun, self.contact.settled), equal_to(([], True)))
+        self.quorum_tracker.judge()
+        assert_that((self.begun, self.quorum_tracker.settled), equal_to(([], True)))
 
     def test_failing(self) -> None:
         """A peer with which it failed is tried again now and then, while it answers."""
@@ -77,7 +77,7 @@ class ReconciliationTests(ClockTestCase):
             self.reconciliation.look()
             self.clock.advance(RECHECK / 2)
         assert_that(self.begun, equal_to(["b", "b", "b"]))
-        self.contact.missed("b", 0.0)
+        self.quorum_tracker.missed("b", 0.0)
         self.clock.advance(RECHECK)
         self.reconciliation.look()
         assert_that(len(self.begun), equal_to(3))
@@ -88,7 +88,7 @@ class ReconciliationTests(ClockTestCase):
         for peer in "bcbc":
             self.reconciliation.acked(peer)
         assert_that(self.begun, equal_to(["b", "c"]))
-        self.contact.synced("b")
+        self.quorum_tracker.synced("b")
         self.clock.advance(INTERVAL)
         self.reconciliation.acked("b")
         self.reconciliation.acked("c")
@@ -98,17 +98,17 @@ class ReconciliationTests(ClockTestCase):
         """Later on, a difference has two intervals to go by itself."""
         self.in_touch()
         for peer in "bc":
-            self.contact.synced(peer)
-        self.contact.judge()
+            self.quorum_tracker.synced(peer)
+        self.quorum_tracker.judge()
         self.states.differing["b"] = self.clock.seconds()
         self.reconciliation.acked("b")
         self.reconciliation.look()
         self.clock.advance(2 * INTERVAL - 0.1)
-        self.contact.acked("b", self.clock.seconds())
+        self.quorum_tracker.acked("b", self.clock.seconds())
         self.reconciliation.look()
         assert_that(self.begun, empty())
         self.clock.advance(0.1)
-        self.contact.acked("b", self.clock.seconds())
+        self.quorum_tracker.acked("b", self.clock.seconds())
         self.reconciliation.look()
         assert_that(self.begun, equal_to(["b"]))
 
@@ -116,10 +116,10 @@ class ReconciliationTests(ClockTestCase):
         """In a large cluster the last packet of a peer may be old: it may well agree by now."""
         self.in_touch()
         for peer in "bc":
-            self.contact.synced(peer)
-        self.contact.judge()
+            self.quorum_tracker.synced(peer)
+        self.quorum_tracker.judge()
         self.states.differing["b"] = self.clock.seconds()
-        self.contact.acked("b", self.clock.seconds())
+        self.quorum_tracker.acked("b", self.clock.seconds())
         self.clock.advance(60 * INTERVAL)
         self.reconciliation.look()
         assert_that(self.begun, empty())
@@ -127,7 +127,7 @@ class ReconciliationTests(ClockTestCase):
     def test_out_of_reach(self) -> None:
         """There is no use in trying who does not answer."""
         self.in_touch()
-        self.contact.missed("b", self.clock.seconds())
+        self.quorum_tracker.missed("b", self.clock.seconds())
         self.states.differing["b"] = 0.0
         self.reconciliation.look()
         assert_that(self.begun, empty())
@@ -201,7 +201,7 @@ class ReconciliationTests(ClockTestCase):
     def test_claims_of_who_is_out_of_reach(self) -> None:
         """Where this node cannot reach the member, any other may know."""
         self.in_touch()
-        self.contact.missed("b", self.clock.seconds())
+        self.quorum_tracker.missed("b", self.clock.seconds())
         self.roster.merge((Update("b", record("b", claims_hash=b"whatever")),), "c")
         self.reconciliation.look()
         assert_that(self.begun, has_length(1))

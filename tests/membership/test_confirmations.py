@@ -21,9 +21,9 @@ class ConfirmationsTests(ClockTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.roster = roster("a")
-        self.contact = QuorumTracker(self.roster, 1.5, self.clock.seconds)
-        self.confirmations = Confirmations(self.roster, self.contact)
-        self.contact.missed("b", self.clock.seconds())
+        self.quorum_tracker = QuorumTracker(self.roster, 1.5, self.clock.seconds)
+        self.confirmations = Confirmations(self.roster, self.quorum_tracker)
+        self.quorum_tracker.missed("b", self.clock.seconds())
 
     def learn(self, source: str, incarnation: int, **fields: Any) -> None:
         """Hear of b from somebody."""
@@ -98,7 +98,7 @@ class ConfirmationsTests(ClockTestCase):
 
     def test_answering(self) -> None:
         """A member whose last probe was answered is not off."""
-        self.contact.vouched("b", self.clock.seconds())
+        self.quorum_tracker.vouched("b", self.clock.seconds())
         confirming = calling(self.confirmations.confirm).with_args(["b"])
         assert_that(confirming, raises(CannotConfirm, "b answers this node"))
 

@@ -407,9 +407,10 @@ class HostileMemberTests(NodeTestCase):
         self.member.say(Ack(BIRTH, 0, 1, "c", BIRTH))
         self.member.say(Ack(BIRTH, 0, 1, "x", BIRTH))
         self.member.say(Nack(BIRTH, 0, 1))
-        contact = self.node.membership.contact
+        quorum_tracker = self.node.membership.quorum_tracker
         assert_that(
-            [contact.last_ack, contact.last_sign, contact.last_word], equal_to([{}, {}, {}])
+            [quorum_tracker.last_ack, quorum_tracker.last_sign, quorum_tracker.last_word],
+            equal_to([{}, {}, {}]),
         )
 
     def grows_no_further(self, packets: Iterator[Callable[[], None]]) -> None:

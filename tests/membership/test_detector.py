@@ -57,15 +57,15 @@ class Network:
                 self.test.clock.callLater(LATENCY, self.help, probe, helper, sent)
 
     def answer(self, probe: Probe, sent: float) -> None:
-        self.test.contact.acked(probe.target, sent)
+        self.test.quorum_tracker.acked(probe.target, sent)
         self.test.judge()
         probe.answered()
 
     def help(self, probe: Probe, helper: str, sent: float) -> None:
-        self.test.contact.signed(helper, sent)
+        self.test.quorum_tracker.signed(helper, sent)
         probe.helped.add(helper)
         if probe.target not in self.dead:
-            self.test.contact.vouched(probe.target, sent)
+            self.test.quorum_tracker.vouched(probe.target, sent)
             probe.answered()
 
     def forget(self, probe: Probe) -> None:
@@ -80,14 +80,14 @@ class DetectorTestCase(ClockTestCase):
     ) -> Detector:
         """A detector that has not started."""
         self.roster = roster("a", servers)
-        self.contact = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
+        self.quorum_tracker = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
         self.health = Health(self.clock.seconds)
         self.network = Network(self)
         self.detector = Detector(
             self.clock,
             random.Random(seed),
             self.roster,
-            self.contact,
+            self.quorum_tracker,
             self.health,
             self.network,
             interval=INTERVAL,
@@ -111,9 +111,9 @@ class DetectorTestCase(ClockTestCase):
         return detector
 
     def judge(self) -> None:
-        before = self.contact.in_touch
-        self.contact.judge()
-        if self.contact.in_touch and not before:
+        before = self.quorum_tracker.in_touch
+        self.quorum_tracker.judge()
+        if self.quorum_tracker.in_touch and not before:
             self.detector.hear_out()
 
     def finish(self) -> None:
@@ -197,7 +197,7 @@ class RotationTests(DetectorTestCase):
         self.network.dead.clear()
         self.run_for(5, 0.05)
         assert_that(
-            (self.contact.reachable["b"], "b" in self.network.pings), equal_to((True, True))
+            (self.quorum_tracker.reachable["b"], "b" in self.network.pings), equal_to((True, True))
         )
 
     def test_an_error_does_not_end_it(self) -> None:
@@ -247,7 +247,9 @@ class VoteTests(DetectorTestCase):
         self.start()
         self.network.cut_from.add("b")
         self.run_for(10, 0.05)
-        assert_that((self.voters("b"), self.contact.reachable["b"]), equal_to((frozenset(), True)))
+        assert_that(
+            (self.voters("b"), self.quorum_tracker.reachable["b"]), equal_to((frozenset(), True))
+        )
 
     def test_without_witnesses(self) -> None:
         """Who hears nobody at all is itself cut off, and accuses nobody."""
@@ -256,7 +258,7 @@ class VoteTests(DetectorTestCase):
         self.run_for(20, 0.05)
         for member in "bcde":
             assert_that(self.voters(member), empty())
-        assert_that(self.contact.in_touch, is_(False))
+        assert_that(self.quorum_tracker.in_touch, is_(False))
 
     def test_too_few_witnesses(self) -> None:
         """One of four that answers is not enough for a quorum of three."""
@@ -272,7 +274,7 @@ class VoteTests(DetectorTestCase):
         self.network.dead.update("cde")
         self.detector.start()
         self.run_for(20, 0.05)
-        assert_that(self.contact.in_touch, is_(False))
+        assert_that(self.quorum_tracker.in_touch, is_(False))
         for member in "cde":
             assert_that(self.voters(member), empty())
 
@@ -297,11 +299,11 @@ class VoteTests(DetectorTestCase):
         self.health.score = WORST
         self.run_for(4 * TIMEOUT, 0.05)
         self.network.dead = {"b"}
-        while not self.contact.in_touch:
+        while not self.quorum_tracker.in_touch:
             self.run_for(0.05)
         self.run_for(0.05)
         began = self.detector._probes["b"].began
-        assert_that(began, greater_than(self.contact.in_touch_since - 0.01))
+        assert_that(began, greater_than(self.quorum_tracker.in_touch_since - 0.01))
         self.run_for(4 * TIMEOUT)
         assert_that(self.voters("b"), equal_to({"a"}))
 
@@ -447,13 +449,13 @@ class RisingTests(DetectorTestCase):
     def test_ever_rising(self) -> None:
         """A member that rises all the time does not escape its verdict."""
         verdicts: list[str] = []
-        missed = self.contact.missed
+        missed = self.quorum_tracker.missed
 
         def count(member: str, began: float) -> None:
             verdicts.append(member)
             missed(member, began)
 
-        self.patch(self.contact, "missed", count)
+        self.patch(self.quorum_tracker, "missed", count)
         for incarnation in range(9, 109):
             self.rise(incarnation)
             self.run_for(0.1)
@@ -553,9 +555,9 @@ class SignTests(DetectorTestCase):
         self.run_for(TIMEOUT + 0.1)
         self.network.dead.clear()
         self.detector.sign_of_life("b")
-        assert_that(self.contact.reachable["b"], is_(False))
+        assert_that(self.quorum_tracker.reachable["b"], is_(False))
         self.run_for(0.1)
-        assert_that(self.contact.reachable["b"], is_(True))
+        assert_that(self.quorum_tracker.reachable["b"], is_(True))
 
     def test_during_a_probe(self) -> None:
         """A probe that runs asks again at once."""
@@ -655,7 +657,9 @@ class TurnTests(DetectorTestCase):
         self.run_for(TIMEOUT * 5 / 6 + 0.05)
         back = self.clock.seconds()
         self.network.dead.clear()
-        seconds = self.seconds_until(lambda: self.contact.last_ack["b"] >= back, 3 * INTERVAL)
+        seconds = self.seconds_until(
+            lambda: self.quorum_tracker.last_ack["b"] >= back, 3 * INTERVAL
+        )
         assert_that(seconds, less_than(0.4))
 
 
@@ -668,7 +672,7 @@ class WitnessTests(DetectorTestCase):
         self.newest = -1.0
         self.asked: list[float] = []
         self.roster = roster("a", ("a", "b"))
-        self.contact = QuorumTracker(
+        self.quorum_tracker = QuorumTracker(
             self.roster, TIMEOUT, self.clock.seconds, lambda since: self.newest >= since
         )
         self.health = Health(self.clock.seconds)
@@ -677,7 +681,7 @@ class WitnessTests(DetectorTestCase):
             self.clock,
             random.Random(1),
             self.roster,
-            self.contact,
+            self.quorum_tracker,
             self.health,
             self.network,
             interval=INTERVAL,

@@ -51,7 +51,7 @@ class ExchangeTestCase(ClockTestCase):
         self.roster = roster()
         for member in self.roster:
             self.roster.merge((Update(member.id, record(member.id)),), member.id)
-        self.contact = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
+        self.quorum_tracker = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
         self.sent = Sent()
         self.asked_about: list[str] = []
         self.signs: list[str] = []
@@ -62,7 +62,7 @@ class ExchangeTestCase(ClockTestCase):
             random.Random(1),
             cast(GossipProtocol, self.sent),
             self.roster,
-            self.contact,
+            self.quorum_tracker,
             TIMEOUT,
             keeps_up=lambda: self.keeps_up,
             asked_about=self.asked_about.append,
@@ -101,15 +101,15 @@ class PingTests(ExchangeTestCase):
     def test_sign_of_life(self) -> None:
         """A ping from a member that is not known to answer is a sign, and proves nothing."""
         self.receive("b", Ping(5, 0, 77))
-        assert_that((self.signs, self.contact.reachable.get("b")), equal_to((["b"], None)))
-        self.contact.acked("b", self.clock.seconds())
+        assert_that((self.signs, self.quorum_tracker.reachable.get("b")), equal_to((["b"], None)))
+        self.quorum_tracker.acked("b", self.clock.seconds())
         self.receive("b", Ping(5, 0, 78))
         assert_that(self.signs, equal_to(["b"]))
 
     def test_gossip(self) -> None:
         """News proves nothing and is not answered."""
         self.receive("b", Gossip(5, 0))
-        assert_that((self.sent.messages, self.contact.reachable), equal_to(([], {})))
+        assert_that((self.sent.messages, self.quorum_tracker.reachable), equal_to(([], {})))
 
 
 class AckTests(ExchangeTestCase):
@@ -122,7 +122,10 @@ class AckTests(ExchangeTestCase):
         _, _, nonce = self.sent.pop()
         self.clock.advance(0.5)
         self.receive("b", Ack(5, 0, nonce, "b", 5))
-        assert_that((self.contact.last_ack, self.contact.last_sign), equal_to(({"b": sent},) * 2))
+        assert_that(
+            (self.quorum_tracker.last_ack, self.quorum_tracker.last_sign),
+            equal_to(({"b": sent},) * 2),
+        )
         assert_that((self.answered, self.acked), equal_to(([probe], ["b"])))
 
     def test_nonces(self) -> None:
@@ -135,7 +138,7 @@ class AckTests(ExchangeTestCase):
         (_, _, one), (_, _, two) = self.sent.messages
         assert_that(one == two, is_(False))
         self.receive("b", Ack(5, 0, two, "b", 5))
-        assert_that(self.contact.last_ack, equal_to({"b": second}))
+        assert_that(self.quorum_tracker.last_ack, equal_to({"b": second}))
 
     def test_through_a_helper(self) -> None:
         """The helper has proven that it is in reach, the target that it lives."""
@@ -144,8 +147,11 @@ class AckTests(ExchangeTestCase):
         (_, _, nonce, _), _ = self.sent.messages
         self.receive("c", Ack(5, 0, nonce, "b", 9))
         assert_that(self.answered, equal_to([probe]))
-        assert_that((self.contact.reachable, self.contact.last_ack), equal_to(({"b": True}, {})))
-        assert_that(set(self.contact.last_sign), equal_to({"c"}))
+        assert_that(
+            (self.quorum_tracker.reachable, self.quorum_tracker.last_ack),
+            equal_to(({"b": True}, {})),
+        )
+        assert_that(set(self.quorum_tracker.last_sign), equal_to({"c"}))
         assert_that(probe.helped, equal_to({"c"}))
         assert_that(self.roster["b"].incarnation, equal_to(9))
 
@@ -155,8 +161,8 @@ class AckTests(ExchangeTestCase):
         self.exchange.ping_req(probe, ("c",))
         _, _, nonce, _ = self.sent.pop()
         self.receive("c", Nack(5, 0, nonce))
-        assert_that((self.answered, self.contact.reachable), equal_to(([], {})))
-        assert_that((set(self.contact.last_sign), probe.helped), equal_to(({"c"}, {"c"})))
+        assert_that((self.answered, self.quorum_tracker.reachable), equal_to(([], {})))
+        assert_that((set(self.quorum_tracker.last_sign), probe.helped), equal_to(({"c"}, {"c"})))
 
     def test_not_an_answer(self) -> None:
         """Anything else is ignored: other nonces, other senders, other targets, other kinds."""
@@ -176,8 +182,10 @@ class AckTests(ExchangeTestCase):
             ("c", Nack(5, 0, request + 1)),
         ):
             self.receive(sender, message)
-        assert_that((self.answered, self.contact.reachable), equal_to(([], {})))
-        assert_that((self.contact.last_sign, self.contact.last_ack), equal_to(({}, {})))
+        assert_that((self.answered, self.quorum_tracker.reachable), equal_to(([], {})))
+        assert_that(
+            (self.quorum_tracker.last_sign, self.quorum_tracker.last_ack), equal_to(({}, {}))
+        )
 
     def test_forgotten(self) -> None:
         """After the verdict no answer counts, and nothing is remembered."""
@@ -186,7 +194,7 @@ class AckTests(ExchangeTestCase):
         _, _, nonce = self.sent.pop()
         self.exchange.forget(probe)
         self.receive("b", Ack(5, 0, nonce, "b", 5))
-        assert_that((self.contact.last_ack, self.exchange._questions), equal_to(({}, {})))
+        assert_that((self.quorum_tracker.last_ack, self.exchange._questions), equal_to(({}, {})))
 
 
 class ErrandTests(ExchangeTestCase):
@@ -206,7 +214,7 @@ class ErrandTests(ExchangeTestCase):
         assert_that((own == 7, self.asked_about), equal_to((False, ["b"])))
         self.receive("b", Ack(6, 0, own, "b", 6))
         assert_that(self.sent.pop(), equal_to(("ack", "c", 7, "b", 6)))
-        assert_that(self.contact.last_ack, equal_to({"b": sent}))
+        assert_that(self.quorum_tracker.last_ack, equal_to({"b": sent}))
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_no_time(self) -> None:
@@ -241,7 +249,7 @@ class ErrandTests(ExchangeTestCase):
         own = self.send_out()
         self.receive("d", Ack(5, 0, own, "b", 5))
         self.receive("b", Ack(5, 0, own, "d", 5))
-        assert_that((self.sent.messages, self.contact.last_ack), equal_to(([], {})))
+        assert_that((self.sent.messages, self.quorum_tracker.last_ack), equal_to(([], {})))
 
     def test_refused(self) -> None:
         """Nobody is sent to a stranger or to oneself."""

@@ -18,9 +18,9 @@ class PulseTests(ClockTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.late: list[float] = []
-        self.pulse = LagMonitor(self.clock, PERIOD, self.late.append)
-        self.pulse.start()
-        self.addCleanup(self.pulse.stop)
+        self.lag_monitor = LagMonitor(self.clock, PERIOD, self.late.append)
+        self.lag_monitor.start()
+        self.addCleanup(self.lag_monitor.stop)
 
     def test_well(self) -> None:
         """Nothing is late where nothing is late."""
@@ -55,7 +55,7 @@ class PulseTests(ClockTestCase):
         """Who acts on old knowledge can ask before the next beat; it is still reported once."""
         self.run_for(1)
         self.clock.rightNow += 5.0  # nothing ran meanwhile, and the timers come second
-        self.pulse.check()
+        self.lag_monitor.check()
         assert_that(self.late, has_length(1))
         self.clock.advance(0)
         self.run_for(1, 0.05)
@@ -65,16 +65,16 @@ class PulseTests(ClockTestCase):
         """Another configuration may be what a node does first when it goes on after a stall."""
         self.run_for(1)
         self.clock.rightNow += 5.0
-        self.pulse.switch(2 * PERIOD)
+        self.lag_monitor.switch(2 * PERIOD)
         assert_that(self.late, has_length(1))
         self.run_for(1, 0.05)
         assert_that(self.late, has_length(1))
 
     def test_stopped(self) -> None:
         """After the stop nobody is late."""
-        self.pulse.stop()
+        self.lag_monitor.stop()
         self.clock.advance(10)
-        self.pulse.check()
+        self.lag_monitor.check()
         assert_that(self.late, empty())
 
     def test_error_while_late(self) -> None:
@@ -84,9 +84,9 @@ class PulseTests(ClockTestCase):
             self.late.append(silence)
             raise ZeroDivisionError
 
-        pulse = LagMonitor(self.clock, PERIOD, late)
-        pulse.start()
-        self.addCleanup(pulse.stop)
+        lag_monitor = LagMonitor(self.clock, PERIOD, late)
+        lag_monitor.start()
+        self.addCleanup(lag_monitor.stop)
         self.late.clear()
         self.clock.advance(3)
         self.clock.advance(3)

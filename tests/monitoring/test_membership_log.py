@@ -29,7 +29,7 @@ class ChronicleTests(SynchronousTestCase):
         self.others = Others(self.config, self.membership.roster)
         self.journal = open_journal(Path(self.mktemp()), clock)
         self.addCleanup(self.journal.close)
-        self.chronicle = MembershipLogger(
+        self.membership_log = MembershipLogger(
             self.config, self.membership.as_membership(), self.journal
         )
         for other in ("flip1", "flip2"):
@@ -184,8 +184,8 @@ class ChronicleTests(SynchronousTestCase):
         for in_touch, settled in ((True, False), (True, False), (True, True)):
             self.membership.become(in_touch=in_touch, settled=settled)
         assert_that([kind for kind, _ in self.news()], equal_to(["in-touch", "settled"]))
-        self.membership.contact.missed("flip1", 0.0)
-        self.membership.contact.missed("flip2", 0.0)
+        self.membership.quorum_tracker.missed("flip1", 0.0)
+        self.membership.quorum_tracker.missed("flip2", 0.0)
         with capturedLogs() as logs:
             self.membership.become(in_touch=False, settled=False)
         ((kind, text),) = self.news()

@@ -82,7 +82,7 @@ class MovesTests(MovesCase):
     def test_death(self) -> None:
         """A dead member's data, on whose word it is dead, and the time without an owner."""
         self.clock.advance(10)
-        self.membership.contact.vouched("flip1", 8.0)
+        self.membership.quorum_tracker.vouched("flip1", 8.0)
         self.others.accuse("flip1", "me")
         self.clock.advance(1)
         self.others.accuse("flip1", "flip2")

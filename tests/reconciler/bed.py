@@ -192,12 +192,12 @@ class StandIn:
     def __init__(self, config: Config) -> None:
         self.in_touch = self.settled = False
         self.roster = roster_of(config)
-        self.contact = QuorumTracker(self.roster, config.ping_timeout, lambda: 0.0)
-        self.contact.reachable.update(dict.fromkeys(self.roster.others, True))
+        self.quorum_tracker = QuorumTracker(self.roster, config.ping_timeout, lambda: 0.0)
+        self.quorum_tracker.reachable.update(dict.fromkeys(self.roster.others, True))
         self.health = Health(lambda: 0.0)
         self.concerned: list[str] = []
         self.pushes = 0
-        self._contact: list[Callable[[], None]] = []
+        self._quorum_tracker: list[Callable[[], None]] = []
         record = Record("me", 5, 0, Status.JOINING, 5, 9, config.digest, config.config_version)
         self.own = OwnRecord(
             self.roster,
@@ -243,7 +243,7 @@ class StandIn:
         return succeed(None)
 
     def on_touch(self, observer: Callable[[], None]) -> None:
-        self._contact.append(observer)
+        self._quorum_tracker.append(observer)
 
     def on_found_down(self, observer: Callable[[], None]) -> None:
         self.roster.on_buried(observer)
@@ -251,7 +251,7 @@ class StandIn:
     def become(self, *, in_touch: bool, settled: bool) -> None:
         """Change what is known of the quorum, and tell."""
         self.in_touch, self.settled = in_touch, settled
-        for observer in self._contact:
+        for observer in self._quorum_tracker:
             observer()
 
     def find_down(self) -> None:

@@ -52,7 +52,7 @@ class KeeperTestCase(SynchronousTestCase):
         self.addCleanup(self.journal.close)
         self.wire = Wire()
         names = self.config.me.systems
-        self.keeper = Reconciler(
+        self.reconciler = Reconciler(
             self.config,
             self.clock,
             self.membership.as_membership(),
@@ -61,7 +61,7 @@ class KeeperTestCase(SynchronousTestCase):
             {name: self.hooks_of(name) for name in names},
             asking(self.config, self.clock, self.wire),
         )
-        self.keeper.start()
+        self.reconciler.start()
         for other in self.config.servers:
             if other != "me" and hear is not None:
                 self.others.say(other, digest=self.config.digest, status=hear)

@@ -20,11 +20,11 @@ class BulletinTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock, self.turns = Clock(), []
         turn = PassScheduler(self.clock, lambda: self.turns.append(self.due(HELD)))
-        self.bulletin = ClaimBatcher(self.clock, turn)
-        self.bulletin.is_due({}, TOLD, ["ip"])
+        self.claim_batcher = ClaimBatcher(self.clock, turn)
+        self.claim_batcher.is_due({}, TOLD, ["ip"])
 
     def due(self, claims, crowded=("ip",)) -> bool:
-        return self.bulletin.is_due(TOLD, claims, crowded)
+        return self.claim_batcher.is_due(TOLD, claims, crowded)
 
     def test_held(self) -> None:
         """That one is held is told a little later, even if no other hook ends."""

@@ -33,7 +33,7 @@ class HearingTestCase(SynchronousTestCase):
         self.cluster_view = ClusterView(one, self.roster, self.reachable)
         self.roster.subscribe(self.cluster_view.learn)
         self.division: Any = SimpleNamespace(candidates=None, owners={})
-        self.hearing = self.begin()
+        self.conflict_check = self.begin()
         self.others.say("flip1")
         self.others.say("flip2")
         self.candidates("me", "flip1", "flip2")
@@ -45,7 +45,7 @@ class HearingTestCase(SynchronousTestCase):
 
     def look(self) -> None:
         """A turn begins."""
-        self.hearing.look("ip", self.division)
+        self.conflict_check.look("ip", self.division)
 
     def candidates(self, *servers: str) -> None:
         """These may be given data now."""
@@ -53,11 +53,11 @@ class HearingTestCase(SynchronousTestCase):
         self.look()
 
     def answer(self, member: str) -> None:
-        heard = self.hearing.answered(member, self.asked.pop(member))
+        heard = self.conflict_check.answered(member, self.asked.pop(member))
         self.heard += [datum for _, datum in heard]
 
     def over(self, datum: str = "a") -> bool:
-        return self.hearing.over("ip", datum)
+        return self.conflict_check.over("ip", datum)
 
 
 class NeededTests(HearingTestCase):
@@ -70,7 +70,7 @@ class NeededTests(HearingTestCase):
 
     def test_start(self) -> None:
         """Nor does who has just started, which the others see as one change."""
-        self.hearing = self.begin()
+        self.conflict_check = self.begin()
         self.look()
         assert_that(self.over(), equal_to(True))
 
@@ -103,8 +103,8 @@ class AskingTests(HearingTestCase):
 
     def open(self, *data: str) -> None:
         """These are claimed in one turn."""
-        self.heard += [datum for datum in data if not self.hearing.open("ip", datum)]
-        self.asked.update(self.hearing.questions())
+        self.heard += [datum for datum in data if not self.conflict_check.open("ip", datum)]
+        self.asked.update(self.conflict_check.questions())
 
     def test_answered(self) -> None:
         """It waits until every other server of the system has answered."""
@@ -125,10 +125,10 @@ class AskingTests(HearingTestCase):
         """An answer to an earlier claim is none to a later one."""
         self.open("a")
         earlier, self.asked = self.asked, {}
-        self.hearing.close("ip", "a")
+        self.conflict_check.close("ip", "a")
         self.open("a")
         for member, question in earlier.items():
-            assert_that(self.hearing.answered(member, question), empty())
+            assert_that(self.conflict_check.answered(member, question), empty())
         assert_that(self.over(), equal_to(False))
 
     def test_who_cannot_take_it(self) -> None:
@@ -154,6 +154,6 @@ class AskingTests(HearingTestCase):
 
     def test_withdrawn_at_once(self) -> None:
         """What is claimed no more when the claims are published is not asked about."""
-        self.hearing.open("ip", "a")
-        self.hearing.close("ip", "a")
-        assert_that(self.hearing.questions(), empty())
+        self.conflict_check.open("ip", "a")
+        self.conflict_check.close("ip", "a")
+        assert_that(self.conflict_check.questions(), empty())

@@ -22,7 +22,7 @@ class FitnessTests(SynchronousTestCase):
         self.turns = 0
         one = config(system("ip"), system("web"))
         self.membership = StandIn(one)
-        self.fitness = Eligibility(
+        self.eligibility = Eligibility(
             self.clock,
             PassScheduler(self.clock, self.take_turn),
             self.membership.as_membership(),
@@ -34,55 +34,55 @@ class FitnessTests(SynchronousTestCase):
 
     def test_fit(self) -> None:
         """A node is eligible for everything until it says otherwise."""
-        assert_that(self.fitness.ineligible, empty())
-        assert_that(self.fitness.reasons("ip"), none())
+        assert_that(self.eligibility.ineligible, empty())
+        assert_that(self.eligibility.reasons("ip"), none())
 
     def test_one_system(self) -> None:
         """An exclusion is for the systems named, and ends by itself."""
-        self.fitness.exclude("failing", 60, ("ip",))
-        assert_that(self.fitness.ineligible, equal_to(("ip",)))
-        assert_that(self.fitness.reasons("ip"), equal_to("failing"))
+        self.eligibility.exclude("failing", 60, ("ip",))
+        assert_that(self.eligibility.ineligible, equal_to(("ip",)))
+        assert_that(self.eligibility.reasons("ip"), equal_to("failing"))
         assert_that(
-            [self.fitness.excluded("failing", name) for name in ("ip", "web")],
+            [self.eligibility.excluded("failing", name) for name in ("ip", "web")],
             equal_to([True, False]),
         )
         self.clock.advance(59.9)
-        assert_that(self.fitness.ineligible, equal_to(("ip",)))
+        assert_that(self.eligibility.ineligible, equal_to(("ip",)))
         with capturedLogs() as logs:
             self.clock.advance(0.2)
-        assert_that([self.fitness.ineligible, self.turns, len(logs)], equal_to([(), 2, 1]))
+        assert_that([self.eligibility.ineligible, self.turns, len(logs)], equal_to([(), 2, 1]))
 
     def test_all_systems(self) -> None:
         """Without a name it is for all."""
-        self.fitness.exclude("flapping", 1)
-        assert_that(self.fitness.ineligible, equal_to(("ip", "web")))
+        self.eligibility.exclude("flapping", 1)
+        assert_that(self.eligibility.ineligible, equal_to(("ip", "web")))
 
     def test_several_causes(self) -> None:
         """A system is eligible again when the last cause is gone."""
-        self.fitness.exclude("flapping", 1)
-        self.fitness.exclude("failing", 60, ("ip",))
+        self.eligibility.exclude("flapping", 1)
+        self.eligibility.exclude("failing", 60, ("ip",))
         self.clock.advance(1)
-        assert_that(self.fitness.ineligible, equal_to(("ip",)))
-        self.fitness.admit("failing")
-        assert_that(self.fitness.ineligible, empty())
+        assert_that(self.eligibility.ineligible, equal_to(("ip",)))
+        self.eligibility.admit("failing")
+        assert_that(self.eligibility.ineligible, empty())
 
     def test_again(self) -> None:
         """The same cause again counts from now."""
-        self.fitness.exclude("flapping", 1)
+        self.eligibility.exclude("flapping", 1)
         self.clock.advance(0.9)
-        self.fitness.exclude("flapping", 2)
+        self.eligibility.exclude("flapping", 2)
         self.clock.advance(1.9)
-        assert_that(self.fitness.ineligible, equal_to(("ip", "web")))
+        assert_that(self.eligibility.ineligible, equal_to(("ip", "web")))
         self.clock.advance(0.2)
-        assert_that(self.fitness.ineligible, empty())
+        assert_that(self.eligibility.ineligible, empty())
 
     def test_without_end(self) -> None:
         """Some exclusions last until they are taken back."""
-        self.fitness.exclude("behind", None)
+        self.eligibility.exclude("behind", None)
         self.clock.advance(1e6)
-        assert_that(self.fitness.ineligible, equal_to(("ip", "web")))
-        self.fitness.admit("behind", "ip")
-        assert_that(self.fitness.ineligible, equal_to(("web",)))
+        assert_that(self.eligibility.ineligible, equal_to(("ip", "web")))
+        self.eligibility.admit("behind", "ip")
+        assert_that(self.eligibility.ineligible, equal_to(("web",)))
 
     def said(self) -> list[EligibilityState]:
         """What the record says of both systems."""
@@ -90,17 +90,17 @@ class FitnessTests(SynchronousTestCase):
 
     def test_declared(self) -> None:
         """The worst is said at once, what is better only when it is declared."""
-        self.fitness.exclude("drained", None, ("web",), EligibilityState.DRAINED)
-        self.fitness.exclude("failing", None, ("web",), EligibilityState.FAILING)
+        self.eligibility.exclude("drained", None, ("web",), EligibilityState.DRAINED)
+        self.eligibility.exclude("failing", None, ("web",), EligibilityState.FAILING)
         assert_that(self.said(), equal_to([EligibilityState.FIT, EligibilityState.FAILING]))
-        self.fitness.admit("failing")
+        self.eligibility.admit("failing")
         assert_that(self.said(), equal_to([EligibilityState.FIT, EligibilityState.FAILING]))
-        self.fitness.declare()
+        self.eligibility.declare()
         assert_that(self.said(), equal_to([EligibilityState.FIT, EligibilityState.DRAINED]))
 
     def test_stop(self) -> None:
         """No timer is left but that of the keeper's turn."""
-        self.fitness.exclude("flapping", 1)
+        self.eligibility.exclude("flapping", 1)
         self.clock.advance(0)
-        self.fitness.stop()
+        self.eligibility.stop()
         assert_that(self.clock.getDelayedCalls(), empty())

@@ -26,17 +26,17 @@ class FailbackCase(KeeperTestCase):
         return standing(self.membership.own.record, "ip")
 
     def reasons(self) -> str:
-        return self.keeper.fitness.reasons("ip") or ""
+        return self.reconciler.eligibility.reasons("ip") or ""
 
     def fall_ill(self) -> None:
         """Its check fails, and the others take over."""
-        self.keeper.fitness.exclude(UNFIT, None, ("ip",))
+        self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.wait()
         self.succeed_all()
 
     def recover(self) -> None:
-        self.keeper.fitness.admit(UNFIT)
+        self.reconciler.eligibility.admit(UNFIT)
         self.wait()
 
     def events(self) -> list[str]:
@@ -57,7 +57,7 @@ class ManualTests(FailbackCase):
         self.recover()
         assert_that([self.word(), self.reasons()], equal_to([EligibilityState.RETURNED, RETURNED]))
         assert_that(self.events()[-1], equal_to("returned"))
-        self.keeper.failback.undrain(("ip",))
+        self.reconciler.failback.undrain(("ip",))
         assert_that([self.word(), self.reasons()], equal_to([EligibilityState.FIT, ""]))
 
     def test_never_fit_in_between(self) -> None:
@@ -76,7 +76,7 @@ class ManualTests(FailbackCase):
     def test_nobody_else(self) -> None:
         """While nobody else serves there is nothing that could move back."""
         self.hold_own()
-        self.keeper.fitness.exclude(UNFIT, None, ("ip",))
+        self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         for other in ("flip1", "flip2"):
             self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.recover()
@@ -119,10 +119,10 @@ class ManualTests(FailbackCase):
         self.recover()
         self.others.say("flip2", status=Status.LEAVING)
         self.clock.advance(1)
-        assert_that(self.keeper.systems["ip"].wanted, empty())
+        assert_that(self.reconciler.systems["ip"].wanted, empty())
         self.others.say("flip2")
         self.clock.advance(1)
-        assert_that(self.keeper.systems["ip"].wanted, empty())
+        assert_that(self.reconciler.systems["ip"].wanted, empty())
 
 
 class StartTests(FailbackCase):
@@ -142,7 +142,7 @@ class StartTests(FailbackCase):
         self.others.say("flip1", {"ip": {"a": Phase.HELD, "b": Phase.HELD}})
         self.act()
         assert_that(self.word(), equal_to(EligibilityState.RETURNED))
-        assert_that(self.keeper.systems["ip"].wanted, empty())
+        assert_that(self.reconciler.systems["ip"].wanted, empty())
 
     def test_together(self) -> None:
         """Somebody who was heard of before he acted started with this node."""
@@ -178,8 +178,8 @@ class StartTests(FailbackCase):
     def test_checked_early(self) -> None:
         """Nor does one that ends well before this node has heard everybody out."""
         self.build(failback=math.inf, hear=Status.JOINING)
-        self.keeper.fitness.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
-        self.keeper.fitness.admit("unknown")
+        self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
+        self.reconciler.eligibility.admit("unknown")
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
         self.act()
         assert_that(self.word(), equal_to(EligibilityState.FIT))
@@ -187,17 +187,17 @@ class StartTests(FailbackCase):
     def test_checked_late(self) -> None:
         """A check that ends well after the others began to serve makes no difference."""
         self.build(failback=math.inf, hear=Status.JOINING)
-        self.keeper.fitness.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
+        self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
         self.act()
         self.others.say("flip1", {"ip": {"b": Phase.HELD}})
-        self.keeper.fitness.admit("unknown")
+        self.reconciler.eligibility.admit("unknown")
         self.wait()
         assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_unfit_from_the_start(self) -> None:
         """What is repaired after the others began to serve was away."""
         self.build(failback=math.inf, hear=Status.JOINING)
-        self.keeper.fitness.exclude(UNFIT, None, ("ip",))
+        self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.act()
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.recover()
@@ -211,7 +211,7 @@ class UnknownTests(FailbackCase):
         self.clock = Clock()
         left = Held("ip", "a", Phase.HELD, ("/hooks/down",), '{"interface": "lo0"}', ("a",))
         self.build(left=(left,))
-        self.keeper.fitness.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
+        self.reconciler.eligibility.exclude("unknown", None, ("ip",), EligibilityState.UNKNOWN)
 
     def test_rests(self) -> None:
         """It neither takes nor lets go of anything, not even of what it may have left."""
@@ -221,14 +221,14 @@ class UnknownTests(FailbackCase):
     def test_fit(self) -> None:
         """What is its own it then makes live again."""
         self.act()
-        self.keeper.fitness.admit("unknown")
+        self.reconciler.eligibility.admit("unknown")
         assert_that(self.wait(0.1), equal_to(["alive a"]))
 
     def test_unfit(self) -> None:
         """And otherwise it lets go."""
         self.act()
-        self.keeper.fitness.exclude(UNFIT, None, ("ip",))
-        self.keeper.fitness.admit("unknown")
+        self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
+        self.reconciler.eligibility.admit("unknown")
         assert_that(self.wait(0.1), equal_to(["down a"]))
 
 
@@ -329,7 +329,7 @@ class StallTests(FailbackCase):
 
     def test_check_ends_well(self) -> None:
         """A check that ends well before it has heard anybody changes nothing."""
-        self.keeper.fitness.exclude(UNFIT, None, ("ip",))
+        self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.wait()
         self.membership.become(in_touch=False, settled=False)
         self.recover()
@@ -340,7 +340,7 @@ class StallTests(FailbackCase):
     def test_undrain(self) -> None:
         """What an operator says meanwhile counts."""
         self.stand_still()
-        self.keeper.failback.undrain(("ip",))
+        self.reconciler.failback.undrain(("ip",))
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         self.settle()
         assert_that([self.word(), self.events()[-1]], equal_to([EligibilityState.FIT, "undrained"]))
@@ -370,24 +370,26 @@ class DrainTests(FailbackCase):
     def test_drained(self) -> None:
         """Others get the data; this node keeps it until they can."""
         self.hold_own()
-        self.keeper.failback.drain(("ip",))
+        self.reconciler.failback.drain(("ip",))
         assert_that([self.word(), self.reasons()], equal_to([EligibilityState.DRAINED, DRAINED]))
         assert_that(self.wait(0.06), equal_to(["down a"]))
 
     def test_last_resort(self) -> None:
         """Where nobody else is left it serves all the same, and stays drained."""
         self.hold_own()
-        self.keeper.failback.drain(("ip",))
+        self.reconciler.failback.drain(("ip",))
         for other in ("flip1", "flip2"):
             self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
         self.clock.advance(1)
-        assert_that(self.keeper.systems["ip"].wanted, equal_to(frozenset("abc")))
+        assert_that(self.reconciler.systems["ip"].wanted, equal_to(frozenset("abc")))
         assert_that(self.word(), equal_to(EligibilityState.DRAINED))
 
     def test_restart(self) -> None:
         """It is drained in its next life, too, and not any more after that was taken back."""
         for expected in (True, False):
-            (self.keeper.failback.drain if expected else self.keeper.failback.undrain)(("ip",))
+            (self.reconciler.failback.drain if expected else self.reconciler.failback.undrain)(
+                ("ip",)
+            )
             self.journal.close()
             self.journal.open()
             assert_that("ip" in self.journal.drained, equal_to(expected))
@@ -395,17 +397,17 @@ class DrainTests(FailbackCase):
     def test_start(self) -> None:
         """What its journal says counts from the first record on."""
         self.journal.drain("ip")
-        self.keeper.failback.start()
+        self.reconciler.failback.start()
         self.wait()
         assert_that(self.word(), equal_to(EligibilityState.DRAINED))
 
     def test_told_once(self) -> None:
         """To say the same twice is one event."""
         for _ in range(2):
-            self.keeper.failback.drain(("ip",))
+            self.reconciler.failback.drain(("ip",))
         assert_that(self.events().count("drained"), equal_to(1))
-        self.keeper.failback.undrain(("ip",))
-        self.keeper.failback.undrain(("ip",))
+        self.reconciler.failback.undrain(("ip",))
+        self.reconciler.failback.undrain(("ip",))
         assert_that(self.events().count("undrained"), equal_to(1))
 
 
@@ -415,7 +417,7 @@ class DistressTests(FailbackCase):
     def nobody(self) -> None:
         """All three are unfit, the others have what is theirs."""
         self.hold_own()
-        self.keeper.fitness.exclude(UNFIT, None, ("ip",))
+        self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.others.say(
             "flip1", {"ip": {"b": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
@@ -426,14 +428,16 @@ class DistressTests(FailbackCase):
         """Everything stays where it is, and that is an alarm until somebody is fit."""
         self.nobody()
         assert_that(
-            self.keeper.systems["ip"].owners, equal_to({"a": "me", "b": "flip1", "c": "flip2"})
+            self.reconciler.systems["ip"].owners, equal_to({"a": "me", "b": "flip1", "c": "flip2"})
         )
         assert_that(self.wait(5), empty())
-        assert_that(self.keeper.distress.alarms["ip"], contains_string("stays where it is"))
+        assert_that(
+            self.reconciler.no_healthy_node.alarms["ip"], contains_string("stays where it is")
+        )
         assert_that(self.events()[-1], equal_to("nobody-fit"))
         self.others.say("flip2")
         self.clock.advance(0)
-        assert_that(self.keeper.distress.alarms, empty())
+        assert_that(self.reconciler.no_healthy_node.alarms, empty())
         assert_that(self.events()[-1], equal_to("fit"))
         assert_that(self.wait(0.1), equal_to(["down a"]))
 
@@ -443,12 +447,12 @@ class DistressTests(FailbackCase):
             "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), standing=EligibilityState.UNFIT
         )
         self.others.say("flip2", ineligible=("ip",), standing=EligibilityState.UNFIT)
-        self.keeper.fitness.exclude(UNFIT, None, ("ip",))
+        self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         self.act()
-        assert_that(self.keeper.systems["ip"].owners["a"], equal_to("flip1"))
+        assert_that(self.reconciler.systems["ip"].owners["a"], equal_to("flip1"))
         self.others.accuse("flip1", "me", "flip2")
         self.clock.advance(0)
-        assert_that(self.keeper.systems["ip"].owners["a"], equal_to("me"))
+        assert_that(self.reconciler.systems["ip"].owners["a"], equal_to("me"))
 
     def test_release(self) -> None:
         """ "all_unfit": "release": nobody serves what nobody can."""
@@ -464,8 +468,8 @@ class DistressTests(FailbackCase):
         """ "all_unfit": "divide": all try."""
         self.build(all_unfit="divide")
         self.nobody()
-        assert_that(self.keeper.systems["ip"].owners, equal_to(EVENLY))
-        assert_that(self.keeper.distress.alarms, has_key("ip"))
+        assert_that(self.reconciler.systems["ip"].owners, equal_to(EVENLY))
+        assert_that(self.reconciler.no_healthy_node.alarms, has_key("ip"))
 
 
 class ReplicateTests(FailbackCase):
@@ -478,11 +482,11 @@ class ReplicateTests(FailbackCase):
     def test_unfit(self) -> None:
         """An unfit server lets go of its own, and of that nobody has to be heir."""
         self.hold_own()
-        self.keeper.fitness.exclude(UNFIT, None, ("ip",))
+        self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         assert_that(self.wait(), equal_to(["down a"]))
         self.succeed_all()
         self.hooks.news()
-        self.keeper.fitness.admit(UNFIT)
+        self.reconciler.eligibility.admit(UNFIT)
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_nobody_fit(self) -> None:
@@ -490,11 +494,11 @@ class ReplicateTests(FailbackCase):
         self.hold_own()
         for other in ("flip1", "flip2"):
             self.others.say(other, ineligible=("ip",), standing=EligibilityState.UNFIT)
-        self.keeper.fitness.exclude(UNFIT, None, ("ip",))
+        self.reconciler.eligibility.exclude(UNFIT, None, ("ip",))
         assert_that(self.wait(5), empty())
 
     def test_flapping(self) -> None:
         """That it was voted down changes nothing here."""
         self.hold_own()
-        self.keeper.fitness.exclude("flapping", None, ("ip",), EligibilityState.FAILING)
+        self.reconciler.eligibility.exclude("flapping", None, ("ip",), EligibilityState.FAILING)
         assert_that(self.wait(5), empty())

@@ -49,7 +49,7 @@ class CallTests(GroupTestCase):
     def test_announced(self) -> None:
         """What is held stays, when `alive` fails that is run once more for the neighbours."""
         self.hold_own()
-        self.keeper.systems["ip"].announce(("a",))
+        self.reconciler.systems["ip"].announce(("a",))
         assert_that(self.wait(), equal_to(["alive a"]))
         assert_that(self.call().undo, equal_to(None))
 
@@ -148,7 +148,7 @@ class OverlapTests(GroupTestCase):
         self.act()
         self.hooks.fail("x")
         assert_that(self.wait(), equal_to(["down x"]))
-        self.keeper.forsake("ip", "x")
+        self.reconciler.forsake("ip", "x")
         assert_that(self.wait(), equal_to(["alive a"]))
 
     def test_others_free(self) -> None:

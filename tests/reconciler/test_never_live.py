@@ -68,7 +68,7 @@ class NeverLiveTests(FailingCase):
 
     def test_journal_missing(self) -> None:
         """A new server on which the hooks cannot work is in nobody's way for long."""
-        self.keeper.remember([], complete=False)
+        self.reconciler.remember([], complete=False)
         assert_that(self.want(), has_item("down a"))
         self.fail_often(VAIN - 1)
         assert_that(self.claims(), has_entries(a="RELEASING"))
@@ -147,7 +147,7 @@ class CorrectedTests(Bed):
         """The configurations with which `down` is run until it ends well, or ten times."""
         self.hooks.running.clear()
         self.build(remove_on_start=False)
-        self.keeper.remember([Held("ip", "a", phase, DOWN, NOWHERE, ("a",))], complete=True)
+        self.reconciler.remember([Held("ip", "a", phase, DOWN, NOWHERE, ("a",))], complete=True)
         self.want()
         for _ in range(10):
             config = self.hooks.calls[-1].config
@@ -179,13 +179,13 @@ class CorrectedTests(Bed):
         assert_that(phases(self.journal), equal_to({"a": "TAKING"}))
         left = self.journal.held()
         self.build(remove_on_start=False)
-        self.keeper.remember(left, complete=True)
+        self.reconciler.remember(left, complete=True)
         assert_that(phases(self.journal), equal_to({"a": "TAKING"}))
 
     def test_kept(self) -> None:
         """What an earlier life held is not named as if it had never been live."""
         self.build(remove_on_start=False)
-        self.keeper.remember([Held("ip", "a", Phase.HELD, DOWN, LO0, ("a",))], complete=True)
+        self.reconciler.remember([Held("ip", "a", Phase.HELD, DOWN, LO0, ("a",))], complete=True)
         assert_that(self.want("a"), equal_to(["alive a"]))
         assert_that(phases(self.journal), equal_to({"a": "UNSURE"}))
         assert_that(self.claims(), equal_to({"a": "TAKING"}))

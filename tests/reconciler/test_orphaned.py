@@ -32,10 +32,10 @@ class LeftoversTests(SynchronousTestCase):
         self.turn = PassScheduler(self.clock, self.take_turn)
         self.journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(self.journal.close)
-        self.leftovers = OrphanedResources("me", self.clock, self.turn, self.journal, self.hooks)
+        self.orphaned = OrphanedResources("me", self.clock, self.turn, self.journal, self.hooks)
         for datum in "ab":
             self.journal.hold(held(datum))
-        self.leftovers.remember(self.journal.held())
+        self.orphaned.remember(self.journal.held())
 
     def take_turn(self) -> None:
         self.turns += 1
@@ -50,12 +50,12 @@ class LeftoversTests(SynchronousTestCase):
     def test_claimed(self) -> None:
         """They are claimed until they are released, and nothing is done before it may be."""
         claims = {"old": {"a": Phase.UNSURE, "b": Phase.UNSURE}}
-        assert_that([self.leftovers.claims(), self.wait(60)], equal_to([claims, []]))
+        assert_that([self.orphaned.claims(), self.wait(60)], equal_to([claims, []]))
 
     def test_released(self) -> None:
         """One after the other, each with the hook that the journal names."""
-        self.leftovers.act()
-        self.leftovers.act()
+        self.orphaned.act()
+        self.orphaned.act()
         first = self.wait()
         assert_that(first, has_length(1))
         (call,) = self.hooks.calls
@@ -66,85 +66,85 @@ class LeftoversTests(SynchronousTestCase):
         assert_that(sorted(first + second), equal_to(["down a", "down b"]))
         self.end(self.hooks.calls[-1].datum)
         assert_that(self.wait(60), empty())
-        assert_that([self.leftovers.claims(), phases(self.journal)], equal_to([{}, {}]))
+        assert_that([self.orphaned.claims(), phases(self.journal)], equal_to([{}, {}]))
         assert_that([self.turns, self.clock.getDelayedCalls()], equal_to([2, []]))
 
     def test_addresses(self) -> None:
         """What takes no process goes many at a time: there may be thousands."""
         data = [f"10.0.0.{n}" for n in range(SHARE + 7)]
-        self.leftovers.remember(
+        self.orphaned.remember(
             Held("old", datum, Phase.HELD, ("address",), "{}", (datum,)) for datum in data
         )
-        self.leftovers.act()
+        self.orphaned.act()
         for count in (SHARE, 7):
             assert_that(self.wait(), has_length(count))
             for call in self.hooks.calls[-count:]:
                 self.end(call.datum)
-        assert_that(self.leftovers.claims(), empty())
+        assert_that(self.orphaned.claims(), empty())
 
     def test_failing(self) -> None:
         """What fails stays claimed, is shown, and is tried again; the others do not wait for it."""
-        self.leftovers.act()
+        self.orphaned.act()
         stubborn = self.hooks.calls[0].datum
         self.end(stubborn, well=False)
         (other,) = {"a", "b"} - {stubborn}
         self.wait()
         self.end(other)
         self.wait()
-        assert_that(self.leftovers.claims(), equal_to({"old": {stubborn: Phase.UNSURE}}))
-        assert_that(self.leftovers.errors["old", stubborn], contains_string("exit status 1"))
+        assert_that(self.orphaned.claims(), equal_to({"old": {stubborn: Phase.UNSURE}}))
+        assert_that(self.orphaned.errors["old", stubborn], contains_string("exit status 1"))
         for pause in (0.5, 1, 2, 4, 8, 16, 30, 30):
             assert_that(self.wait(pause - 0.01), empty())
             assert_that(self.wait(0.02), equal_to([f"down {stubborn}"]))
             self.end(stubborn, well=False)
             self.wait()
-        self.leftovers.retry()
+        self.orphaned.retry()
         self.end(stubborn)
-        assert_that([self.leftovers.claims(), self.leftovers.errors], equal_to([{}, {}]))
+        assert_that([self.orphaned.claims(), self.orphaned.errors], equal_to([{}, {}]))
 
     def test_retry(self) -> None:
         """An operator does not have to wait for the next round."""
-        self.leftovers.act()
+        self.orphaned.act()
         for _ in "ab":
             self.end(self.hooks.calls[-1].datum, well=False)
             self.wait()
-        self.leftovers.retry()
+        self.orphaned.retry()
         assert_that(self.wait(), has_length(1))
 
     def test_forsaken(self) -> None:
         """What an operator drops is claimed no more, even while its hook runs."""
-        self.leftovers.act()
+        self.orphaned.act()
         running = self.hooks.calls[0].datum
         for datum in "ab":
-            self.leftovers.forsake(("old", datum))
-        assert_that([self.leftovers.claims(), phases(self.journal)], equal_to([{}, {}]))
+            self.orphaned.forsake(("old", datum))
+        assert_that([self.orphaned.claims(), phases(self.journal)], equal_to([{}, {}]))
         self.end(running, well=False)
-        assert_that([self.wait(60), self.leftovers.errors], equal_to([[f"down {running}"], {}]))
+        assert_that([self.wait(60), self.orphaned.errors], equal_to([[f"down {running}"], {}]))
 
     def test_bug_in_a_runner(self) -> None:
         """An error that no runner may have does not end the tries."""
-        self.leftovers.act()
+        self.orphaned.act()
         point, running = self.hooks.running.popitem()
         running.errback(ZeroDivisionError("what"))
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
-        assert_that(self.leftovers.errors, equal_to({point: "what"}))
+        assert_that(self.orphaned.errors, equal_to({point: "what"}))
         assert_that(self.wait(), equal_to(["down b", "down a"]))
 
     def test_stop(self) -> None:
         """After a stop the hook that runs may end; no other starts and no timer is left."""
-        self.leftovers.act()
+        self.orphaned.act()
         self.wait()
-        self.leftovers.stop()
+        self.orphaned.stop()
         self.end(self.hooks.calls[0].datum)
         assert_that([self.wait(60), self.clock.getDelayedCalls()], equal_to([[], []]))
 
     def test_stop_between_rounds(self) -> None:
         """The next round is cancelled."""
-        self.leftovers.act()
+        self.orphaned.act()
         for _ in "ab":
             self.end(self.hooks.calls[-1].datum, well=False)
             self.wait()
-        self.leftovers.stop()
+        self.orphaned.stop()
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_many(self) -> None:
@@ -154,11 +154,11 @@ class LeftoversTests(SynchronousTestCase):
             def run(self, call: HookCall) -> Deferred[HookResult]:
                 return succeed(HookResult(0.0))
 
-        leftovers = OrphanedResources("me", self.clock, self.turn, self.journal, Quick())
+        orphaned = OrphanedResources("me", self.clock, self.turn, self.journal, Quick())
         with capturedLogs() as logs:
-            leftovers.remember(held(str(number)) for number in range(2000))
+            orphaned.remember(held(str(number)) for number in range(2000))
         assert_that(logs, has_length(21))
         assert_that(formatEvent(logs[-1]), contains_string("2000 data points in all"))
-        leftovers.act()
+        orphaned.act()
         self.clock.pump([0] * 2000)
-        assert_that(leftovers.claims(), empty())
+        assert_that(orphaned.claims(), empty())

@@ -40,9 +40,11 @@ class DivisionTestCase(SynchronousTestCase):
         cluster_view = ClusterView(self.config, roster, dict.fromkeys(roster.others, True))
         journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(journal.close)
-        self.book = ResourceTable("me", self.config.systems["ip"], HOOKS, journal)
+        self.resource_table = ResourceTable("me", self.config.systems["ip"], HOOKS, journal)
         turn = PassScheduler(self.clock, self.take_turn)
-        self.division = SystemPlacement(self.config, self.book, self.clock, turn, cluster_view)
+        self.division = SystemPlacement(
+            self.config, self.resource_table, self.clock, turn, cluster_view
+        )
 
         def learn(change: Change) -> None:
             cluster_view.learn(change)
@@ -165,7 +167,7 @@ class StayTests(DivisionTestCase):
     def test_own_claims(self) -> None:
         """This node's own claims count as soon as it has them."""
         self.all_unfit()
-        self.book.claim("c", Holding(), Phase.TAKING)
+        self.resource_table.claim("c", Holding(), Phase.TAKING)
         self.division.update()
         assert_that(self.division.owners, has_entries(c="me"))
 

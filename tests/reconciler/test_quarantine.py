@@ -59,12 +59,12 @@ class QuarantineTests(KeeperTestCase):
         self.give_up()
         self.pass_time(100 * RETRY, RETRY / 2)
         assert_that([self.eligible(), self.wait()], equal_to([False, []]))
-        alarm = self.keeper.systems["ip"].quarantine.alarm
+        alarm = self.reconciler.systems["ip"].quarantine.alarm
         assert_that(alarm, contains_string("so others serve its data"))
-        self.keeper.retry()
+        self.reconciler.retry()
         self.wait()
         assert_that([self.eligible(), alarm != ""], equal_to([True, True]))
-        assert_that(self.keeper.systems["ip"].quarantine.alarm, equal_to(""))
+        assert_that(self.reconciler.systems["ip"].quarantine.alarm, equal_to(""))
 
     def test_nobody_serves(self) -> None:
         """What nobody else serves either is tried again."""
@@ -76,7 +76,7 @@ class QuarantineTests(KeeperTestCase):
     def test_in_their_way(self) -> None:
         """The others' time begins when this node has let go."""
         self.hold_own()
-        self.keeper.lose([("ip", "a")])
+        self.reconciler.lose([("ip", "a")])
         self.clock.advance(0)
         for pause in (0.5, 1, 0):
             self.hooks.fail("a")
@@ -116,7 +116,7 @@ class QuarantineTests(KeeperTestCase):
         """Who held it well is given one more, and `alive` may fail once."""
         self.hold_own()
         self.pass_time(CALM + 1)
-        self.keeper.lose([("ip", "a")])
+        self.reconciler.lose([("ip", "a")])
         self.clock.advance(0)
         self.give_up()
         self.pass_time(RETRY + 1)
@@ -143,9 +143,9 @@ class QuarantineTests(KeeperTestCase):
         self.give_up()
         found = []
         for _ in range(3):
-            self.keeper.fitness.exclude("link down", None)
+            self.reconciler.eligibility.exclude("link down", None)
             self.wait()
-            self.keeper.fitness.admit("link down")
+            self.reconciler.eligibility.admit("link down")
             self.wait()
             found.append(self.eligible())
             self.others.say("flip1")
@@ -162,7 +162,7 @@ class QuarantineTests(KeeperTestCase):
             tried.append(datum)
             return outcomes.pop() if outcomes else succeed(None)
 
-        self.keeper.systems["ip"].quarantine.try_with(trial)
+        self.reconciler.systems["ip"].quarantine.try_with(trial)
         self.give_up()
         self.pass_time(2.5 * RETRY)
         assert_that([self.eligible(), tried], equal_to([False, ["a"] * 3]))
@@ -172,12 +172,12 @@ class QuarantineTests(KeeperTestCase):
     def test_trial_after_a_start(self) -> None:
         """Who is kept out from its start on tries as well."""
         self.journal.remember_trust(
-            "ip", QuarantineRecord(-5, self.keeper.systems["ip"].quarantine._version)
+            "ip", QuarantineRecord(-5, self.reconciler.systems["ip"].quarantine._version)
         )
-        self.keeper.systems["ip"].quarantine.start(())
+        self.reconciler.systems["ip"].quarantine.start(())
         self.serve()
         outcomes: list[Deferred[None]] = [fail(HookFailed("(no IPv6)"))]
-        self.keeper.systems["ip"].quarantine.try_with(
+        self.reconciler.systems["ip"].quarantine.try_with(
             lambda datum: outcomes.pop() if outcomes else succeed(None)
         )
         self.act()
@@ -187,7 +187,7 @@ class QuarantineTests(KeeperTestCase):
 
     def test_trial_says_nothing(self) -> None:
         """One that passes at once does not."""
-        self.keeper.systems["ip"].quarantine.try_with(lambda datum: succeed(None))
+        self.reconciler.systems["ip"].quarantine.try_with(lambda datum: succeed(None))
         self.give_up()
         self.pass_time(10 * RETRY)
         assert_that(self.eligible(), equal_to(False))
@@ -195,7 +195,7 @@ class QuarantineTests(KeeperTestCase):
     def test_stopped(self) -> None:
         """Nothing is left to do."""
         self.give_up()
-        self.keeper.stop()
+        self.reconciler.stop()
         assert_that(self.clock.getDelayedCalls(), empty())
 
 
@@ -209,13 +209,13 @@ class TrustTests(KeeperTestCase):
 
     def start(self, left: tuple[Held, ...] = ()) -> bool:
         """Start; returns whether it may be given data."""
-        quarantine = self.keeper.systems["ip"].quarantine
+        quarantine = self.reconciler.systems["ip"].quarantine
         quarantine.start(left)
         return not self.membership.own.record.ineligible
 
     def test_start(self) -> None:
         """One start is worth a try, many are not; other hooks begin anew."""
-        version = self.keeper.systems["ip"].quarantine._version  # of the same hooks
+        version = self.reconciler.systems["ip"].quarantine._version  # of the same hooks
         found = []
         for level, of in ((0, 0), (-1, version), (-2, version), (-9, version), (-9, version + 1)):
             self.trust(level, of)
@@ -233,7 +233,7 @@ class LossTests(KeeperTestCase):
 
     def lose(self, times: int, pause: float) -> None:
         for _ in range(times):
-            self.keeper.systems["ip"].quarantine.lost("a")
+            self.reconciler.systems["ip"].quarantine.lost("a")
             self.clock.advance(pause)
 
     def test_yields(self) -> None:

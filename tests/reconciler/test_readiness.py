@@ -32,18 +32,18 @@ class ReadinessTests(SynchronousTestCase):
         now = self.readiness.open, self.readiness.isolated
         if now != [(False, False), *self.changes][-1]:
             self.changes.append(now)
-        unsettled = self.fitness.excluded(CANNOT_SETTLE, "ip")
+        unsettled = self.eligibility.excluded(CANNOT_SETTLE, "ip")
         if unsettled != [False, *self.unsettled][-1]:
             self.unsettled.append(unsettled)
 
     def build(self, *, new: bool = False, large: bool = False) -> Readiness:
         membership = self.membership.as_membership()
-        self.fitness = Eligibility(self.clock, self.turn, membership, ("ip",))
+        self.eligibility = Eligibility(self.clock, self.turn, membership, ("ip",))
         return Readiness(
             self.clock,
             membership,
             self.turn,
-            self.fitness,
+            self.eligibility,
             delay=DELAY,
             timeout=TIMEOUT,
             patience=PATIENCE,

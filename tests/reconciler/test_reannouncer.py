@@ -37,7 +37,7 @@ class LastWordTests(KeeperTestCase):
         self.hooks.news()
         after = config(*self.config.systems.values(), servers=("me", "flip1"))
         self.membership.roster.switch(after.servers, after.quorum, {})
-        self.keeper.switch(after, {"ip": HOOKS}, lambda: None)
+        self.reconciler.switch(after, {"ip": HOOKS}, lambda: None)
         assert_that(self.wait(), has_item("alive a"))
 
     def test_let_go_while_announcing(self) -> None:
@@ -100,7 +100,7 @@ class UnheardTests(KeeperTestCase):
     def setUp(self) -> None:
         """flip1 last answered this node before that took "a"."""
         super().setUp()
-        self.membership.contact.acked("flip1", self.clock.seconds())
+        self.membership.quorum_tracker.acked("flip1", self.clock.seconds())
         self.clock.advance(0.5)
         self.hold_own()
 
@@ -143,7 +143,7 @@ class UnheardTests(KeeperTestCase):
     def test_heard_in_time(self) -> None:
         """What the member knew to be claimed here it has not taken."""
         self.clock.advance(1)
-        self.membership.contact.acked("flip1", self.clock.seconds())
+        self.membership.quorum_tracker.acked("flip1", self.clock.seconds())
         self.clock.advance(5)
         self.others.say("flip1", unheard=2)
         assert_that(self.wait(), empty())

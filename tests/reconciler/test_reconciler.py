@@ -73,7 +73,7 @@ class StartTests(KeeperTestCase):
         self.act()
         self.others.accuse("flip1", "me", "flip2")
         self.membership.find_down()
-        assert_that([self.wait(1), self.keeper.claims()], equal_to([[], {}]))
+        assert_that([self.wait(1), self.reconciler.claims()], equal_to([[], {}]))
 
     def test_left_by_an_older_configuration(self) -> None:
         """What no system knows is claimed by name, and released with the journal's hook."""
@@ -175,7 +175,7 @@ class FailingTests(KeeperTestCase):
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
         self.succeed_all()
         assert_that([self.claims(), self.wait(50)], equal_to([{}, []]))
-        failures = self.keeper.systems["ip"].failures()
+        failures = self.reconciler.systems["ip"].failures()
         assert_that(failures["a"], contains_string("exit status 1"))
         kinds = [event.kind for event in self.journal.events(10)]
         assert_that(kinds, equal_to(["failed", "gave-up"]))
@@ -188,14 +188,14 @@ class FailingTests(KeeperTestCase):
         assert_that(self.wait(60) + self.wait(DELAY), equal_to(["alive a"]))
         assert_that(self.membership.own.record.ineligible, empty())
         self.succeed_all()
-        assert_that(self.keeper.systems["ip"].failures(), empty())
+        assert_that(self.reconciler.systems["ip"].failures(), empty())
 
     def test_retry_command(self) -> None:
         """`flip retry` ends that sooner."""
         self.fail_alive("a", 3)
         self.succeed_all()
         self.hooks.news()
-        self.keeper.retry("ip")
+        self.reconciler.retry("ip")
         assert_that(self.wait(DELAY), equal_to(["alive a"]))
 
     def test_nobody_else(self) -> None:
@@ -238,7 +238,7 @@ class FailingTests(KeeperTestCase):
                 self.clock.advance(2)
         gave_up = [event for event in logs if "take over" in formatEvent(event)]
         assert_that(gave_up, has_length(1))
-        assert_that(self.keeper.systems["ip"].failures(), has_length(4))
+        assert_that(self.reconciler.systems["ip"].failures(), has_length(4))
 
     def test_replicate(self) -> None:
         """Where each server stands alone nobody takes over, so it goes on trying."""
@@ -264,12 +264,12 @@ class ConfigurationTests(KeeperTestCase):
             "flip1 runs another configuration than me: until all run the same, only nodes with the"
         )
         assert_that(line, contains_string(alarm))
-        assert_that(self.keeper.difference.alarm, equal_to(line))
+        assert_that(self.reconciler.difference.alarm, equal_to(line))
         with capturedLogs() as logs:
             self.others.say("flip1")
             self.wait()
         assert_that(formatEvent(logs[0]), contains_string("same configuration again"))
-        assert_that(self.keeper.difference.alarm, equal_to(""))
+        assert_that(self.reconciler.difference.alarm, equal_to(""))
 
     def test_starts_nothing_new(self) -> None:
         """Under a configuration that does not plan nothing is taken, and what is held is kept."""
@@ -413,11 +413,11 @@ class ForsakingTests(KeeperTestCase):
     def test_releasing(self) -> None:
         """The claim goes, everybody hears of it, and it is told."""
         self.hold_own()
-        self.keeper.release_all()
+        self.reconciler.release_all()
         self.wait()
         self.hooks.fail("a")
         with capturedLogs() as logs:
-            self.keeper.forsake("ip", "a")
+            self.reconciler.forsake("ip", "a")
         self.clock.advance(0)
         assert_that(self.claims(), empty())
         assert_that(formatEvent(logs[0]), contains_string("dropped by force"))
@@ -426,7 +426,7 @@ class ForsakingTests(KeeperTestCase):
     def test_leftover(self) -> None:
         """What is left from an older configuration goes, too."""
         self.build(left=(Held("gone", "x", Phase.HELD, ("/old/down",), "{}", ("x",)),))
-        self.keeper.forsake("gone", "x")
+        self.reconciler.forsake("gone", "x")
         self.clock.advance(0)
         assert_that([self.claims("gone"), self.journal.held()], equal_to([{}, []]))
 
@@ -434,10 +434,10 @@ class ForsakingTests(KeeperTestCase):
         """What is served is not dropped; nor what was never claimed."""
         self.hold_own()
         refused = raises(CannotRelease, "is held by me, not being released")
-        assert_that(calling(self.keeper.forsake).with_args("ip", "a"), refused)
+        assert_that(calling(self.reconciler.forsake).with_args("ip", "a"), refused)
         for name, datum in (("ip", "b"), ("ip", "?"), ("?", "a")):
             refused = raises(CannotRelease, "not claimed by me")
-            assert_that(calling(self.keeper.forsake).with_args(name, datum), refused)
+            assert_that(calling(self.reconciler.forsake).with_args(name, datum), refused)
 
 
 class SizeTests(KeeperTestCase):
@@ -471,7 +471,7 @@ class StopTests(KeeperTestCase):
         self.membership.find_down()
         self.membership.become(in_touch=False, settled=False)
         self.clock.advance(0)
-        self.keeper.stop()
+        self.reconciler.stop()
         self.others.accuse("flip2", "me", "flip1")
         self.membership.become(in_touch=True, settled=True)
         assert_that(self.clock.getDelayedCalls(), empty())

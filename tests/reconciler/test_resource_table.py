@@ -28,18 +28,18 @@ STAYS, AGAIN, MOVES = "stays", "alive runs again", "is let go of first"
 class BookTests(SynchronousTestCase):
     """A node that holds the data point a."""
 
-    def book(self, one: System, hooks: Mapping[str, Hook]) -> ResourceTable:
+    def resource_table(self, one: System, hooks: Mapping[str, Hook]) -> ResourceTable:
         journal = open_journal(Path(self.mktemp()), Clock())
         self.addCleanup(journal.close)
         return ResourceTable("me", one, hooks, journal)
 
     def switched(self, before: System, after: System, hooks: Mapping[str, Hook]) -> str:
         """What becomes of a when the system is described anew."""
-        book = self.book(before, hooks)
-        book.claim("a", Holding(), Phase.TAKING)
-        book.hold("a")
-        book.switch(after, hooks)
-        holding = book.holdings["a"]
+        resource_table = self.resource_table(before, hooks)
+        resource_table.claim("a", Holding(), Phase.TAKING)
+        resource_table.hold("a")
+        resource_table.switch(after, hooks)
+        holding = resource_table.holdings["a"]
         return MOVES if holding.outdated else AGAIN if holding.again else STAYS
 
     def test_place(self) -> None:
@@ -60,13 +60,15 @@ class BookTests(SynchronousTestCase):
 
     def test_recorded(self) -> None:
         """The journal learns of it all the same: what moves along is looked for after a crash."""
-        book = self.book(addresses("a", config=PLACE), PROVIDED)
-        book.claim("a", Holding(), Phase.TAKING)
+        resource_table = self.resource_table(addresses("a", config=PLACE), PROVIDED)
+        resource_table.claim("a", Holding(), Phase.TAKING)
         config = PLACE | {"routes": ["default"]}
-        book.switch(addresses("a", config=config), PROVIDED)
-        book.hold("a")
-        book.switch(addresses("a", config=PLACE), PROVIDED)
-        assert_that([one.config for one in book._journal.held()], equal_to([json.dumps(PLACE)]))
+        resource_table.switch(addresses("a", config=config), PROVIDED)
+        resource_table.hold("a")
+        resource_table.switch(addresses("a", config=PLACE), PROVIDED)
+        assert_that(
+            [one.config for one in resource_table._journal.held()], equal_to([json.dumps(PLACE)])
+        )
 
     def test_hooks(self) -> None:
         """What a program makes of its config, flip cannot know."""
@@ -76,10 +78,10 @@ class BookTests(SynchronousTestCase):
     def test_restarted(self) -> None:
         """A restart takes another description in the same way."""
         for other, outdated in (({"kernel_lease": 3000}, False), ({"label": "mail"}, True)):
-            book = self.book(addresses("a", config=PLACE), PROVIDED)
+            resource_table = self.resource_table(addresses("a", config=PLACE), PROVIDED)
             config = json.dumps(PLACE | other)
-            book.remember(
+            resource_table.remember(
                 [Held("ip", "a", Phase.HELD, ADDRESS.recorded, config, ("a",))], complete=True
             )
-            found = book.holdings["a"].outdated is not None
+            found = resource_table.holdings["a"].outdated is not None
             assert_that(found, equal_to(outdated), str(other))

@@ -21,7 +21,7 @@ class DepartureTests(KeeperTestCase):
 
     def leave(self) -> Deferred[bool]:
         membership = self.membership.as_membership()
-        return Deferred.fromCoroutine(leave(self.clock, membership, self.keeper))
+        return Deferred.fromCoroutine(leave(self.clock, membership, self.reconciler))
 
     def seconds_until(self, left: Deferred[bool], act: Callable[[], None] = lambda: None) -> float:
         """How long it took, while `act` is called every 10 ms."""
@@ -161,7 +161,7 @@ class DepartureTests(KeeperTestCase):
         self.hold_own()
         left = self.leave()
         self.seconds_until(left)
-        self.keeper.stop()
+        self.reconciler.stop()
         self.hooks.succeed("a")
         self.membership.become(in_touch=False, settled=False)
         self.membership.find_down()

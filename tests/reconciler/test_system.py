@@ -108,10 +108,10 @@ class SystemTestCase(SynchronousTestCase):
         self.others = Others(self.config, self.roster)
         self.journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(self.journal.close)
-        self.hearing = ClaimConflictCheck(self.cluster_view, self.clock, 2.0)
+        self.conflict_check = ClaimConflictCheck(self.cluster_view, self.clock, 2.0)
         self.turn = PassScheduler(self.clock, self.take_turn)
         self.plan, self.doctor = Plan(), Doctor()
-        self.keeper = SystemReconciler(
+        self.reconciler = SystemReconciler(
             ResourceTable("me", self.config.systems["ip"], self.found, self.journal),
             self.clock,
             self.turn,
@@ -119,7 +119,7 @@ class SystemTestCase(SynchronousTestCase):
             self.journal,
             cast(SystemPlacement, self.plan),
             cast(Quarantine, self.doctor),
-            self.hearing,
+            self.conflict_check,
             self.permit,
             self.hooks,
             self.hooks,
@@ -128,17 +128,17 @@ class SystemTestCase(SynchronousTestCase):
             self.others.say(other)
 
     def learn(self, change: Any) -> None:
-        self.keeper.heed([datum for _, datum in self.cluster_view.learn(change)])
+        self.reconciler.heed([datum for _, datum in self.cluster_view.learn(change)])
 
     def take_turn(self) -> None:
         """What the keeper of all systems does in each, and a look at the order of things."""
         self.turns += 1
         assert self.turns < 50, "the keeper never comes to rest"
-        self.keeper.acting = self.keeper.in_touch = self.acting
-        self.keeper.consider()
-        before, claims = len(self.hooks.started), self.keeper.claims()
-        self.hearing.questions()
-        self.keeper.run_hooks()
+        self.reconciler.acting = self.reconciler.in_touch = self.acting
+        self.reconciler.consider()
+        before, claims = len(self.hooks.started), self.reconciler.claims()
+        self.conflict_check.questions()
+        self.reconciler.run_hooks()
         for started in self.hooks.started[before:]:
             event, datum = started.split()
             if event == "alive":
@@ -156,7 +156,7 @@ class SystemTestCase(SynchronousTestCase):
     def divide(self, owners: dict[str, str], data: Iterable[str]) -> list[str]:
         """There is a new plan, by which this node should have `data`."""
         self.plan.owners, self.plan.wanted = owners, frozenset(data)
-        self.keeper.mark(self.config.systems["ip"].data)
+        self.reconciler.mark(self.config.systems["ip"].data)
         return self.settle()
 
     def hold(self, *data: str) -> None:
@@ -168,7 +168,7 @@ class SystemTestCase(SynchronousTestCase):
         assert_that(self.claims(), has_entries(dict.fromkeys(data, "HELD")))
 
     def claims(self) -> dict[str, str]:
-        return {datum: phase.name for datum, phase in self.keeper.claims().items()}
+        return {datum: phase.name for datum, phase in self.reconciler.claims().items()}
 
     def wait(self, seconds: float) -> list[str]:
         self.turns = 0
@@ -178,7 +178,7 @@ class SystemTestCase(SynchronousTestCase):
     def stop(self) -> None:
         """The node stops."""
         self.turn.stop()
-        self.keeper.stop()
+        self.reconciler.stop()
 
 
 class TakingTests(SystemTestCase):
@@ -187,12 +187,12 @@ class TakingTests(SystemTestCase):
     def test_claim_comes_first(self) -> None:
         """The claim is there, and in the journal, before the hook starts."""
         self.plan.owners, self.plan.wanted = {"a": "me"}, frozenset("a")
-        self.keeper.acting = True
-        self.keeper.mark("a")
-        self.keeper.consider()
+        self.reconciler.acting = True
+        self.reconciler.mark("a")
+        self.reconciler.consider()
         assert_that([self.hooks.started, self.claims()], equal_to([[], {"a": "TAKING"}]))
         assert_that(phases(self.journal), equal_to({"a": "TAKING"}))
-        self.keeper.run_hooks()
+        self.reconciler.run_hooks()
         assert_that(self.hooks.started, equal_to(["alive a"]))
 
     def test_held_after_success(self) -> None:
@@ -224,7 +224,7 @@ class TakingTests(SystemTestCase):
         self.others.say("flip2", {"ip": {"b": Phase.HELD}}, hidden=True)
         assert_that(self.want("a"), empty())
         self.others.accuse("flip2", "me", "flip1")
-        self.keeper.mark_all()
+        self.reconciler.mark_all()
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_out_of_touch(self) -> None:
@@ -232,13 +232,13 @@ class TakingTests(SystemTestCase):
         self.acting = False
         assert_that([self.want("a"), self.claims()], equal_to([[], {}]))
         self.acting = True
-        self.keeper.mark_all()
+        self.reconciler.mark_all()
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_concurrency_and_order(self) -> None:
         """At most `hook_concurrency` at once: alive, then down, then cleaning."""
         self.build(data="abcdef", hook_concurrency=2)
-        self.keeper.remember([self.record("a"), self.record("b")], complete=True)
+        self.reconciler.remember([self.record("a"), self.record("b")], complete=True)
         started = self.want("c", "d")
         while self.hooks.running:
             assert_that(len(self.hooks.running), less_than_or_equal_to(2))
@@ -250,7 +250,7 @@ class TakingTests(SystemTestCase):
     def test_hooks_that_cannot_be_ended(self) -> None:
         """Those that hang in the kernel keep their own data points, and nobody else's."""
         self.build(data="abcd", hook_concurrency=2)
-        self.keeper.remember([self.record("d")], complete=True)
+        self.reconciler.remember([self.record("d")], complete=True)
         assert_that(self.want("a", "b", "c"), equal_to(["alive a", "alive b"]))
         self.clock.advance(60)
         assert_that(self.settle(), equal_to(["alive c", "down d"]))
@@ -280,12 +280,12 @@ class ManyAddressesTests(SystemTestCase):
         put = Deferred()
         self.patch(Attempts, "provided", True)
         self.hooks.run_all = lambda calls: Deferred() if put.called else put
-        self.keeper._attempts._provider = self.hooks
+        self.reconciler._attempts._provider = self.hooks
         self.want(*self.data)
-        assert_that(self.keeper.claims(), has_length(SHARE))
+        assert_that(self.reconciler.claims(), has_length(SHARE))
         put.callback([HookResult(0.0)] * SHARE)
         self.settle()
-        assert_that(self.keeper.claims(), has_length(len(self.data)))
+        assert_that(self.reconciler.claims(), has_length(len(self.data)))
 
     def test_handed_over(self) -> None:
         """What the heir has not taken yet counts like what is being let go of."""
@@ -304,7 +304,7 @@ class ManyAddressesTests(SystemTestCase):
 
     def test_too_many(self) -> None:
         """A clean stop has little time to wait for heirs."""
-        self.keeper._handover.hurry()
+        self.reconciler._handover.hurry()
         self.clock.advance(LINGER)
         self.want(*self.data)
         while self.hooks.running:
@@ -322,12 +322,12 @@ class CrossingTests(SystemTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.heard = False
-        self.patch(self.hearing, "over", lambda system, datum: self.heard)
+        self.patch(self.conflict_check, "over", lambda system, datum: self.heard)
 
     def hear(self) -> list[str]:
         """Everybody knows of this node's claims now."""
         self.heard = True
-        self.keeper.mark_all()
+        self.reconciler.mark_all()
         return self.settle()
 
     def test_heard_first(self) -> None:
@@ -348,7 +348,7 @@ class CrossingTests(SystemTestCase):
         """The other one withdraws, and takes it when the first one does not want it any more."""
         servers = dict.fromkeys(("flip1", "flip2", "me"), ("ip",))
         self.build(config(system(), servers=servers))
-        self.patch(self.hearing, "over", lambda system, datum: self.heard)
+        self.patch(self.conflict_check, "over", lambda system, datum: self.heard)
         self.want("a")
         self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that((self.hear(), self.claims()), equal_to(([], {})))
@@ -374,7 +374,9 @@ class ReleasingTests(SystemTestCase):
         assert_that(self.claims(), equal_to({"a": "HELD", "b": "RELEASING"}))
         self.hooks.succeed("b")
         assert_that(self.claims(), equal_to({"a": "HELD"}))
-        assert_that([self.keeper.dropped, phases(self.journal)], equal_to([["b"], {"a": "HELD"}]))
+        assert_that(
+            [self.reconciler.dropped, phases(self.journal)], equal_to([["b"], {"a": "HELD"}])
+        )
 
     def test_failing_down_keeps_the_claim(self) -> None:
         """A `down` that fails is tried again with growing pauses, and the claim stays."""
@@ -383,16 +385,16 @@ class ReleasingTests(SystemTestCase):
         for pause in (0.5, 1, 2, 4, 8, 16, 30, 30):
             self.hooks.fail("a")
             assert_that(self.claims(), equal_to({"a": "RELEASING"}))
-            assert_that(self.keeper.failures()["a"], contains_string("down: "))
+            assert_that(self.reconciler.failures()["a"], contains_string("down: "))
             assert_that(self.wait(pause - 0.01), empty())
             assert_that(self.wait(0.02), equal_to(["down a"]))
         self.hooks.succeed("a")
-        assert_that([self.claims(), self.keeper.failures()], equal_to([{}, {}]))
+        assert_that([self.claims(), self.reconciler.failures()], equal_to([{}, {}]))
 
     def test_heir_not_ready(self) -> None:
         """What nobody can take yet is kept."""
         self.hold("a")
-        self.roster.subscribe(lambda change: self.keeper.mark_all())
+        self.roster.subscribe(lambda change: self.reconciler.mark_all())
         self.others.say("flip1", status=Status.JOINING)
         assert_that(self.want(), empty())
         self.others.say("flip1", status=Status.ACTIVE)
@@ -401,8 +403,8 @@ class ReleasingTests(SystemTestCase):
     def test_ending(self) -> None:
         """A node that ends lets go of everything, out of touch or not, and takes nothing."""
         self.hold("a")
-        self.acting, self.keeper.ending = False, True  # as `look` finds it
-        self.keeper.mark_all()
+        self.acting, self.reconciler.ending = False, True  # as `look` finds it
+        self.reconciler.mark_all()
         assert_that(self.settle(), equal_to(["down a"]))
         self.hooks.succeed("a")
         self.acting = True
@@ -469,11 +471,11 @@ class FailureTests(SystemTestCase):
         self.want("a")
         self.hooks.fail("a")
         reason = "alive: (exit status 1)"
-        assert_that(self.keeper.failures(), equal_to({"a": reason}))
+        assert_that(self.reconciler.failures(), equal_to({"a": reason}))
         assert_that(self.claims(), equal_to({"a": "TAKING"}))
         assert_that(self.wait(BRIEF), equal_to(["alive a"]))
         self.hooks.succeed("a")
-        assert_that([self.claims(), self.keeper.failures()], equal_to([{"a": "HELD"}, {}]))
+        assert_that([self.claims(), self.reconciler.failures()], equal_to([{"a": "HELD"}, {}]))
 
     def test_gives_up(self) -> None:
         """After three failures the keeper says so; the plan without this node makes it let go."""
@@ -482,7 +484,7 @@ class FailureTests(SystemTestCase):
         assert_that(self.want(), equal_to(["down a"]))
         self.hooks.succeed("a")
         assert_that(self.claims(), empty())
-        assert_that(self.keeper.failures(), has_entries(a=contains_string("alive: ")))
+        assert_that(self.reconciler.failures(), has_entries(a=contains_string("alive: ")))
 
     def test_nobody_else(self) -> None:
         """Where nobody else can take it, it is tried on."""
@@ -498,9 +500,9 @@ class FailureTests(SystemTestCase):
         self.hooks.succeed("a")
         self.settle()
         self.want("a")
-        assert_that(self.keeper.failures(), has_length(1))
+        assert_that(self.reconciler.failures(), has_length(1))
         self.hooks.succeed("a")
-        assert_that(self.keeper.failures(), empty())
+        assert_that(self.reconciler.failures(), empty())
 
     def test_down_fails_after_giving_up(self) -> None:
         """A claim is dropped by a `down` that ended well, and by nothing else."""
@@ -508,12 +510,12 @@ class FailureTests(SystemTestCase):
         self.want()
         self.hooks.fail("a")
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
-        assert_that(self.keeper.failures(), has_entries(a=contains_string("down: ")))
+        assert_that(self.reconciler.failures(), has_entries(a=contains_string("down: ")))
 
     def test_retry(self) -> None:
         """`flip retry` does not wait, and counts from nought."""
         self.fail_often(3)
-        self.keeper.retry()
+        self.reconciler.retry()
         assert_that(self.settle(), equal_to(["alive a"]))
         self.hooks.fail("a")
         assert_that(self.doctor.told, equal_to(["a"]))
@@ -561,7 +563,7 @@ class AnnouncingTests(SystemTestCase):
     def test_held(self) -> None:
         """`alive` runs again, under the same claim."""
         self.hold("a")
-        self.keeper.announce("ab")
+        self.reconciler.announce("ab")
         assert_that([self.settle(), self.claims()], equal_to([["alive a"], {"a": "HELD"}]))
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
@@ -569,7 +571,7 @@ class AnnouncingTests(SystemTestCase):
     def test_while_alive_runs(self) -> None:
         """What a running `alive` may have said too early is said again."""
         self.want("a")
-        self.keeper.announce("a")
+        self.reconciler.announce("a")
         self.hooks.succeed("a")
         assert_that(self.settle(), equal_to(["alive a"]))
 
@@ -577,7 +579,7 @@ class AnnouncingTests(SystemTestCase):
         """Many reasons while it waits are one announcement."""
         self.hold("a")
         for _ in range(3):
-            self.keeper.announce("a")
+            self.reconciler.announce("a")
         assert_that(self.settle(), equal_to(["alive a"]))
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
@@ -586,14 +588,14 @@ class AnnouncingTests(SystemTestCase):
         """What goes is not announced."""
         self.hold("a")
         self.want()
-        self.keeper.announce("a")
+        self.reconciler.announce("a")
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
 
     def test_not_what_goes(self) -> None:
         """What is held and has to go is let go and not announced first."""
         self.hold("a")
-        self.keeper.announce("a")
+        self.reconciler.announce("a")
         assert_that(self.want(), equal_to(["down a"]))
         self.hooks.succeed("a")
         assert_that(self.settle(), empty())
@@ -602,16 +604,16 @@ class AnnouncingTests(SystemTestCase):
         """Out of touch it waits until this node may act again."""
         self.hold("a")
         self.acting = False
-        self.keeper.announce("a")
+        self.reconciler.announce("a")
         assert_that(self.settle(), empty())
         self.acting = True
-        self.keeper.mark_all()
+        self.reconciler.mark_all()
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_failing(self) -> None:
         """One that fails is tried again, also out of touch; the claim stays."""
         self.hold("a")
-        self.keeper.announce("a")
+        self.reconciler.announce("a")
         self.settle()
         self.hooks.fail("a")
         self.acting = False
@@ -628,23 +630,23 @@ class LeftBehindTests(SystemTestCase):
         """What was held and is wanted is claimed at once, and made alive again when it may be."""
         self.build(remove_on_start=False)
         self.acting = False
-        self.keeper.remember([self.record("a")], complete=True)
+        self.reconciler.remember([self.record("a")], complete=True)
         assert_that(self.claims(), equal_to({"a": "UNSURE"}))
         assert_that(self.want("a"), empty())
         self.acting = True
-        self.keeper.mark_all()
+        self.reconciler.mark_all()
         assert_that([self.settle(), self.claims()], equal_to([["alive a"], {"a": "TAKING"}]))
 
     def test_not_wanted(self) -> None:
         """What was held and is another's now is released with the present hook."""
-        self.keeper.remember([self.record("a")], complete=True)
+        self.reconciler.remember([self.record("a")], complete=True)
         self.want("b")
         assert_that(self.hooks.calls[-1].hook, equal_to(HOOKS["down"]))
         assert_that(self.claims(), equal_to({"a": "RELEASING", "b": "TAKING"}))
 
     def test_loses_against_a_holder(self) -> None:
         """What somebody else holds by now is let go, although it is wanted."""
-        self.keeper.remember([self.record("a")], complete=True)
+        self.reconciler.remember([self.record("a")], complete=True)
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.want("a"), contains_inanyorder("down a", "down b"))
         self.hooks.succeed("a")
@@ -655,25 +657,25 @@ class LeftBehindTests(SystemTestCase):
         for recorded in (True, False):
             self.build(remove_on_start=False)
             self.acting = False
-            self.keeper.remember([self.record("a")] if recorded else [], complete=recorded)
+            self.reconciler.remember([self.record("a")] if recorded else [], complete=recorded)
             assert_that(self.settle(), empty())
             self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
             assert_that(self.settle(), equal_to([] if recorded else ["down a"]))
 
     def test_restarted_before_it_knew(self) -> None:
         """Two starts without anything in between know no more than one."""
-        self.keeper.remember([], complete=False)
+        self.reconciler.remember([], complete=False)
         named = self.journal.held()
         self.build()
         self.acting = False
-        self.keeper.remember(named, complete=True)
+        self.reconciler.remember(named, complete=True)
         self.others.say("flip1", {"ip": {"a": Phase.TAKING}})
         assert_that(self.settle(), equal_to(["down a"]))
 
     def test_kept_and_then_not(self) -> None:
         """What was to be kept and is another's before `alive` started needs its `down` still."""
         self.build(hook_concurrency=1, remove_on_start=False)
-        self.keeper.remember([self.record("a"), self.record("b")], complete=True)
+        self.reconciler.remember([self.record("a"), self.record("b")], complete=True)
         assert_that(self.want("a", "b"), equal_to(["alive a"]))
         assert_that(self.want("a"), empty())
         assert_that(self.claims()["b"], equal_to("RELEASING"))
@@ -682,7 +684,7 @@ class LeftBehindTests(SystemTestCase):
 
     def test_another_hook_configuration(self) -> None:
         """What was made with another hook configuration is removed with that one first."""
-        self.keeper.remember([self.record("a", '{"interface": "eth0"}')], complete=True)
+        self.reconciler.remember([self.record("a", '{"interface": "eth0"}')], complete=True)
         assert_that(self.want("a", "b"), contains_inanyorder("down a", "alive b"))
         (call,) = (call for call in self.hooks.calls if call.datum == "a")
         assert_that(
@@ -696,16 +698,16 @@ class LeftBehindTests(SystemTestCase):
 
     def test_cleaning(self) -> None:
         """What was never claimed is cleaned once: `down` without a claim."""
-        self.keeper.remember([], complete=True)
+        self.reconciler.remember([], complete=True)
         assert_that([self.want(), self.claims()], equal_to([["down a", "down b"], {}]))
         self.hooks.succeed("a")
         self.hooks.succeed("b")
-        self.keeper.mark_all()
+        self.reconciler.mark_all()
         assert_that(self.settle(), empty())
 
     def test_cleaning_fails(self) -> None:
         """What cannot be cleaned is given up after three tries."""
-        self.keeper.remember([], complete=True)
+        self.reconciler.remember([], complete=True)
         self.want("b")
         for pause in (0.5, 1.0):
             self.hooks.fail("a")
@@ -715,7 +717,7 @@ class LeftBehindTests(SystemTestCase):
 
     def test_wanted_while_it_is_cleaned(self) -> None:
         """`alive` follows the cleaning that runs."""
-        self.keeper.remember([], complete=True)
+        self.reconciler.remember([], complete=True)
         self.want("b")
         assert_that(self.want("a", "b"), empty())
         self.hooks.succeed("a")
@@ -724,24 +726,24 @@ class LeftBehindTests(SystemTestCase):
     def test_wanted_in_vain_before_it_is_cleaned(self) -> None:
         """What a plan gives and takes again before `alive` starts still has to be cleaned."""
         self.build(hook_concurrency=1)
-        self.keeper.remember([], complete=True)
+        self.reconciler.remember([], complete=True)
         assert_that(self.want("a", "b"), equal_to(["alive a"]))
         self.want("a")
         self.hooks.succeed("a")
         assert_that([self.settle(), self.claims()], equal_to([["down b"], {"a": "HELD"}]))
         self.hooks.succeed("b")
-        self.keeper.mark_all()
+        self.reconciler.mark_all()
         assert_that(self.settle(), empty())
 
     def test_no_cleaning(self) -> None:
         """Without `remove_on_start` only what the journal names is touched."""
         self.build(remove_on_start=False)
-        self.keeper.remember([self.record("a")], complete=True)
+        self.reconciler.remember([self.record("a")], complete=True)
         assert_that(self.want(), equal_to(["down a"]))
 
     def test_journal_missing(self) -> None:
         """Without a journal all of it may be there: claimed until it was cleaned."""
-        self.keeper.remember([], complete=False)
+        self.reconciler.remember([], complete=False)
         assert_that(self.claims(), equal_to({"a": "UNSURE", "b": "UNSURE"}))
         assert_that(self.want("b"), contains_inanyorder("alive b", "down a"))
         self.hooks.succeed("a")
@@ -750,7 +752,7 @@ class LeftBehindTests(SystemTestCase):
     def test_journal_missing_and_no_cleaning(self) -> None:
         """Without a journal nobody knows what is left: only a `down` makes it sure."""
         self.build(remove_on_start=False)
-        self.keeper.remember([], complete=False)
+        self.reconciler.remember([], complete=False)
         assert_that(self.want("b"), equal_to(["alive b", "down a"]))
         assert_that(self.claims(), equal_to({"a": "RELEASING", "b": "TAKING"}))
 
@@ -773,7 +775,7 @@ class ReplicateTests(SystemTestCase):
 
     def test_kept(self) -> None:
         """What was held before is made alive again, whoever has it."""
-        self.keeper.remember([Held("ip", "a", Phase.HELD, ("x",), LO0, ("a",))], complete=True)
+        self.reconciler.remember([Held("ip", "a", Phase.HELD, ("x",), LO0, ("a",))], complete=True)
         self.others.say("flip1", {"ip": {"a": Phase.HELD}})
         assert_that(self.want_all(), contains_inanyorder("alive a", "alive b"))
 
@@ -789,22 +791,22 @@ class ForsakingTests(SystemTestCase):
     def test_between_two_tries(self) -> None:
         """The claim goes, and with it the timer of the next try."""
         self.hooks.fail("a")
-        self.keeper.forsake("a")
+        self.reconciler.forsake("a")
         assert_that([self.claims(), phases(self.journal)], equal_to([{}, {}]))
-        assert_that(self.keeper.dropped, equal_to(["a"]))
+        assert_that(self.reconciler.dropped, equal_to(["a"]))
         assert_that([self.wait(60), self.clock.getDelayedCalls()], equal_to([[], []]))
 
     def test_while_down_runs(self) -> None:
         """The claim goes at once; nothing else is run for it before that hook has ended."""
-        self.keeper.forsake("a")
-        assert_that([self.claims(), self.keeper.dropped], equal_to([{}, ["a"]]))
+        self.reconciler.forsake("a")
+        assert_that([self.claims(), self.reconciler.dropped], equal_to([{}, ["a"]]))
         assert_that(self.want("a"), empty())
         self.hooks.fail("a")
         assert_that(self.settle(), equal_to(["alive a"]))
 
     def test_down_ends_well_after_all(self) -> None:
         """A result that comes too late changes nothing."""
-        self.keeper.forsake("a")
+        self.reconciler.forsake("a")
         self.hooks.succeed("a")
         assert_that([self.settle(), self.claims()], equal_to([[], {}]))
 

@@ -58,13 +58,13 @@ class PermitTestCase(SystemTestCase):
     def give(self, *data: str) -> list[str]:
         """The right comes; returns the hooks that were started."""
         self.given.given.update(data)
-        self.keeper.mark(data)
+        self.reconciler.mark(data)
         return self.settle()
 
     def take(self, *data: str) -> list[str]:
         """The right goes."""
         self.given.given.difference_update(data)
-        self.keeper.mark(data)
+        self.reconciler.mark(data)
         return self.settle()
 
     def hold(self, *data: str) -> None:
@@ -83,7 +83,7 @@ class TakeTests(PermitTestCase):
     def test_asks_first(self) -> None:
         """What is wanted is claimed and asked for; no hook runs before the right is there."""
         assert_that(self.want("a"), empty())
-        assert_that(self.keeper.claims(), equal_to({"a": Phase.TAKING}))
+        assert_that(self.reconciler.claims(), equal_to({"a": Phase.TAKING}))
         assert_that(self.given.news(), equal_to(["pursue a"]))
         assert_that(self.give("a"), equal_to(["alive a"]))
 
@@ -111,7 +111,7 @@ class TakeTests(PermitTestCase):
         self.want("a")
         assert_that(self.want(), empty())
         assert_that(self.given.news(), equal_to(["pursue a", "relinquish a"]))
-        assert_that([self.keeper.claims(), self.keeper.dropped], equal_to([{}, ["a"]]))
+        assert_that([self.reconciler.claims(), self.reconciler.dropped], equal_to([{}, ["a"]]))
 
     def test_lost_before_its_turn(self) -> None:
         """A right that is gone when a slot is free starts nothing."""
@@ -183,7 +183,7 @@ class LapseTests(PermitTestCase):
         """`alive` is not run again without the right."""
         self.hold("a")
         self.given.given.clear()
-        self.keeper.announce(("a",))
+        self.reconciler.announce(("a",))
         assert_that(self.settle(), equal_to(["down a"]))
 
     def test_failing_down(self) -> None:
@@ -193,7 +193,7 @@ class LapseTests(PermitTestCase):
         self.hooks.fail("a")
         self.settle()
         assert_that(self.given.news(), empty())
-        assert_that(self.keeper.claims(), equal_to({"a": Phase.RELEASING}))
+        assert_that(self.reconciler.claims(), equal_to({"a": Phase.RELEASING}))
 
     def test_back_before_down_ended_well(self) -> None:
         """When the right comes back meanwhile, what failed to go is served again."""
@@ -217,7 +217,7 @@ class LapseTests(PermitTestCase):
         self.take("a")
         self.hooks.fail("a")
         self.settle()
-        self.keeper.forsake("a")
+        self.reconciler.forsake("a")
         assert_that(self.given.news(), equal_to(["relinquish a"]))
 
 
@@ -227,8 +227,8 @@ class StartTests(PermitTestCase):
     def test_everything_goes_first(self) -> None:
         """At the start `down` runs for every data point, before this node may act."""
         self.acting = False
-        self.keeper.remember((), complete=True)
-        self.keeper.mark_all()
+        self.reconciler.remember((), complete=True)
+        self.reconciler.mark_all()
         assert_that(self.settle(), contains_inanyorder("down a", "down b"))
         self.hooks.succeed("a")
         assert_that(self.given.news(), equal_to(["relinquish a"]))
@@ -236,14 +236,14 @@ class StartTests(PermitTestCase):
     def test_whatever_the_settings_say(self) -> None:
         """Also where a clean journal names nothing, and remove_on_start is off."""
         self.build(exclusive=True, remove_on_start=False)
-        self.keeper.remember((), complete=True)
-        self.keeper.mark_all()
+        self.reconciler.remember((), complete=True)
+        self.reconciler.mark_all()
         assert_that(self.settle(), has_length(2))
 
     def test_failing(self) -> None:
         """What does not go stays claimed, and its grants are not given back."""
-        self.keeper.remember((), complete=True)
-        self.keeper.mark_all()
+        self.reconciler.remember((), complete=True)
+        self.reconciler.mark_all()
         self.settle()
         for _ in range(5):
             self.hooks.running.pop(("ip", "a")).errback(HookFailed("(exit status 1)"))
@@ -251,7 +251,7 @@ class StartTests(PermitTestCase):
             self.clock.advance(30)
             self.settle()
         assert_that(self.given.news(), empty())
-        assert_that(self.keeper.claims()["a"], equal_to(Phase.RELEASING))
+        assert_that(self.reconciler.claims()["a"], equal_to(Phase.RELEASING))
 
 
 class LookTests(PermitTestCase):
@@ -262,10 +262,10 @@ class LookTests(PermitTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.build(exclusive=True, hook_timeout=1.0, verify="verify", check_interval=30.0)
-        self.keeper.remember((), complete=True)
+        self.reconciler.remember((), complete=True)
         self.clock.advance(0)
         self.addCleanup(self.stop)
-        self.keeper.mark_all()
+        self.reconciler.mark_all()
         self.settle()
         for _, datum in list(self.hooks.running):
             self.hooks.succeed(datum)
@@ -290,6 +290,6 @@ class LookTests(PermitTestCase):
         """What an earlier life left is let go of first, whatever a look would say."""
         self.given.given.clear()
         self.build(exclusive=True, hook_timeout=1.0, verify="verify")
-        self.keeper.remember((), complete=True)
+        self.reconciler.remember((), complete=True)
         self.addCleanup(self.stop)
         assert_that(self.divide({}, "ab"), contains_inanyorder("down a", "down b"))

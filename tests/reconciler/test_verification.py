@@ -93,7 +93,7 @@ class HeldTests(VerificationCase):
         """When the node stops a look is ended, and that is no drift."""
         self.hold_own()
         self.look()
-        self.keeper.stop()
+        self.reconciler.stop()
         assert_that(self.events(), empty())
         assert_that(self.clock.getDelayedCalls(), empty())
 
@@ -114,13 +114,13 @@ class InTheWayTests(VerificationCase):
 
     def test_release(self) -> None:
         """What has to be let go of is let go of at once."""
-        self.keeper.failback.drain(("ip",))
+        self.reconciler.failback.drain(("ip",))
         assert_that(self.wait(0.06), equal_to(["down a"]))
         assert_that(self.events(), empty())
 
     def test_announcement(self) -> None:
         """The last word waits for the end of the look: it is no change."""
-        self.keeper.systems["ip"].announce(("a",))
+        self.reconciler.systems["ip"].announce(("a",))
         assert_that(self.wait(), empty())
         self.hooks.succeed("a")
         assert_that(self.wait(), equal_to(["alive a"]))
@@ -167,12 +167,12 @@ class ManyTests(VerificationCase):
         while any(name.startswith("check") for name in self.hooks.started) or self.hooks.running:
             self.hooks.started.clear()
             for name, datum in list(self.hooks.running):
-                if self.keeper.systems[name].holdings[datum].running == "check":
+                if self.reconciler.systems[name].holdings[datum].running == "check":
                     self.hooks.fail(datum)
             self.clock.advance(0)
             if not any(
                 holding.running == "check"
-                for holding in self.keeper.systems["ip"].holdings.values()
+                for holding in self.reconciler.systems["ip"].holdings.values()
             ):
                 break
         assert_that(self.events(), has_length(21))

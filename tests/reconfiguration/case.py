@@ -54,10 +54,10 @@ class Operator:
         return results[0]
 
     def committed(self, id="n0"):
-        return self.node(id).proposing.config({})["file"]
+        return self.node(id).config_commands.config({})["file"]
 
     def apply(self, file, id="n0", **options):
-        answer = self.result(self.node(id).proposing.apply({"file": file, **options}))
+        answer = self.result(self.node(id).config_commands.apply({"file": file, **options}))
         self.world.run(1)
         return answer
 
@@ -79,7 +79,7 @@ class Operator:
         self.world.run(5)
 
     def drop_key(self, id="n0", *, force=False):
-        return self.result(self.node(id).proposing.drop_key({"force": force}))
+        return self.result(self.node(id).config_commands.drop_key({"force": force}))
 
     def alarms(self, id):
         return {one.code.value: one.message for one in self.node(id).parts.alarms.active()}

@@ -88,7 +88,7 @@ class RequestTests(ReconfigurationCase):
     def test_overtaken(self):
         """A change that its author has not seen is not undone."""
         self.running()
-        seen = self.node().proposing.config({})["seen"]
+        seen = self.node().config_commands.config({})["seen"]
         self.apply(self.file | {"ping_timeout": 1400}, "n1")
         answer = self.apply(self.file | {"max_packet": 1000}, seen=seen)
         assert_that(answer["outcome"], equal_to("overtaken"))
@@ -198,7 +198,7 @@ class EffectTests(ReconfigurationCase):
 class KeyTests(ReconfigurationCase):
     def rotate(self, key="the second key", **options):
         return self.result(
-            self.node().proposing.apply({"file": self.committed() | {"key": key}, **options})
+            self.node().config_commands.apply({"file": self.committed() | {"key": key}, **options})
         )
 
     def test_revoked_key_never_returns(self):
@@ -270,7 +270,7 @@ class DivergenceTests(ReconfigurationCase):
         self.world["n0"].start()
         self.world.run(40)
         assert_that(self.node("n0").committed, equal_to(self.node("n1").committed))
-        notes = [self.node(id).parts.agreement.discarded for id in ("n0", "n1")]
+        notes = [self.node(id).parts.consensus.discarded for id in ("n0", "n1")]
         (report,) = filter(None, notes)
         return report, "n0" if notes[0] else "n1"
 

@@ -77,7 +77,7 @@ class Model(Operator, RuleBasedStateMachine):
 
     @rule(id=NODES)
     def reload_node(self, id):
-        facts, base = self.versions[id][-1], facts_of(self.node(id).parts.agreement.base)
+        facts, base = self.versions[id][-1], facts_of(self.node(id).parts.consensus.base)
         # The base may have advanced since the last reload, but only past committed edits.
         versions = self.versions[id][self.reloaded[id] :]
         assert_that(base, is_in(versions))

@@ -185,8 +185,8 @@ def _recorded_when_held(self: ResourceTable, datum: str, phase: Phase) -> None:
         _record(self, datum, phase)
 
 
-async def _leave_anyway(clock: Any, membership: Membership, keeper: Reconciler) -> bool:
-    clean = await shutdown.leave(clock, membership, keeper)
+async def _leave_anyway(clock: Any, membership: Membership, reconciler: Reconciler) -> bool:
+    clean = await shutdown.leave(clock, membership, reconciler)
     if not clean:
         membership.amend(status=Status.LEFT)
         membership.push_to_all()

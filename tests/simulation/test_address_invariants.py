@@ -299,7 +299,7 @@ class StandingInvariantTests(ClusterTestCase):
 
     def test_takes_although_drained(self) -> None:
         """Who is drained takes something while another one is fit."""
-        self.world["flip"].running_node.parts.keeper.failback.drain(("ip",))
+        self.world["flip"].running_node.parts.reconciler.failback.drain(("ip",))
         self.world.run(self.moving)
         assert_that(self.world["flip"].standing("ip"), equal_to(EligibilityState.DRAINED))
         stays = NoNeedlessMove(self.world, GroundTruth(self.world))
@@ -309,7 +309,7 @@ class StandingInvariantTests(ClusterTestCase):
 
     def release(self, machine: Machine) -> None:
         """What a machine holds seems to be let go of."""
-        holding = machine.running_node.parts.keeper.systems["ip"].holdings[TWO]
+        holding = machine.running_node.parts.reconciler.systems["ip"].holdings[TWO]
         self.patch(holding, "phase", Phase.RELEASING)
 
     def come_back(self) -> Machine:
@@ -325,7 +325,7 @@ class StandingInvariantTests(ClusterTestCase):
         assert_that(self.world["flip1"].held(), equal_to({ONE, TWO}))
         machine = self.world["flip1"]
         self.release(machine)
-        machine.running_node.parts.keeper.systems["ip"].owners[TWO] = "flip"
+        machine.running_node.parts.reconciler.systems["ip"].owners[TWO] = "flip"
         return machine
 
     def test_moves_back(self) -> None:

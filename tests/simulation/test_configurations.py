@@ -116,4 +116,4 @@ class FollowingTests(ClusterTestCase):
             world.offer("n0", world.configure(larger(3, 3, config_version=1)))
             world["n0"].start()
             world.run_until(lambda world=world: not world["n0"].held("job"), 5)
-            assert_that([*world["n0"].running_node.parts.keeper.systems], equal_to(["ip"]))
+            assert_that([*world["n0"].running_node.parts.reconciler.systems], equal_to(["ip"]))

@@ -74,9 +74,9 @@ class FalseAlarmTests(SynchronousTestCase):
         """What really is forgotten is still found: the time for hooks has an end."""
         consider = SystemReconciler._consider
 
-        def forgetful(keeper: SystemReconciler, datum: str, holding: Holding, now) -> None:
+        def forgetful(reconciler: SystemReconciler, datum: str, holding: Holding, now) -> None:
             if datum != "d7":
-                consider(keeper, datum, holding, now)
+                consider(reconciler, datum, holding, now)
 
         self.patch(SystemReconciler, "_consider", forgetful)
         found = self.play(20, Uniform(0.5, 1.5), 60)

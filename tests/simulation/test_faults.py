@@ -357,10 +357,10 @@ class ScheduleTests(ClusterTestCase):
         world = self.faulty("slow-hook flip/alive@0")
         world.run(9)
         assert_that(world["flip"].held(), equal_to({ONE}))
-        claims = world["flip"].running_node.parts.keeper.systems["ip"].claims()
+        claims = world["flip"].running_node.parts.reconciler.systems["ip"].claims()
         assert_that(claims[ONE].name, equal_to("TAKING"))
         world.run(5)
-        claims = world["flip"].running_node.parts.keeper.systems["ip"].claims()
+        claims = world["flip"].running_node.parts.reconciler.systems["ip"].claims()
         assert_that(claims[ONE].name, equal_to("HELD"))
 
     def test_hooks(self) -> None:

@@ -198,8 +198,8 @@ class GuardTests(ClusterTestCase):
         base = self.world.configure(changed)
         for id in self.world.machines:
             self.world.reload(id, base)
-        fitness = self.one.running_node.parts.keeper.fitness
-        assert_that(fitness.reasons("job"), equal_to("it has no guard"))
+        eligibility = self.one.running_node.parts.reconciler.eligibility
+        assert_that(eligibility.reasons("job"), equal_to("it has no guard"))
 
     def test_guard_killed_while_down_runs(self) -> None:
         """The hook goes on to its end, and the next guard runs none before; but soon after."""

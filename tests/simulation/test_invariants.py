@@ -61,9 +61,9 @@ class InvariantTests(ClusterTestCase):
         world["flip1"].reboot()
         world.run(30)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
-        keeper = world["flip"].running_node.parts.keeper.systems["ip"]
-        keeper.owners[TWO] = "flip1"
-        keeper.holdings[TWO].phase = Phase.RELEASING
+        reconciler = world["flip"].running_node.parts.reconciler.systems["ip"]
+        reconciler.owners[TWO] = "flip1"
+        reconciler.holdings[TWO].phase = Phase.RELEASING
         with self.assertRaises(Violation) as caught:
             world["flip"].hook_started(self.call("down", TWO))
         assert_that(str(caught.exception), contains_string("for flip1, which is dead"))
@@ -112,8 +112,8 @@ class InvariantTests(ClusterTestCase):
         """Have flip claim the data point of flip1, and serve it."""
         machine = self.world["flip"]
         parts = machine.running_node.parts
-        parts.keeper.systems["ip"]._book.claim(TWO, Holding(running="down"), phase)
-        parts.membership.amend(claims=parts.keeper.claims())
+        parts.reconciler.systems["ip"]._resource_table.claim(TWO, Holding(running="down"), phase)
+        parts.membership.amend(claims=parts.reconciler.claims())
         machine.serve(("ip", TWO))
         return machine
 
@@ -156,13 +156,16 @@ class InvariantTests(ClusterTestCase):
         self.world.run(1)
         rest = Convergence(self.world, self.invariants.neighbours)
         assert_that(list(rest.missing()), empty())
-        self.world["flip1"].running_node.parts.keeper.fitness.exclude("it flaps", 1.0)
+        self.world["flip1"].running_node.parts.reconciler.eligibility.exclude("it flaps", 1.0)
         assert_that([*rest.missing()][-1], equal_to("flip1 is ineligible for ip: it flaps"))
 
     def test_patience(self) -> None:
         """Rest may be late while somebody waits by itself, and not for long after that."""
-        world, fitness = self.world, self.world["flip1"].running_node.parts.keeper.fitness
-        fitness.exclude("it flaps", 20.0)
+        world, eligibility = (
+            self.world,
+            self.world["flip1"].running_node.parts.reconciler.eligibility,
+        )
+        eligibility.exclude("it flaps", 20.0)
         began, patience = world.now, ConvergenceLimit(world, self.invariants.truth)
         world.run_until(patience.over, 60)
         expected = 20.0 + self.invariants.truth.settling
@@ -189,7 +192,7 @@ class InvariantTests(ClusterTestCase):
         """Cut off the owner of TWO, ill and heedless; seconds until that is found."""
         membership = self.world["flip1"].running_node.parts.membership
         membership.health.score = WORST
-        self.patch(membership.contact, "judge", lambda: False)
+        self.patch(membership.quorum_tracker, "judge", lambda: False)
         self.world.cut(("flip1",), ("flip", "flip2"))
         began = self.world.now
         with self.assertRaises(Violation) as caught:
@@ -214,14 +217,14 @@ class InvariantTests(ClusterTestCase):
         machine.kill()
         world.run_until(lambda: holdings(world)["flip"] == {ONE, TWO}, 12)
         machine.start()
-        cluster_view = machine.running_node.parts.keeper.cluster_view
+        cluster_view = machine.running_node.parts.reconciler.cluster_view
         world.run_until(lambda: cluster_view.claims("ip", TWO) == {"flip": Phase.HELD}, 1)
         assert_that(machine.served, equal_to({("ip", TWO)}))
         for settled, text in (
             (False, f"takes {TWO} although it has not settled"),
             (True, f"takes {TWO} that flip claims"),
         ):
-            machine.running_node.parts.membership.contact.settled = settled
+            machine.running_node.parts.membership.quorum_tracker.settled = settled
             with self.assertRaises(Violation) as caught:
                 machine.hook_started(self.call("alive", TWO))
             assert_that(str(caught.exception), contains_string(text))
@@ -244,9 +247,9 @@ class InvariantTests(ClusterTestCase):
         """The owner of TWO, which has not settled and does not serve it."""
         machine = self.world["flip1"]
         parts = machine.running_node.parts
-        parts.membership.contact.settled = False
+        parts.membership.quorum_tracker.settled = False
         machine.cease(("ip", TWO))
-        parts.keeper.systems["ip"].holdings[TWO].phase = phase
+        parts.reconciler.systems["ip"].holdings[TWO].phase = phase
         return machine
 
     def call(self, event: str, datum: str) -> HookCall:

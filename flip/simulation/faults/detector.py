@@ -48,7 +48,9 @@ class BlindDetector(NodeFault):
 
     def _see(self, machine: Machine, view: type[ClusterView]) -> None:
         if machine.node is not None:
-            keeper = machine.node.parts.keeper
-            keeper.cluster_view.__class__ = view  # all that it has learnt stays, and is learnt on
-            for system in keeper.systems.values():
+            reconciler = machine.node.parts.reconciler
+            reconciler.cluster_view.__class__ = (
+                view  # all that it has learnt stays, and is learnt on
+            )
+            for system in reconciler.systems.values():
                 system.mark_all()

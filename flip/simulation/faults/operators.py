@@ -56,7 +56,7 @@ def _drain(machine: Machine, name: str, drained: bool) -> None:
     if machine.node is not None and machine.reactor is not None and not machine.reactor.frozen:
         machine.told.pop(name, None)  # until it answers nobody knows what a restart makes of it
         machine.obeyed[name] = machine.world.now
-        failback = machine.node.parts.keeper.failback
+        failback = machine.node.parts.reconciler.failback
         answer = (failback.drain if drained else failback.undrain)((name,))
         answer.addCallback(lambda durable: _done(machine, name, drained, durable))
     if machine.told.get(name) is not drained:

@@ -184,8 +184,8 @@ class RegainAfterStall(Invariant):
         if serves and (machine.id, point) in self._lapsed:
             self._lapsed.discard((machine.id, point))
             node = machine.node
-            keeper = node.parts.keeper.systems.get(point[0]) if node is not None else None
-            holding = keeper.holdings.get(point[1]) if keeper is not None else None
+            reconciler = node.parts.reconciler.systems.get(point[0]) if node is not None else None
+            holding = reconciler.holdings.get(point[1]) if reconciler is not None else None
             if holding is None or holding.running != "alive":
                 raise self.violated(f"{machine.id} puts {point[1]} back, which had run out")
 
@@ -240,8 +240,8 @@ class AddressRestored(Invariant):
             return False
         parts = machine.running_node.parts
         phase = parts.membership.own.claims.get(point[0], {}).get(point[1])
-        keeper = parts.keeper.systems.get(point[0])
-        holding = keeper.holdings.get(point[1]) if keeper is not None else None
+        reconciler = parts.reconciler.systems.get(point[0])
+        holding = reconciler.holdings.get(point[1]) if reconciler is not None else None
         return phase is Phase.HELD and holding is not None and holding.running is None
 
     def _look(self, machine: Machine, point: Point, gone: float, since: float) -> bool:

@@ -55,7 +55,7 @@ class Minority(Invariant):
         if call.event != "alive":
             return
         parts = machine.running_node.parts
-        holding = parts.keeper.systems[call.system].holdings[call.datum]
+        holding = parts.reconciler.systems[call.system].holdings[call.datum]
         served = self._served.get((machine.id, point)) is machine.node
         held = served and (point in machine.served or holding.phase is Phase.HELD)
         self._served[machine.id, point] = machine.node  # what an earlier life left is there already
@@ -106,10 +106,10 @@ class BreakBeforeMake(Invariant):
             self._judge(machine, point)
 
     def _judge_knowledge(self, taker: Machine, point: Point) -> None:
-        keeper = taker.running_node.parts.keeper
-        if keeper.systems[point[0]].holdings[point[1]].error is not None:
+        reconciler = taker.running_node.parts.reconciler
+        if reconciler.systems[point[0]].holdings[point[1]].error is not None:
             return  # it began to take it before
-        for id, phase in keeper.cluster_view.claims(*point).items():
+        for id, phase in reconciler.cluster_view.claims(*point).items():
             if phase is not Phase.TAKING:
                 name = phase.name if phase is not None else "perhaps"
                 raise self.violated(f"{taker.id} takes {point[1]} that {id} claims ({name})")

@@ -145,27 +145,27 @@ def _doubts(machine: Machine) -> Iterator[str]:
 
 def _pending(machine: Machine) -> Iterator[str]:
     parts = machine.running_node.parts
-    fitness = parts.keeper.fitness
-    out = {name for name, one in parts.keeper.systems.items() if one.quarantine.lasts}
-    for system in fitness.ineligible:
+    eligibility = parts.reconciler.eligibility
+    out = {name for name, one in parts.reconciler.systems.items() if one.quarantine.lasts}
+    for system in eligibility.ineligible:
         known = machine.config.systems.get(system)
         waits_for_good = known is not None and known.failback == math.inf
         if waits_for_good and machine.standing(system) is EligibilityState.RETURNED:
             continue
         if system in out and machine.standing(system) is EligibilityState.FAILING:
             continue
-        yield f"{machine.id} is ineligible for {system}: {fitness.reasons(system)}"
+        yield f"{machine.id} is ineligible for {system}: {eligibility.reasons(system)}"
     for system in machine.config.me.systems:
-        if machine.standing(system) is not fitness.standing(system):
+        if machine.standing(system) is not eligibility.standing(system):
             yield f"{machine.id} has yet to say how well it can serve {system}"
-    for keeper in parts.keeper.systems.values():
-        for datum, error in keeper.failures().items():
-            if keeper.system.name not in out or datum in keeper.holdings:
+    for reconciler in parts.reconciler.systems.values():
+        for datum, error in reconciler.failures().items():
+            if reconciler.system.name not in out or datum in reconciler.holdings:
                 yield f"{machine.id}: {datum}: {error}"
-        for datum, holding in keeper.holdings.items():
+        for datum, holding in reconciler.holdings.items():
             if holding.running is not None:
                 yield f"{machine.id} runs {holding.running} for {datum}"
-    if parts.keeper.leftovers.busy:
+    if parts.reconciler.orphaned.busy:
         yield f"{machine.id} lets go of what an older configuration left"
     if not parts.state_hooks.idle:
         yield f"{machine.id} has state hooks to run"

@@ -147,15 +147,15 @@ class NoNeedlessMove(Invariant):
             settings is None
             or node is None
             or machine.leaving
-            or not node.parts.keeper.readiness.open
+            or not node.parts.reconciler.readiness.open
         ):
             return
-        keeper = node.parts.keeper.systems.get(name)
-        if keeper is None or keeper.division.waiting:
+        reconciler = node.parts.reconciler.systems.get(name)
+        if reconciler is None or reconciler.division.waiting:
             return  # of a newer plan, for `delay`
         if not begins(machine, call):
             return
-        words = set(node.parts.keeper.cluster_view.standings(name).values())
+        words = set(node.parts.reconciler.cluster_view.standings(name).values())
         if call.event == "down" and settings.all_unfit == "stay":
             if words == {EligibilityState.UNFIT} and releases_alone(machine, point):
                 raise self.violated(f"{machine.id} lets go of {call.datum}, and nobody is fit")
@@ -233,7 +233,7 @@ class FailbackRespected(Invariant):
                 if (
                     node is not None
                     and machine.id not in self._acts
-                    and node.parts.keeper.readiness.open
+                    and node.parts.reconciler.readiness.open
                 ):
                     self._acts[machine.id] = now
 
@@ -267,7 +267,7 @@ class FailbackRespected(Invariant):
             return
         if not releases_alone(machine, point):
             return
-        heir = machine.running_node.parts.keeper.systems[call.system].owners.get(call.datum)
+        heir = machine.running_node.parts.reconciler.systems[call.system].owners.get(call.datum)
         if heir is None or heir == machine.id:
             return
         if not _knows_life(machine, self.world.machines[heir]):
@@ -352,7 +352,7 @@ class HealthyOwnerKept(Invariant):
             or machine.standing(call.system) is not EligibilityState.FIT
         ):
             return
-        heir = machine.running_node.parts.keeper.systems[call.system].owners.get(call.datum)
+        heir = machine.running_node.parts.reconciler.systems[call.system].owners.get(call.datum)
         if heir is None or heir == machine.id or (machine.id, point) not in self._well:
             return
         self._given.add((heir, point))
@@ -380,21 +380,21 @@ def releases_alone(machine: Machine, point: Point) -> bool:
     has no choice.
     """
     parts = machine.running_node.parts
-    keeper = parts.keeper.systems.get(point[0])
-    if keeper is None:
+    reconciler = parts.reconciler.systems.get(point[0])
+    if reconciler is None:
         return False  # an earlier life left it, and this one's file has no such system
-    holding = keeper.holdings.get(point[1])
+    holding = reconciler.holdings.get(point[1])
     right = parts.grants.rights.get(point[0])
     return (
         point in machine.served
-        and not keeper.ending
+        and not reconciler.ending
         and not machine.leaving
         and holding is not None
         and holding.phase is Phase.RELEASING
         and not holding.failures
         and holding.outdated is None
-        and point[1] in keeper.points
-        and not parts.keeper.cluster_view.claims(*point)
+        and point[1] in reconciler.points
+        and not parts.reconciler.cluster_view.claims(*point)
         and not (right is not None and right.lapsed(point[1]))
     )
 

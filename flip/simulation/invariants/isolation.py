@@ -118,13 +118,13 @@ class LiveNextOwner(Invariant):
         if call.event != "down" or point not in machine.served or not self.truth.single(point):
             return
         node = machine.node
-        keeper = node.parts.keeper.systems.get(call.system) if node is not None else None
-        if node is None or keeper is None or keeper.ending or machine.leaving:
+        reconciler = node.parts.reconciler.systems.get(call.system) if node is not None else None
+        if node is None or reconciler is None or reconciler.ending or machine.leaving:
             return
         if not node.parts.membership.in_touch:
             return  # what it lets go of now is for nobody's sake
-        heir = keeper.owners.get(call.datum)
-        holding = keeper.holdings.get(call.datum)
+        heir = reconciler.owners.get(call.datum)
+        holding = reconciler.holdings.get(call.datum)
         if heir in (None, machine.id) or heir not in self.world.machines or holding is None:
             return
         if holding.phase is not Phase.RELEASING or holding.failures:
@@ -143,7 +143,7 @@ class LiveNextOwner(Invariant):
 
     def _yields(self, machine: Machine, call: HookCall, bound: float) -> bool:
         """Whether somebody else may have it, by what the node knows."""
-        claims = machine.running_node.parts.keeper.cluster_view.claims(call.system, call.datum)
+        claims = machine.running_node.parts.reconciler.cluster_view.claims(call.system, call.datum)
         record = machine.running_node.parts.membership.own.record
         served = (id for id, phase in claims.items() if phase is not Phase.UNSURE)
         return any(self._dead(id) <= bound for id in served) or (

@@ -154,15 +154,15 @@ class Overlaps(Invariant):
         machine = self.world.machines[id]
         if machine.node is None or self._fails(machine, datum):
             return False
-        keeper, membership = machine.node.parts.keeper, machine.node.parts.membership
+        reconciler, membership = machine.node.parts.reconciler, machine.node.parts.membership
         roster = membership.roster
         claims = roster[other].claims
-        if system not in keeper.systems:
+        if system not in reconciler.systems:
             return False
-        holding = keeper.systems[system].holdings.get(datum)
+        holding = reconciler.systems[system].holdings.get(datum)
         return (
-            keeper.readiness.open
-            and membership.contact.reachable.get(other) is not False
+            reconciler.readiness.open
+            and membership.quorum_tracker.reachable.get(other) is not False
             and (holding is None or holding.running != "alive")
             and roster.present(other)
             and claims is not None
@@ -173,8 +173,8 @@ class Overlaps(Invariant):
         key = "down", datum
         if key in machine.failing or key in machine.hanging:
             return True
-        keepers = machine.running_node.parts.keeper.systems.values()
-        if any(datum in one.holdings and one.holdings[datum].retry for one in keepers):
+        reconcilers = machine.running_node.parts.reconciler.systems.values()
+        if any(datum in one.holdings and one.holdings[datum].retry for one in reconcilers):
             return True  # it has failed, and is tried again soon
         latest = self.world.now - machine.hook_time.longest
         return (

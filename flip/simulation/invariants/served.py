@@ -144,17 +144,17 @@ class Served(Invariant):
     def _hindered(self, machine: Machine, system: System) -> bool:
         """Whether hooks of a machine do not do what they should, or its guard does not."""
         parts = machine.running_node.parts
-        keeper = parts.keeper.systems[system.name]
-        if machine.failing or machine.hanging or machine.slow or keeper.failures():
+        reconciler = parts.reconciler.systems[system.name]
+        if machine.failing or machine.hanging or machine.slow or reconciler.failures():
             return True
-        if isinstance(parts.keeper.cluster_view, BlindView) or any(
+        if isinstance(parts.reconciler.cluster_view, BlindView) or any(
             one.frozen for one in machine.guards.values()
         ):
             return True
         latest = self.world.now - machine.hook_time.longest  # what began before that hangs
         return any(
             holding.running and self._hooks.get((machine.id, (system.name, datum)), latest) < latest
-            for datum, holding in keeper.holdings.items()
+            for datum, holding in reconciler.holdings.items()
         )
 
     def _bound(self, system: System, side: Collection[Machine]) -> float:
@@ -170,4 +170,6 @@ class Served(Invariant):
 
 def _cannot_vote(machine: Machine) -> bool:
     parts = machine.running_node.parts
-    return bool(parts.silence.alarm) or parts.granting.voter.barred() or not machine.disk.writable
+    return (
+        bool(parts.silence.alarm) or parts.lease_server.voter.barred() or not machine.disk.writable
+    )
