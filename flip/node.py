@@ -1,4 +1,4 @@
-"""A node: all its parts and how they are wired, on one page."""
+"""A cluster node: the wiring of its parts, and the order in which they start and stop."""
 
 from __future__ import annotations
 
@@ -6,9 +6,6 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
-
-from twisted.application.service import MultiService
-from twisted.internet.defer import Deferred, succeed
 
 from flip.addresses.provider import HookDispatcher
 from flip.addresses.service import AddressService
@@ -19,7 +16,6 @@ from flip.config import Config, System
 from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.applier import Configurable
 from flip.consensus.service import ConsensusService
-from flip.errors import CannotListen
 from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.hold_down import VoterHoldDown
 from flip.exclusive.lease_client import LeaseClient
@@ -40,6 +36,7 @@ from flip.monitoring.local_moves import LocalMoves
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
 from flip.monitoring.parts import NodeParts
+from flip.process.lifecycle import Component, OrderedService
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
 from flip.reconciler.reconciler import Reconciler
@@ -49,28 +46,27 @@ from flip.wire.eligibility import EligibilityState
 from flip.wire.seal import Cipher, Ciphers, Seal
 
 STATE_HOOK_GRACE = 1.0  # seconds for `on_release` if the `down` hooks have used up their time
-UNGUARDED = "it has no guard"
+UNGUARDED = "the guard is not running"
 
 
-class Node(MultiService):
-    """One member of the cluster, from its sockets to its hooks.
+class Node(OrderedService):
+    """One member of the cluster. Its child services are listed in `_components`.
 
-    :param reactor: time, UDP and TCP; `flip.tap` passes Twisted's, tests pass
-        one on virtual time.
-    :param keys: 32 bytes each; the first seals, all open.
-    :param wall: seconds of the wall clock, for numbers that have to be above all earlier ones.
-    :param runner: runs the hooks, those of exclusive systems aside.
-    :param guard: runs those, and lets go in time if this process does not; None where this
-        server has no exclusive system with hooks.
-    :param kernel: makes the connection to the host's addresses; asked only where there are
-        addresses to keep without hooks, or left by an earlier life.
-    :param prober: carries out the health checks.
-    :param hooks: per system of this server, its hooks by event: `alive` and `down`, and those
-        that look.
-    :param failed: called when this node must not go on; it has let go of everything.
-    :param echo: pings the witnesses; needed where the configuration names some.
+    :param reactor: provides time, UDP and TCP; the simulator passes one on virtual time.
+    :param keys: 32 bytes each; the first encrypts, and all decrypt.
+    :param wall: returns the wall clock in seconds, for numbers that must increase over restarts.
+    :param runner: runs hooks, except those of exclusive systems.
+    :param guard: runs the hooks of exclusive systems, and releases their resources at the lease
+        deadline if this process does not. None if this node has no such system.
+    :param kernel: connects to the host's network stack. Called only if this node manages
+        addresses, or a previous run left some behind.
+    :param prober: runs health checks.
+    :param hooks: the hooks of this node's systems, by system and event.
+    :param failed: called when this node must exit, after it has released its resources.
+    :param echo: pings the witnesses; required if the configuration names any.
     :param ciphers: see `Seal`.
-    :param agreed: what this node knows of revisions, and what goes by them.
+    :param agreed: the stored consensus state, and the object that applies revisions. Without it,
+        the node takes no part in consensus.
     """
 
     def __init__(
@@ -107,149 +103,106 @@ class Node(MultiService):
         self._ciphers = ciphers
         self._agreed = agreed
         self._guard = guard
+        self._guard_started = False
         self._guard_absent = False
         self._prober = prober
         self._kernel = kernel
+        self._previous = config
+        self._release_deadline = 0.0
+        self._left = True
 
     def startService(self) -> None:
-        """Start, in the order in which the parts need one another.
+        """Open the state database, build the parts from the stored state, and start them.
 
-        :raises StateDirectoryInUse: another live node uses the state directory.
-        :raises CannotListen: the server's address cannot be bound.
+        The database cannot be opened earlier, because twistd forks and changes its user between
+        constructing a service and starting it.
+
+        :raises StateDirectoryInUse: a running node uses the state directory.
+        :raises CannotListen: the node's address cannot be bound.
         """
-        config, journal = self.config, self.journal
-        journal.open()
-        if journal.locked:
+        self.journal.open()
+        if self.journal.locked:
             self._runner.end_former()
-        birth = max(int(self._wall() * 1000), journal.incarnation + 1)
-        boot = self._rng.getrandbits(63)
-        seal = Seal(
-            self._keys, config.id, boot, config.servers, ciphers=self._ciphers, wall=self._wall
-        )
-        numbers = ClaimNumberSource(birth, self._rng, journal.remember_incarnation)
-
-        def raised(incarnation: int) -> None:
-            journal.remember_incarnation(incarnation)
-            numbers.follow(incarnation)
-
-        membership = Membership(
-            config,
-            self.reactor,
-            self._rng,
-            seal,
-            birth=birth,
-            boot=boot,
-            raised=raised,
-            echo=self._echo,
-        )
-        membership.setServiceParent(self)
-        membership.on_doubled(self._doubled)
-        membership_log = MembershipLogger(config, membership, journal)
-        self._alarms = AlarmRegistry(self.reactor, journal, lambda: derived_alarms(self.parts))
-        silence = VoterHoldDown(config, self.reactor, journal)
-        voter = Voter(
-            config,
-            journal,
-            patience=config.ping_timeout,
-            now=self.reactor.seconds(),
-            silent_until=silence.until,
-        )
-        addresses = self._addresses(config, self._hooks, membership_log)
-        runner = HookDispatcher(self._runner, addresses.provider if addresses else None)
-        post = LeaseTransport(config.id, membership.protocol, config.max_packet - seal.overhead)
-        lease_server = LeaseServer(self.reactor, post, voter, journal.grant)
-        grants = LeaseClient(
-            config,
-            self.reactor,
-            self._rng,
-            post,
-            numbers,
-            self._guards(config, addresses),
-            wall=self._wall,
-            note=membership_log.warn,
-        )
-        reconciler = Reconciler(
-            config, self.reactor, membership, journal, runner, self._hooks, grants
-        )
-        health = HealthChecks(
-            config, self.reactor, self._prober, reconciler.eligibility, journal.note_event
-        )
-        consensus = None
-        if self._agreed is not None:
-            acceptor_store, host = self._agreed
-            consensus = ConsensusService(
-                config.id,
-                boot,
-                self.reactor,
-                self._rng,
-                acceptor_store,
-                membership,
-                host,
-                membership_log.warn,
-            )
-            voter.barred = consensus.acceptor_set.has_lost_vote
-        self.parts = NodeParts(
-            config=config,
-            clock=self.reactor,
-            started=self.reactor.seconds(),
-            journal=journal,
-            membership=membership,
-            reconciler=reconciler,
-            state_hooks=StateHooks(
-                config.id,
-                self.reactor,
-                self._runner,
-                journal,
-                reconciler.ownership,
-                self._alarms.set,
-            ),
-            membership_log=membership_log,
-            alarms=self._alarms,
-            events=EventLog(journal, self.reactor),
-            moves=MoveTracker(
-                config,
-                self.reactor,
-                membership,
-                journal,
-                reconciler.cluster_view.claimants,
-                reconciler.eligibility.reasons,
-            ),
-            grants=grants,
-            lease_server=lease_server,
-            silence=silence,
-            guard=self._guard,
-            addresses=addresses,
-            health=health,
-            consensus=consensus,
-        )
-        try:
-            membership.listen()
-        except CannotListen:
-            journal.close()  # or nobody could try again
-            raise
-        if self._guard is not None:
-            self._begin_guard(self._guard)
-        silence.begin()
-        reconciler.start()
-        self.parts.state_hooks.start(config, self._hooks)
-        self.parts.moves.start()
-        self._local_moves = LocalMoves(
-            config.id, self.reactor, journal, reconciler, self.parts.moves
-        )
-        self._local_moves.start()
-        health.start()
-        if consensus is not None:
-            consensus.start()
-        if addresses is not None:
-            addresses.start(config, reconciler, membership.roster)
+        self.parts = self._assemble()
+        for component in self._components():
+            component.setServiceParent(self)
         super().startService()
-        self._tending = repeating(self.reactor, self._tend, "periodic maintenance")
-        self._tending.start(RETRY, now=False)
-        self._seal, self._post, self._dispatch = seal, post, runner
 
-    def _tend(self) -> None:
-        self.journal.tend()  # retries failed writes
-        self._alarms.publish()
+    def _components(self) -> list[Component]:
+        """Return the child services in start and reconfiguration order; they stop in reverse."""
+        parts, config = self.parts, self.config
+        membership, consensus = parts.membership, parts.consensus
+        maintenance = repeating(self.reactor, self._maintain, "periodic maintenance")
+        local_moves = LocalMoves(
+            config.id, self.reactor, self.journal, parts.reconciler, parts.moves
+        )
+        return [
+            Component("state database", stop=self.journal.close),
+            Component("event log", stop=parts.events.stop),
+            Component("alarms", stop=parts.alarms.stop),
+            Component(
+                "membership",
+                start=membership.listen,
+                stop=membership.stopService,
+                switch=lambda: membership.switch(self.config, self._keys, self._echo),
+            ),
+            Component("membership log", switch=lambda: parts.membership_log.switch(self.config)),
+            Component(
+                "maintenance",
+                start=lambda: maintenance.start(RETRY, now=False),
+                stop=maintenance.stop,
+            ),
+            Component("addresses", start=self._start_addresses, stop=self._stop_addresses),
+            Component(
+                "guard", start=self._start_guard, stop=self._stop_guard, switch=self._start_guard
+            ),
+            Component(
+                "voter hold-down",
+                start=parts.silence.begin,
+                stop=parts.silence.stop,
+                switch=lambda: parts.silence.switch(self.config),
+            ),
+            Component("lease server", stop=parts.lease_server.stop, switch=self._switch_voter),
+            Component("hook processes", stop=self._kill_hooks),
+            Component("lease client", stop=parts.grants.stop),
+            Component(
+                "reconciler",
+                start=parts.reconciler.start,
+                stop=parts.reconciler.stop,
+                switch=self._switch_systems,
+            ),
+            Component("local moves", start=local_moves.start, stop=local_moves.stop),
+            Component(
+                "moves",
+                start=parts.moves.start,
+                stop=parts.moves.stop,
+                switch=lambda: parts.moves.switch(self.config),
+            ),
+            Component(
+                "health checks",
+                start=parts.health.start,
+                stop=parts.health.stop,
+                switch=lambda: parts.health.switch(
+                    self.config, self._prober, self._previous.me.systems
+                ),
+            ),
+            *(
+                [Component("consensus", start=consensus.start, stop=consensus.stop)]
+                if consensus is not None
+                else []
+            ),
+            Component(
+                "state hooks",
+                start=lambda: parts.state_hooks.start(config, self._hooks),
+                stop=self._stop_state_hooks,
+                switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
+            ),
+            # Last, so that the first packet carries this node's claims (R4), and so that every
+            # other component still runs while the node hands over its resources (R5).
+            Component(
+                "presence", start=membership.startService, stop=self._leave, switch=self._publish
+            ),
+        ]
 
     def switch(
         self,
@@ -261,110 +214,97 @@ class Node(MultiService):
         guard: Guard | None = None,
         echo: Echo | None = None,
     ) -> None:
-        """Go by another configuration from this moment on.
+        """Activate a different configuration.
 
-        Sockets, members, probes, hooks that run, what is held, grants and what is known of its
-        health stay as they are for all that both configurations contain.
+        Members, probes, running hooks, held resources, leases and health check results are kept
+        for everything that both configurations contain. The caller must have moved the sockets
+        with `flip.membership.service.Membership.move`.
 
-        The sockets are where they should be: see `flip.membership.service.Membership.move`.
-
-        :param guard: the one that this node has, if it has one.
+        :param guard: this node's guard, if it has one.
         """
-        parts, before = self.parts, self.config
-        parts.membership.switch(config, keys, echo)
-        self.config, self._hooks = config, hooks
-        if guard is not None and self._guard is None:
-            self._begin_guard(guard)
+        self._previous, self.config = self.config, config
+        self._keys, self._hooks, self._prober, self._echo = keys, hooks, prober, echo
         self._guard = guard or self._guard
-        parts.membership_log.switch(config)
-        parts.moves.switch(config)
-        parts.silence.switch(config)
-        parts.lease_server.voter.switch(config, config.ping_timeout, parts.silence.until)
-        self._post.switch(config.max_packet - self._seal.overhead)
-        parts.state_hooks.switch(config, hooks)
-        self._switch_systems()
-        parts.health.switch(config, prober, before.me.systems)
-        parts.membership.switched()
-        self._doubt_unknown(before)
+        for component in self:
+            component.switch()
 
-    def _doubt_unknown(self, before: Config) -> None:
-        """After losing its state, a member may still hold data points that its file lacks."""
-        consensus = self.parts.consensus
-        revision = None if consensus is None or consensus.has_base else consensus.revision
-        if before.revision or self.journal.clean or revision is None:
-            return
-        if self.config.id in revision.members.keys() - {*revision.newcomers}:
-            for name, reconciler in self.parts.reconciler.systems.items():
-                known = before.systems[name].points if name in before.me.systems else ()
-                reconciler.doubt([datum for datum in reconciler.system.data if datum not in known])
-            self.parts.membership.amend(claims=self.parts.reconciler.claims())
+    def _assemble(self) -> NodeParts:
+        """Construct the parts, each after those that it depends on."""
+        config, journal, reactor, rng = self.config, self.journal, self.reactor, self._rng
+        birth = max(int(self._wall() * 1000), journal.incarnation + 1)
+        boot = rng.getrandbits(63)
+        self._seal = seal = Seal(
+            self._keys, config.id, boot, config.servers, ciphers=self._ciphers, wall=self._wall
+        )
+        numbers = ClaimNumberSource(birth, rng, journal.remember_incarnation)
 
-    def _switch_systems(self) -> None:
-        """Go by the configuration, and by what is left of systems that are no more as they were."""
-        parts = self.parts
-        config, hooks = parts.reconciler.prepare(self.config, self._hooks)
-        addresses = parts.addresses
-        if addresses is not None:
-            addresses.switch(config, _with_addresses(config, hooks))
-        else:
-            addresses = self._addresses(config, hooks, parts.membership_log)
-            self._dispatch.provider = addresses.provider if addresses else None
-        parts.grants.switch(config, self._guards(config, addresses))
-        parts.reconciler.switch(config, hooks, self._switch_systems)
-        if addresses is not None and addresses is parts.addresses:
-            addresses.switched()
-        elif addresses is not None:
-            addresses.start(config, parts.reconciler, parts.membership.roster)
-        self.parts = replace(parts, config=self.config, guard=self._guard, addresses=addresses)
-        if self._guard_absent:
-            self._unguarded(True)
+        def raised(incarnation: int) -> None:
+            journal.remember_incarnation(incarnation)
+            numbers.follow(incarnation)
 
-    def _begin_guard(self, guard: Guard) -> None:
-        guard.on_trouble(self._guard_failed)
-        guard.on_absence(self._unguarded)
-        guard.start()
-
-    def _guard_failed(self, reason: str | None) -> None:
-        message = reason and f"the guard: {reason}; no alive hook starts until it is running"
-        self._alarms.set(AlarmCode.GUARD_UNAVAILABLE, message)
-
-    def stopService(self) -> Deferred[None]:
-        """Leave the cluster in order, then end; see `flip.reconciler.shutdown`."""
-        return Deferred.fromCoroutine(self._stop())
-
-    async def _stop(self) -> None:
-        deadline = self.reactor.seconds() + RELEASE_LIMIT
-        left = await leave(self.reactor, self.parts.membership, self.parts.reconciler)
-        await self.parts.state_hooks.stop(max(STATE_HOOK_GRACE, deadline - self.reactor.seconds()))
-        self.parts.health.stop()
-        if self.parts.consensus is not None:
-            self.parts.consensus.stop()
-        self.parts.reconciler.stop()
-        # A `down` that went on would undo what the next process does.
-        ended = succeed(None) if left else self._runner.end_all()
-        self.parts.grants.stop()
-        self.parts.lease_server.stop()
-        self.parts.silence.stop()
-        if self._guard is not None:
-            await self._guard.stop()
-        if self.parts.addresses is not None:
-            self.parts.addresses.stop()
-        await ended
-        self._tending.stop()
-        await super().stopService()
-        self._alarms.stop()
-        self.parts.moves.stop()
-        self._local_moves.stop()
-        self.parts.events.stop()
-        self.journal.close()
+        membership = Membership(
+            config, reactor, rng, seal, birth=birth, boot=boot, raised=raised, echo=self._echo
+        )
+        membership.on_doubled(self._duplicate_id)
+        log = MembershipLogger(config, membership, journal)
+        self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
+        consensus = None
+        if self._agreed is not None:
+            store, host = self._agreed
+            consensus = ConsensusService(
+                config.id, boot, reactor, rng, store, membership, host, log.warn
+            )
+        hold_down = VoterHoldDown(config, reactor, journal)
+        voter = Voter(
+            config,
+            journal,
+            patience=config.ping_timeout,
+            now=reactor.seconds(),
+            silent_until=hold_down.until,
+            barred=(lambda: False) if consensus is None else consensus.acceptor_set.has_lost_vote,
+        )
+        addresses = self._addresses(config, self._hooks, log)
+        self._dispatcher = HookDispatcher(self._runner, addresses.provider if addresses else None)
+        self._transport = transport = LeaseTransport(
+            config.id, membership.protocol, config.max_packet - seal.overhead
+        )
+        guards = self._guards(config, addresses)
+        leases = LeaseClient(
+            config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
+        )
+        reconciler = Reconciler(
+            config, reactor, membership, journal, self._dispatcher, self._hooks, leases
+        )
+        view, eligibility = reconciler.cluster_view, reconciler.eligibility
+        return NodeParts(
+            config=config,
+            clock=reactor,
+            started=reactor.seconds(),
+            journal=journal,
+            membership=membership,
+            reconciler=reconciler,
+            state_hooks=StateHooks(
+                config.id, reactor, self._runner, journal, reconciler.ownership, self._alarms.set
+            ),
+            membership_log=log,
+            alarms=self._alarms,
+            events=EventLog(journal, reactor),
+            moves=MoveTracker(
+                config, reactor, membership, journal, view.claimants, eligibility.reasons
+            ),
+            grants=leases,
+            lease_server=LeaseServer(reactor, transport, voter, journal.grant),
+            silence=hold_down,
+            guard=self._guard,
+            addresses=addresses,
+            health=HealthChecks(config, reactor, self._prober, eligibility, journal.note_event),
+            consensus=consensus,
+        )
 
     def _addresses(
-        self,
-        config: Config,
-        hooks: Mapping[str, Mapping[str, Hook]],
-        membership_log: MembershipLogger,
+        self, config: Config, hooks: Mapping[str, Mapping[str, Hook]], log: MembershipLogger
     ) -> AddressService | None:
-        """What keeps this server's addresses; None where there are none without hooks."""
+        """Construct the address provider, or return None if this node does not need one."""
         held, systems = self.journal.held(), _with_addresses(config, hooks)
         provided = {one.config for one in held if Hook.of_record(one.down).provided}
         if self._kernel is None or not (systems or provided):
@@ -376,14 +316,14 @@ class Node(MultiService):
             {(one.system, one.datum) for one in held},
             rng=self._rng,
             together=self.journal.batch,
-            note=membership_log.warn,
-            ended=membership_log.note,
+            note=log.warn,
+            ended=log.note,
             trouble=self._alarms.set,
             configs=provided,
         )
 
     def _guards(self, config: Config, addresses: AddressService | None) -> dict[str, Guard]:
-        """What runs the hooks of each exclusive system, and lets go in time."""
+        """Return the guard of each exclusive system: the kernel for VIPs, else the process."""
         guards: dict[str, Guard] = {}
         for name in config.me.systems:
             provided = config.systems[name].provider is not None
@@ -392,8 +332,96 @@ class Node(MultiService):
                 guards[name] = guard
         return guards
 
+    def _start_addresses(self) -> None:
+        parts = self.parts
+        if parts.addresses is not None:
+            parts.addresses.start(self.config, parts.reconciler, parts.membership.roster)
+
+    def _stop_addresses(self) -> None:
+        if self.parts.addresses is not None:
+            self.parts.addresses.stop()
+
+    def _start_guard(self) -> None:
+        if self._guard is not None and not self._guard_started:
+            self._guard_started = True
+            self._guard.on_trouble(self._guard_failed)
+            self._guard.on_absence(self._unguarded)
+            self._guard.start()
+
+    async def _stop_guard(self) -> None:
+        if self._guard is not None:
+            await self._guard.stop()
+
+    def _switch_voter(self) -> None:
+        config, parts = self.config, self.parts
+        parts.lease_server.voter.switch(config, config.ping_timeout, parts.silence.until)
+        self._transport.switch(config.max_packet - self._seal.overhead)
+
+    def _switch_systems(self) -> None:
+        """Reconfigure addresses, leases and the reconciler together.
+
+        A system that was removed or replaced stays until its resources are released. The
+        reconciler then calls this method again.
+        """
+        parts = self.parts
+        config, hooks = parts.reconciler.prepare(self.config, self._hooks)
+        addresses = parts.addresses
+        if addresses is not None:
+            addresses.switch(config, _with_addresses(config, hooks))
+        else:
+            addresses = self._addresses(config, hooks, parts.membership_log)
+            self._dispatcher.provider = addresses.provider if addresses else None
+        parts.grants.switch(config, self._guards(config, addresses))
+        parts.reconciler.switch(config, hooks, self._switch_systems)
+        if addresses is not None and addresses is parts.addresses:
+            addresses.switched()
+        elif addresses is not None:
+            addresses.start(config, parts.reconciler, parts.membership.roster)
+        self.parts = replace(parts, config=self.config, guard=self._guard, addresses=addresses)
+        if self._guard_absent:
+            self._unguarded(True)
+
+    def _publish(self) -> None:
+        """Tell the peers about the new configuration."""
+        self.parts.membership.switched()
+        self._claim_unknown()
+
+    def _claim_unknown(self) -> None:
+        """Claim new data points after state loss, because a previous run may have held them."""
+        consensus, before = self.parts.consensus, self._previous
+        revision = None if consensus is None or consensus.has_base else consensus.revision
+        if before.revision or self.journal.clean or revision is None:
+            return
+        if self.config.id in revision.members.keys() - {*revision.newcomers}:
+            for name, system in self.parts.reconciler.systems.items():
+                known = before.systems[name].points if name in before.me.systems else ()
+                system.doubt([datum for datum in system.system.data if datum not in known])
+            self.parts.membership.amend(claims=self.parts.reconciler.claims())
+
+    async def _leave(self) -> None:
+        self._release_deadline = self.reactor.seconds() + RELEASE_LIMIT
+        self._left = False
+        self._left = await leave(self.reactor, self.parts.membership, self.parts.reconciler)
+
+    async def _stop_state_hooks(self) -> None:
+        remaining = self._release_deadline - self.reactor.seconds()
+        await self.parts.state_hooks.stop(max(STATE_HOOK_GRACE, remaining))
+
+    async def _kill_hooks(self) -> None:
+        """Kill unfinished `down` hooks, which would undo the work of the next run."""
+        if not self._left:
+            await self._runner.end_all()
+
+    def _maintain(self) -> None:
+        self.journal.tend()  # retries failed writes
+        self._alarms.publish()
+
+    def _guard_failed(self, reason: str | None) -> None:
+        message = reason and f"guard: {reason}; no alive hook starts until it is running"
+        self._alarms.set(AlarmCode.GUARD_UNAVAILABLE, message)
+
     def _unguarded(self, absent: bool) -> None:
-        """While no guard is there no `alive` of its systems can start: others should serve."""
+        """Yield guarded systems to other nodes while the guard cannot start their hooks."""
         eligibility = self.parts.reconciler.eligibility
         systems = (self.config.systems[name] for name in self.config.me.systems)
         guarded = [one.name for one in systems if one.exclusive and one.provider is None]
@@ -402,19 +430,19 @@ class Node(MultiService):
         if absent and guarded:
             eligibility.exclude(UNGUARDED, None, guarded, EligibilityState.FAILING)
 
-    def _doubled(self, younger: bool) -> None:
-        id = self.config.id
+    def _duplicate_id(self, younger: bool) -> None:
+        prefix = f"duplicate node ID {self.config.id}"
         if not younger:
-            message = f"another process runs as {id}; it started later and must exit"
+            message = f"{prefix}: the other process started later and must exit"
             self._alarms.set(AlarmCode.DUPLICATE_ID, message)
             return
-        message = f"an older process runs as {id}: this one releases everything and exits"
+        message = f"{prefix}: this process started later, so it releases its resources and exits"
         self._alarms.set(AlarmCode.DUPLICATE_ID, message)
         emptied = self.parts.reconciler.release_all().addTimeout(RELEASE_LIMIT, self.reactor)
         emptied.addBoth(lambda _: self._failed())
 
 
 def _with_addresses(config: Config, names: Iterable[str]) -> dict[str, System]:
-    """Which of these systems have addresses that flip keeps itself."""
+    """Return those of the named systems that use the address provider."""
     systems = (config.systems[name] for name in names)
     return {system.name: system for system in systems if system.provider == "address"}

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import importlib
+import inspect
 import subprocess
 import sys
 from pathlib import Path
+from pkgutil import resolve_name
 
 from hamcrest import assert_that, contains_string, empty, equal_to, same_instance
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.moved import MOVED, RENAMED
+from flip.moved import ARGUMENTS, MOVED, RENAMED
 
 ROOT = Path(__file__).parent.parent
 RELEASED = (Path(__file__).parent / "released_modules.txt").read_text().split()
@@ -27,11 +29,39 @@ class MovedTests(SynchronousTestCase):
                 assert_that(module, same_instance(importlib.import_module(MOVED[name])))
 
     def test_renamed(self) -> None:
-        """A class that has another name now has its old one where it was."""
-        for old, name in RENAMED.items():
-            module, _, before = old.rpartition(".")
-            found = importlib.import_module(module)
-            assert_that(getattr(found, before), same_instance(getattr(found, name)))
+        """A renamed class or member is also available under its released name."""
+        for path, name in RENAMED.items():
+            parent, _, old = path.rpartition(".")
+            owner = resolve_name(parent)
+            if not isinstance(getattr(owner, old), property) and path not in ARGUMENTS:
+                assert_that(getattr(owner, old), same_instance(getattr(owner, name)))
+
+    def test_arguments(self) -> None:
+        """Every released keyword maps to a parameter that exists."""
+        for path, keywords in ARGUMENTS.items():
+            parameters = inspect.signature(resolve_name(path)).parameters
+            assert_that(set(keywords.values()) - set(parameters), empty(), path)
+
+    def test_released_program(self) -> None:
+        """Released names work in a new process, in every form of import."""
+        program = """
+import dataclasses
+from flip.keeper import keeper
+from flip.wire.messages import CouncilQuestion, ConsensusRequest
+from flip.control.parts import NodeParts
+import flip.agreement.council
+
+assert keeper.Keeper is keeper.Reconciler and CouncilQuestion is ConsensusRequest
+assert flip.agreement.council.Council.__name__ == "Paxos"
+fields = {field.name: None for field in dataclasses.fields(NodeParts)}
+del fields["reconciler"]
+parts = NodeParts(keeper="given", **fields)
+assert parts.keeper == parts.reconciler == "given"
+"""
+        ended = subprocess.run(
+            [sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False
+        )
+        assert_that((ended.returncode, ended.stderr), equal_to((0, "")))
 
     def test_no_other(self) -> None:
         """The table has no name that is a module today."""

@@ -95,15 +95,22 @@ class Voter:
 
     :param patience: seconds for which a refused request is remembered.
     :param now: when this process started; what is on its disk counts as answered then (E4).
-    :ivar barred: whether this node has no vote, whatever its configuration says.
+    :param barred: returns whether this node has no vote, whatever its configuration says.
     :param silent_until: when it may speak: at once, or after everything that an
         earlier life may have granted, and this one cannot know of, has run out.
     """
 
     def __init__(
-        self, config: Config, store: Grants, *, patience: float, now: float, silent_until: float
+        self,
+        config: Config,
+        store: Grants,
+        *,
+        patience: float,
+        now: float,
+        silent_until: float,
+        barred: Callable[[], bool] = lambda: False,
     ) -> None:
-        self.barred: Callable[[], bool] = lambda: False
+        self.barred = barred
         self._store = store
         self._sums: dict[tuple[str, str, int], _Sum] = {}  # by member, system and lease
         self.switch(config, patience, silent_until)

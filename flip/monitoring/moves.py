@@ -97,6 +97,7 @@ class MoveTracker:
         self._moves: dict[_Key, _Move] = {}
         self._telling: IDelayedCall | None = None
         self._looking: IDelayedCall | None = None
+        self._stopped = False
 
     def start(self) -> None:
         """Begin, when this node has claimed what an earlier life has left."""
@@ -119,6 +120,7 @@ class MoveTracker:
 
     def stop(self) -> None:
         """Tell what is known by now, and nothing more."""
+        self._stopped = True
         self._tell()
         if self._looking is not None:
             self._looking.cancel()
@@ -143,6 +145,8 @@ class MoveTracker:
         self._record(TAKEN, about, REANNOUNCED)
 
     def _heed(self, change: Change) -> None:
+        if self._stopped:
+            return
         try:
             self._changed(change)
         except Exception:  # noqa: BLE001

@@ -139,7 +139,7 @@ class RehearsalTests(SynchronousTestCase):
         assert_that(point, has_properties(moves=2, unnecessary=0, owners=["flip1"]))
         (failure,) = found.answers.failures
         assert_that(failure, has_properties(how="cut off", lasted=20.0))
-        in_touch = found.recording.quorum_tracker["flip1"].at(35)
+        in_touch = found.recording.has_quorum["flip1"].at(35)
         assert_that(in_touch, equal_to(False))
 
     def test_leave(self) -> None:
@@ -219,7 +219,7 @@ class RehearsalTests(SynchronousTestCase):
         """Of many nodes the start is left out: they know one another from the beginning."""
         found = rehearse(Schedule(larger(LARGE + 1, 2), 1, 2, ()))
         assert_that(
-            {series.at(0.0) for series in found.recording.quorum_tracker.values()}, equal_to({True})
+            {series.at(0.0) for series in found.recording.has_quorum.values()}, equal_to({True})
         )
         assert_that(found.answers.data[0].placed or 9, less_than(1.0))
 

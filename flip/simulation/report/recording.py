@@ -165,7 +165,7 @@ class Recording(WorldObserver):
         self.words: list[EligibilityChange] = []
         self.lapses: list[Lapse] = []
         self.life = {id: Series(ProcessState.STOPPED) for id in ids}
-        self.quorum_tracker = {id: Series(False) for id in ids}
+        self.has_quorum = {id: Series(False) for id in ids}
         self.sound: Series[frozenset[str]] = Series(frozenset())
         self.able: dict[str, Series[frozenset[str]]] = {}
         self.served: dict[tuple[str, Point], Series[bool]] = {}
@@ -206,7 +206,7 @@ class Recording(WorldObserver):
             self.answers.append(Answer(self._world.now, machine.id, None))
         else:
             self.life[machine.id] = Series(ProcessState.STOPPED)
-            self.quorum_tracker[machine.id] = Series(False)
+            self.has_quorum[machine.id] = Series(False)
 
     def refused(self, machine: Machine, why: str) -> None:
         self.answers.append(Answer(self._world.now, machine.id, why))
@@ -246,7 +246,7 @@ class Recording(WorldObserver):
 
     def _note_touch(self, machine: Machine) -> None:
         in_touch = machine.node is not None and machine.node.parts.membership.in_touch
-        self.quorum_tracker[machine.id].set(self._world.now, in_touch)
+        self.has_quorum[machine.id].set(self._world.now, in_touch)
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
         self.views.append(View(self._world.now, machine.id, member, before, after))

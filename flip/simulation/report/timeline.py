@@ -217,7 +217,7 @@ def _of_processes(recording: Recording) -> Iterator[_Told]:
             elif life is ProcessState.STOPPED and at not in killed:
                 yield at, id, ENDS, ()
             before = life
-    for id, series_of_touch in recording.quorum_tracker.items():
+    for id, series_of_touch in recording.has_quorum.items():
         for at, in_touch in series_of_touch.changes[1:]:
             if recording.life[id].at(at) is not ProcessState.STOPPED:
                 yield at, id, TOUCH if in_touch else NO_TOUCH, ()

@@ -1,0 +1,51 @@
+"""Tests for `flip.process.lifecycle`."""
+
+from functools import partial
+
+from hamcrest import assert_that, calling, equal_to, has_length, raises
+from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.process.lifecycle import Component, OrderedService
+
+
+def fail():
+    raise OSError("broken")
+
+
+class OrderedServiceTests(SynchronousTestCase):
+    def service(self, **middle):
+        """Return a service with the children a, b and c; `middle` overrides the steps of b."""
+        self.calls = []
+        service = OrderedService()
+        for name in "abc":
+            steps = {one: partial(self.calls.append, f"{one} {name}") for one in ("start", "stop")}
+            Component(name, **steps | (middle if name == "b" else {})).setServiceParent(service)
+        return service
+
+    def test_order(self):
+        """A child stops only after the next one has finished stopping."""
+        slow = Deferred()
+        service = self.service(stop=lambda: slow)
+        service.startService()
+        stopped = service.stopService()
+        assert_that(self.calls, equal_to(["start a", "start b", "start c", "stop c"]))
+        self.assertNoResult(stopped)
+        slow.callback(None)
+        self.successResultOf(stopped)
+        assert_that(self.calls[4:], equal_to(["stop a"]))
+
+    def test_failed_start(self):
+        """A failed start stops the children that have started, and no others."""
+        service = self.service(start=fail)
+        assert_that(calling(service.startService), raises(OSError))
+        assert_that(self.calls, equal_to(["start a", "stop a"]))
+        assert_that(service.running, equal_to(False))
+
+    def test_failed_stop(self):
+        """An error while stopping is logged, and the remaining children still stop."""
+        service = self.service(stop=fail)
+        service.startService()
+        self.successResultOf(service.stopService())
+        assert_that(self.calls[3:], equal_to(["stop c", "stop a"]))
+        assert_that(self.flushLoggedErrors(OSError), has_length(1))
