@@ -1,14 +1,14 @@
-"""flip keeps every data point of a cluster on exactly the node that should have it."""
+"""High-availability failover for virtual IPs and other resources."""
 
 import sys
 
 from flip.moved import Moved
 
-sys.meta_path.insert(0, Moved())  # first, or a moved package would be found twice
+sys.meta_path.insert(0, Moved())  # first, so that a moved package is not also found on disk
 
 
 def __getattr__(name: str) -> str:
-    """``__version__``; in a checkout git is asked, for which only those wait who want to know."""
+    """Provide ``__version__`` lazily, because in a checkout it requires running git."""
     if name == "__version__":
         from flip.version import version
 

@@ -1,4 +1,4 @@
-"""How the numbers of descriptors are freed that flip itself gives to the reactor."""
+"""Safe closing of the file descriptors that flip registers with the reactor."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Any
 
 
 def free(reactor: Any, reader: Any, close: Callable[[], object]) -> None:
-    """Read a descriptor no more, and close it when the reactor's present round is over.
+    """Stop reading a descriptor, and close it after the current event-loop iteration.
 
-    epoll reports many descriptors at once, each by its number. If one is closed before its turn,
-    a new one may get that number in the same round, and with it what was reported of the old one:
-    that its other end hung up, for instance. So a healthy hook would lose who reads its output.
+    epoll reports events in batches, by descriptor number. If a descriptor is closed before its
+    event is dispatched, a new descriptor can reuse the number and receive that stale event, such as
+    a hang-up. A healthy hook would then lose the reader of its output.
 
-    :param reactor: for IReactorFDSet and IReactorTime.
-    :param reader: the IReadDescriptor that was added.
+    :param reactor: provides IReactorFDSet and IReactorTime.
+    :param reader: the registered IReadDescriptor.
     """
     reactor.removeReader(reader)
     reactor.callLater(0, close)

@@ -1,8 +1,7 @@
-"""Twisted's logger with one threshold for all of flip.
+"""Twisted's logger, with one level threshold for all of flip.
 
-twistd owns the observers (``--logfile``, ``--syslog``, ``--logger``); a level
-set there would also silence other people's events, so the threshold sits where
-flip's own events are emitted.
+twistd owns the observers (``--logfile``, ``--syslog``, ``--logger``). A threshold there would also
+filter the events of other libraries, so flip filters its events when it emits them.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ LEVELS = {
     "fatal": LogLevel.critical,
 }
 
-LISTED = 20  # what has a line each, or a place in one; more are counted
+LISTED = 20  # items to list individually; the rest are only counted
 
 _DEBUG = LogLevel.debug
 _threshold: NamedConstant = LogLevel.info
@@ -36,12 +35,12 @@ def set_level(name: str) -> None:
 
 
 def debugging() -> bool:
-    """Whether events of the lowest level are emitted: to ask costs less than to make one."""
+    """Return whether debug events are emitted, so that callers can skip building them."""
     return _threshold is _DEBUG
 
 
 def few(items: Sequence[object], most: int = LISTED) -> str:
-    """The first of them in words, and how many more there are."""
+    """Join the first `most` items with commas, and append the number of remaining ones."""
     listed = ", ".join(map(str, items[:most]))
     return f"{listed} and {len(items) - most} more" if len(items) > most else listed
 

@@ -1,4 +1,4 @@
-"""Which build this is: each commit has a version of its own."""
+"""The version of this build. Every commit has a distinct version."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from functools import cache
 from importlib import metadata
 from pathlib import Path
 
-NEXT = "0.2.0"  # what the next release will be called
-PATIENCE = 5  # seconds for git
+NEXT = "0.2.0"  # the version of the next release
+PATIENCE = 5  # timeout for git, in seconds
 
 
 @cache
 def version() -> str:
-    """That of the code that runs: it does not change when its checkout does."""
+    """Return the version of the running code, cached so that later commits do not change it."""
     return find(Path(__file__).parent.parent)
 
 
 def find(root: Path) -> str:
-    """The version of the sources in a directory, or of what is installed there.
+    """Return the version of the sources, or of the installed package, in a directory.
 
-    In a checkout it is `NEXT`, the day of the commit, and the commit: 0.2.0.dev20260102+g1a2b3c4d.
-    What is built from that has it in its metadata.
+    In a checkout, it consists of `NEXT`, the commit date and the commit hash, for example
+    0.2.0.dev20260102+g1a2b3c4d. Packages built from a checkout carry it in their metadata.
     """
     if (root / ".git").exists():
         return _of_checkout(root)
@@ -34,8 +34,8 @@ def find(root: Path) -> str:
 
 
 def _of_checkout(root: Path) -> str:
-    # Named, not found: a hook that deploys has the GIT_DIR of another repository. And without a
-    # lock on its index: somebody may be about to commit.
+    # Pass --git-dir explicitly, because a deployment hook may have set GIT_DIR to a different
+    # repository. Do not lock the index, which would make a concurrent commit fail.
     git = ["git", "--no-optional-locks", f"--git-dir={root / '.git'}", f"--work-tree={root}"]
     try:
         last, changes = (
