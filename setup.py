@@ -12,17 +12,17 @@ from tempfile import TemporaryDirectory
 from setuptools import find_packages, setup
 
 ROOT = Path(__file__).parent
-# Run, not imported: what flip needs may not be installed yet.
+# Executed rather than imported, because the dependencies may not be installed yet.
 find_version = run_path(str(ROOT / "flip" / "version.py"))["find"]
-# The unit for systemd and other examples: who has a wheel has no checkout. Paths must be relative.
+# The systemd unit and other examples, for users who install a wheel. Paths must be relative.
 EXAMPLES = [file.relative_to(ROOT) for file in (ROOT / "etc").rglob("*") if file.is_file()]
-# Not build/ in the checkout: that would still have the modules that are gone since the last time.
+# A temporary directory, because build/ in the checkout would keep modules that were since removed.
 BUILD = TemporaryDirectory(prefix="flip-build-")
 
 setup(
     name="flip",
     version=find_version(ROOT),
-    description="Keeps every data point of a cluster on exactly the node that should have it",
+    description="High-availability failover for virtual IPs and other resources",
     long_description=(ROOT / "README.md").read_text(encoding="utf-8"),
     long_description_content_type="text/markdown",
     author="the flip authors",
@@ -56,7 +56,7 @@ setup(
     ],
     extras_require={
         "https": ["pyOpenSSL>=24"],
-        # Exactly these: a new version of what judges the code must not fail a change to it.
+        # Pinned, so that a new release of a checker cannot fail an unrelated change.
         "dev": [
             "PyHamcrest==2.1.0",
             "hypothesis==6.175.0",
