@@ -1,23 +1,23 @@
-"""What a node says of the addresses that it keeps itself, in its answer to ``flip status``."""
+"""The part of the status document that covers the addresses managed by flip itself."""
 
 from __future__ import annotations
 
-from typing import Any
-
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.status_types import KeptStatus
 
 
-def kept(node: NodeParts, system: str) -> dict[str, Any] | None:
-    """What is kept of one system, by data point; None where its hooks do the work.
-
-    `left`: for how many seconds the kernel keeps the addresses without flip, None for ever;
-    `missing`: those that are not there; `conflict`: the MAC of somebody else who answers.
-    """
+def kept(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:
+    """Return the state of a system's addresses by data point, or None if it uses hooks."""
     configured = node.config.systems[system]
     if configured.provider != "address" or node.addresses is None:
         return None
     return {
-        datum: found
+        datum: KeptStatus(
+            interface=found["interface"],
+            left=found["left"],
+            missing=found["missing"],
+            conflict=found["conflict"],
+        )
         for datum in configured.data
         if (found := node.addresses.status(system, datum)) is not None
     }

@@ -1,23 +1,18 @@
-"""What a node says of exclusive systems: who has granted what to whom, and for how long."""
+"""The status and the alarms of exclusive systems: leases held and leases granted."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any
 
 from flip.alarms import Alarm, AlarmCode
 from flip.exclusive.lease import kept
 from flip.exclusive.lease_permit import LeasePermit
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.status_types import Granted, GrantsStatus, PointStatus, Voting
 
 
-def claimed(node: NodeParts, system: str) -> dict[str, Any] | None:
-    """This node's rights in one system; None where nobody has to be asked.
-
-    `points` has, by data point, the `number` of the claim, how long ago each voter that `granted`
-    it was asked, what is `left` of the lease, and in how many seconds this node `lets_go` unless
-    it is renewed; both are None without a quorum of grants.
-    """
+def claimed(node: NodeParts, system: str) -> GrantsStatus | None:
+    """Return this node's leases in a system, or None if the system needs no leases."""
     right = node.grants.rights.get(system)
     if right is None:
         return None
@@ -34,7 +29,7 @@ def claimed(node: NodeParts, system: str) -> dict[str, Any] | None:
     }
 
 
-def _point(right: LeasePermit, datum: str, now: float) -> dict[str, Any] | None:
+def _point(right: LeasePermit, datum: str, now: float) -> PointStatus | None:
     claimant = right.claimant
     number, deadline = claimant.number(datum), claimant.deadline(datum)
     if number is None:
@@ -51,7 +46,7 @@ def _point(right: LeasePermit, datum: str, now: float) -> dict[str, Any] | None:
 
 
 def why_waiting(node: NodeParts, system: str, datum: str) -> str:
-    """Why this node does not serve yet what it has claimed and nobody else does."""
+    """Return why this node does not yet serve a data point that only it claims."""
     right = node.grants.rights.get(system)
     if right is None or right.permitted(datum):
         return "its turn comes"
@@ -63,14 +58,10 @@ def why_waiting(node: NodeParts, system: str, datum: str) -> str:
     )
 
 
-def voting(node: NodeParts) -> dict[str, Any]:
-    """What this node, as a voter, has granted, by system and data point.
-
-    `silent`: for how many more seconds it grants nothing; `answered`: how long ago; `kept`: for
-    how many more seconds nobody else can get it.
-    """
+def voting(node: NodeParts) -> Voting:
+    """Return this node's state as a lease voter."""
     now, lease_server = node.clock.seconds(), node.lease_server.voter.granted()
-    granted: dict[str, dict[str, Any]] = {name: {} for name in node.lease_server.voter.systems}
+    granted: dict[str, dict[str, Granted]] = {name: {} for name in node.lease_server.voter.systems}
     for (system, datum), (grant, answered) in sorted(lease_server.items()):
         granted[system][datum] = {
             "to": grant.node,

@@ -1,9 +1,8 @@
-"""Who has a data point, since when and why, and who would be next."""
+"""The ``where`` query: a data point's owner, how it became the owner, and the next owner."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from flip.allocation.preferences import wishes
 from flip.allocation.topology import TOPOLOGIES
@@ -12,22 +11,17 @@ from flip.config.declarations import ONE_OWNER
 from flip.monitoring.move_messages import is_takeover
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status import why_waiting
+from flip.monitoring.status_types import ArrivalFields, OwnershipFields, WhereAnswer
 
-MOST = 10_000  # data points in one answer
-RECENT = 2000  # events that are looked through: more would hold up the node
+MOST = 10_000  # data points per response
+RECENT = 2000  # events to search; more would stall the event loop
 
 
-def where(node: NodeParts, name: str) -> dict[str, Any]:
-    """What is known of a data point; or of all that a system has, or a server.
-
-    `points` has of each its `system`, its `servers` with the phase of their claims, and which of
-    these are `unreached`. Of a single one also `since`, the event by which its server got it (None
-    if that is not known any more), `next`: who would get it if that server failed, and `why` this
-    node does not do what it should. `more` is how many are left out.
-    """
+def where(node: NodeParts, name: str) -> WhereAnswer:
+    """Return the ownership of the named data point, or of those of the named system or server."""
     config, cluster_view = node.config, node.reconciler.cluster_view
     own = node.reconciler.claims()
-    points: list[dict[str, Any]] = []
+    points: list[OwnershipFields] = []
     more = 0
     for system, datum in _named(config, name):
         claims = {
@@ -53,12 +47,15 @@ def where(node: NodeParts, name: str) -> dict[str, Any]:
             }
         )
     if len(points) == 1:
-        points[0] |= _details(node, config.systems[points[0]["system"]], points[0])
+        _add_details(node, config.systems[points[0]["system"]], points[0])
     return {"in_touch": node.membership.in_touch, "points": points, "more": more}
 
 
 def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:
-    """The data points that a name may mean: also by a member of a group, or without a length."""
+    """Yield the candidate data points for a name; all of them for the name of a server.
+
+    A data point also matches by a member of its group, or by its address without a prefix length.
+    """
     for system in config.systems.values():
         if name == system.name or name in config.servers:
             yield from ((system, datum) for datum in system.data)
@@ -73,21 +70,20 @@ def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:
                 yield system, datum
 
 
-def _details(node: NodeParts, system: System, point: dict[str, Any]) -> dict[str, Any]:
+def _add_details(node: NodeParts, system: System, point: OwnershipFields) -> None:
+    """Add the fields that are reported only when a single data point matches."""
     datum, reconciler = point["datum"], node.reconciler.systems.get(system.name)
     holder = next((id for id, phase in point["servers"].items() if phase == "held"), None)
     why = None
     if reconciler is not None:
         why = reconciler.failures().get(datum) or why_waiting(node, reconciler, datum)
-    return {
-        "since": _arrival(node, system, datum, holder) if holder else None,
-        "next": _heir(node, system, datum, holder),
-        "why": why,
-    }
+    point["since"] = _arrival(node, system, datum, holder) if holder else None
+    point["next"] = _next_owner(node, system, datum, holder)
+    point["why"] = why
 
 
-def _arrival(node: NodeParts, system: System, datum: str, holder: str) -> dict[str, Any] | None:
-    """The event by which a server got it."""
+def _arrival(node: NodeParts, system: System, datum: str, holder: str) -> ArrivalFields | None:
+    """Return the event in which `holder` acquired the data point, or None if it is not recent."""
     for event in reversed(node.journal.events(RECENT)):
         about = event.about
         if is_takeover(event) and about.system == system.name and datum in about.data:
@@ -97,15 +93,15 @@ def _arrival(node: NodeParts, system: System, datum: str, holder: str) -> dict[s
     return None
 
 
-def _heir(node: NodeParts, system: System, datum: str, holder: str | None) -> str | None:
-    """Who gets it by the plan, when its server is not there."""
+def _next_owner(node: NodeParts, system: System, datum: str, holder: str | None) -> str | None:
+    """Return the node to which the placement would assign the data point without `holder`."""
     if system.type not in ONE_OWNER:
         return None
     candidates = node.reconciler.cluster_view.candidates(system.name).servers - {holder}
-    division = TOPOLOGIES[system.type].divide(
+    placement = TOPOLOGIES[system.type].divide(
         system.data,
         node.config.servers_of(system.name),
         candidates,
         wishes(node.config, system.name),
     )
-    return next((id for id, data in division.items() if datum in data), None)
+    return next((id for id, data in placement.items() if datum in data), None)

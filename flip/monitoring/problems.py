@@ -7,16 +7,16 @@ people, monitoring and metrics are told the same.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from flip.alarms import Alarm, AlarmCode, AlarmFields, Severity, with_remedy
 from flip.log import few
 from flip.membership.member import OPERATOR
-from flip.monitoring.status_types import legacy_alarms
+from flip.monitoring.status_types import NodeStatus, TroubleFields, legacy_alarms
 
 NAMED = 5  # data points, or members, that a sentence names
 STARTING = 10.0  # seconds that a node may take to find the others
-Answer = Mapping[str, Any]
+Answer = NodeStatus  # alias for the released name
 
 # The `kind` field predates the codes; for all others it is "alarm".
 KINDS: Mapping[str, str] = {
@@ -68,12 +68,19 @@ class Trouble(NamedTuple):
         """The message, the remedy, and the code to look up."""
         return str(self) if self.code == AlarmCode.UNCLASSIFIED else f"{self} [{self.code}]"
 
-    def plain(self) -> dict[str, str | None]:
+    def plain(self) -> TroubleFields:
         """As JSON has it, with the severity as a word."""
-        return self._asdict() | {"severity": self.severity.name.lower()}
+        return {
+            "kind": self.kind,
+            "severity": "critical" if self.severity is Severity.CRITICAL else "warning",
+            "text": self.text,
+            "cure": self.cure,
+            "code": self.code,
+            "subject": self.subject,
+        }
 
 
-def troubles(status: Answer) -> list[Trouble]:
+def troubles(status: NodeStatus) -> list[Trouble]:
     """What is not well, by a node's answer to ``flip status``, the worst first; empty: all is."""
     observed = (
         *_contact_troubles(status),
@@ -101,7 +108,7 @@ def severity(found: Sequence[Trouble]) -> Severity:
     return max((trouble.severity for trouble in found), default=Severity.OK)
 
 
-def headline(status: Answer, found: Sequence[Trouble]) -> str:
+def headline(status: NodeStatus, found: Sequence[Trouble]) -> str:
     """One line: that all is well, or the worst trouble with its cure."""
     if found:
         return found[0].line
@@ -110,12 +117,12 @@ def headline(status: Answer, found: Sequence[Trouble]) -> str:
     return f"all is well: {there(status)} of {len(status['members'])} servers are there{served}"
 
 
-def there(status: Answer) -> int:
+def there(status: NodeStatus) -> int:
     """How many servers are there, as far as this node knows."""
     return len(status["members"]) - len(_absent(status))
 
 
-def unreached(status: Answer) -> dict[str, float | None]:
+def unreached(status: NodeStatus) -> dict[str, float | None]:
     """The members that do not answer this node, though no quorum calls them down.
 
     :returns: for how many seconds each has not; None: since this node started.
@@ -127,7 +134,7 @@ def unreached(status: Answer) -> dict[str, float | None]:
     }
 
 
-def _absent(status: Answer) -> list[str]:
+def _absent(status: NodeStatus) -> list[str]:
     silent = unreached(status)
     return [
         id
@@ -136,12 +143,12 @@ def _absent(status: Answer) -> list[str]:
     ]
 
 
-def _away(status: Answer) -> list[str]:
+def _away(status: NodeStatus) -> list[str]:
     """The same without what an operator has confirmed to be off: that is as good as reached."""
     return [id for id in _absent(status) if OPERATOR not in status["members"][id]["votes"]]
 
 
-def _contact_troubles(status: Answer) -> Iterator[Alarm]:
+def _contact_troubles(status: NodeStatus) -> Iterator[Alarm]:
     """Whether this node can act."""
     if _is_outcast(status):
         return
@@ -157,12 +164,12 @@ def _contact_troubles(status: Answer) -> Iterator[Alarm]:
         yield Alarm(AlarmCode.NOT_READY, text)
 
 
-def _is_outcast(status: Answer) -> bool:
+def _is_outcast(status: NodeStatus) -> bool:
     """Whether nobody listens to this node: an alarm says so, and that the others are well."""
     return any(alarm["code"] in OUTCAST for alarm in _active(status))
 
 
-def _starts(status: Answer) -> bool:
+def _starts(status: NodeStatus) -> bool:
     """Whether it has yet to find the others: not whether it has lost them again."""
     lost = any(
         member["reachable"] is False and member["last_ack"] is not None
@@ -171,7 +178,7 @@ def _starts(status: Answer) -> bool:
     return not status["settled"] and status["uptime"] < STARTING and not lost
 
 
-def _no_quorum(status: Answer) -> Alarm:
+def _no_quorum(status: NodeStatus) -> Alarm:
     away, everybody = _away(status), len(status["members"])
     reached, needed = everybody - len(away), status.get("needed", status["quorum"])
     if not away or reached >= needed:
@@ -188,7 +195,7 @@ def _no_quorum(status: Answer) -> Alarm:
     return Alarm(AlarmCode.NO_QUORUM, text, action=cure)
 
 
-def _data_troubles(status: Answer) -> Iterator[Alarm]:
+def _data_troubles(status: NodeStatus) -> Iterator[Alarm]:
     """Whether each data point is served, and once."""
     if _starts(status) or _is_outcast(status):
         return  # it does not know yet
@@ -204,7 +211,7 @@ def _data_troubles(status: Answer) -> Iterator[Alarm]:
             yield Alarm(AlarmCode.SPLIT_BRAIN, text, name, name)
 
 
-def _member_troubles(status: Answer) -> Iterator[Alarm]:
+def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
     """Who is not there. Without a quorum that is said already."""
     if not status["in_touch"]:
         return
@@ -229,7 +236,7 @@ def _member_troubles(status: Answer) -> Iterator[Alarm]:
             yield Alarm(AlarmCode.SYNC_FAILED, text, id)
 
 
-def _own_troubles(status: Answer) -> Iterator[Alarm]:
+def _own_troubles(status: NodeStatus) -> Iterator[Alarm]:
     """Why this node cannot serve what it should."""
     explained = {alarm["system"] for alarm in _active(status) if alarm["code"] in ROOT_CAUSES}
     for name, system in status["systems"].items():
@@ -247,14 +254,14 @@ def _own_troubles(status: Answer) -> Iterator[Alarm]:
             yield Alarm(AlarmCode.HOOK_FAILED, text, name, name)
 
 
-def _active(status: Answer) -> list[AlarmFields]:
+def _active(status: NodeStatus) -> list[AlarmFields]:
     """Return the alarms of the node's registry."""
     if "active_alarms" in status:
         return list(status["active_alarms"])
     return [alarm.plain() for alarm in legacy_alarms(status)]
 
 
-def _slowness(status: Answer) -> Iterator[Alarm]:
+def _slowness(status: NodeStatus) -> Iterator[Alarm]:
     # Whom nobody answers takes that for its own fault, too: it would only distract.
     answered = any(
         member["reachable"] and id != status["id"] for id, member in status["members"].items()

@@ -1,10 +1,9 @@
-"""What a node says of itself and of everybody else: the answer to ``flip status``."""
+"""The producer of the status document, which ``flip status`` and the HTTP API return."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
-from typing import Any
 
 import flip
 from flip.config.declarations import ONE_OWNER
@@ -13,6 +12,16 @@ from flip.membership.service import Membership
 from flip.monitoring import address_status, lease_status
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import troubles
+from flip.monitoring.status_types import (
+    Check,
+    Claimed,
+    DataStatus,
+    GuardStatus,
+    MemberStatus,
+    NodeStatus,
+    SystemStatus,
+    WitnessStatus,
+)
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
@@ -22,27 +31,13 @@ from flip.wire.messages import Record, Status
 EVENTS = 20
 
 
-def status(node: NodeParts) -> dict[str, Any]:
-    """The whole status as JSON-able values; docs/reference/status.md says what each is good for.
-
-    Times are seconds, None for what never happened; only those of `events`, the last ones, oldest
-    first, are of the wall clock. The functions below say what their parts hold.
-
-    - `in_touch`: this node reaches a quorum; `settled`: and has heard everybody out, so that it
-      acts on the plan.
-    - `quorum`: how many votes make a member down; `needed`: how many members, itself included,
-      this node has to reach to be in touch.
-    - `health`: 0 is well, more stretches the deadlines of its probes.
-    - `guard`: see `flip.guard.interface.GuardHealth`; None where there is none.
-    - `troubles`: what is not well, judged by all the rest; see `flip.monitoring.problems.Trouble`.
-    - `active_alarms`: see `flip.alarms.Alarm`; `alarms`: the same as text.
-    - `traffic`: counters of datagrams.
-    """
+def status(node: NodeParts) -> NodeStatus:
+    """Return the node's status document; `NodeStatus` documents the fields."""
     config, membership, reconciler = node.config, node.membership, node.reconciler
     record, quorum_tracker = membership.own.record, membership.quorum_tracker
     now = node.clock.seconds()
     members = {member.id: _member(node, member, now) for member in membership.roster}
-    answer = {
+    answer: NodeStatus = {
         "id": config.id,
         "incarnation": record.incarnation,
         "boot": f"{record.boot:016x}",
@@ -66,7 +61,7 @@ def status(node: NodeParts) -> dict[str, Any]:
         "data": _data(node, members),
         "systems": {name: _system(node, held) for name, held in reconciler.systems.items()},
         "voting": lease_status.voting(node),
-        "guard": node.guard.condition._asdict() if node.guard is not None else None,
+        "guard": _guard(node),
         "alarms": alarms(node),
         "active_alarms": [alarm.plain() for alarm in node.alarms.active()],
         "journal": {"path": node.journal.path, "error": node.journal.error},
@@ -76,7 +71,8 @@ def status(node: NodeParts) -> dict[str, Any]:
             for event in node.journal.events(EVENTS)
         ],
     }
-    return answer | {"troubles": [trouble.plain() for trouble in troubles(answer)]}
+    answer["troubles"] = [problem.plain() for problem in troubles(answer)]
+    return answer
 
 
 def _notes(node: NodeParts) -> list[str]:
@@ -86,8 +82,22 @@ def _notes(node: NodeParts) -> list[str]:
     return [note for note in notes if note is not None]
 
 
-def _witness(membership: Membership, now: float) -> dict[str, Any] | None:
-    """How long ago each address answered; None without a witness."""
+def _guard(node: NodeParts) -> GuardStatus | None:
+    """Return the state of the guard, or None if there is no guard."""
+    if node.guard is None:
+        return None
+    health = node.guard.condition
+    return {
+        "pid": health.pid,
+        "ready": health.ready,
+        "armed": health.armed,
+        "restarts": health.restarts,
+        "trouble": health.trouble,
+    }
+
+
+def _witness(membership: Membership, now: float) -> WitnessStatus | None:
+    """Return the reachability of the witness, or None if none is configured."""
     witness = membership.witness
     if witness is None:
         return None
@@ -98,18 +108,8 @@ def _witness(membership: Membership, now: float) -> dict[str, Any] | None:
     }
 
 
-def _member(node: NodeParts, member: Member, now: float) -> dict[str, Any]:
-    """What a member says of itself, and how this node reaches it.
-
-    - `state`: alive, probably_down, down or left, by the votes; `status`: its own word.
-    - `votes`: the ids of who cannot reach it, and maybe `/witness`, one more vote of who
-      reached a witness then, or `/operator`, that of who confirmed that it is off.
-    - `reachable`: None until a probe of it has ended; `unreached`: for how long the member has
-      not been, None while it is.
-    - `last_ack`, `sync.last`: how long ago.
-    - `config`: same, differs or unknown; `revision`: of what all servers have agreed on, that
-      it goes by.
-    """
+def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
+    """Return a member's self-reported state and its reachability from this node."""
     membership, server = node.membership, node.config.servers[member.id]
     record, quorum_tracker, sync = member.record, membership.quorum_tracker, membership.sync
     own = member.id == node.config.id
@@ -129,7 +129,7 @@ def _member(node: NodeParts, member: Member, now: float) -> dict[str, Any]:
         },
         "config": _compare(record, node.config.digest),
         "revision": max(record.revision - 1, 0) if record else None,
-        # Its own record follows at the end of the turn; what it does is already true.
+        # The local record lags until the reconciliation pass ends, so use the live claims.
         "systems": _claims(
             node.reconciler.claims() if own else member.claims, server.systems, record
         ),
@@ -143,12 +143,12 @@ def _unreached(node: NodeParts, id: str, now: float) -> float | None:
     return _ago(quorum_tracker.last_word.get(id, node.started), now)
 
 
-def _data(node: NodeParts, members: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
-    """By system: how many data points it has, which of them nobody serves, and which two do.
+def _data(node: NodeParts, members: Mapping[str, MemberStatus]) -> dict[str, DataStatus]:
+    """Return the cluster-wide availability of each system.
 
-    What members say counts until a quorum calls them down. Without a quorum nobody does, so only
-    those count that this node reaches. What somebody takes is as good as served, unless that
-    member has said that it fails, or it fails here.
+    A member's claims count until the member is marked down. Without quorum no member is marked
+    down, so only the claims of reachable members count. A data point that is being acquired counts
+    as served, unless the acquiring member is ineligible or its hook fails on this node.
     """
     present = [
         member["systems"]
@@ -156,7 +156,7 @@ def _data(node: NodeParts, members: Mapping[str, Mapping[str, Any]]) -> dict[str
         if State(member["state"]).present
         and (node.membership.in_touch or member["reachable"] is not False)
     ]
-    found = {}
+    found: dict[str, DataStatus] = {}
     for name, system in node.config.systems.items():
         claims = [systems[name] for systems in present if name in systems]
         held = Counter(datum for one in claims for datum in one["held"])
@@ -191,8 +191,8 @@ def _compare(record: Record | None, digest: bytes) -> str:
 
 def _claims(
     claims: Claims | None, listed: tuple[str, ...], record: Record | None
-) -> dict[str, dict[str, Any]]:
-    """By system: how well a member can serve it, and the phase of each data point it claims."""
+) -> dict[str, Claimed]:
+    """Return a member's eligibility and claims for each system."""
     claims = claims or {}
     return {
         name: {
@@ -206,16 +206,12 @@ def _claims(
 
 
 def _held(phases: Mapping[str, Phase]) -> list[str]:
-    """Where `alive` ran and `down` has not ended since, in the claims' order."""
+    """Return the data points that are held or still being released, in claim order."""
     return [datum for datum, phase in phases.items() if phase in (Phase.HELD, Phase.RELEASING)]
 
 
-def _system(node: NodeParts, reconciler: SystemReconciler) -> dict[str, Any]:
-    """What this node should hold of a system, what it holds, and by data point why they differ.
-
-    `groups` are the members of the data points that are more than a text; `ineligible` says why
-    this node must not be given any of it; None: it may.
-    """
+def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
+    """Return the desired and the actual state of one system on this node."""
     name = reconciler.system.name
     held = frozenset(_held(reconciler.claims()))
     points = reconciler.system.data
@@ -242,12 +238,8 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> dict[str, Any]:
     }
 
 
-def _check(node: NodeParts, system: str) -> dict[str, Any] | None:
-    """The health check; None without one.
-
-    `fit` is None before the first result, `for` how long that has been so, `reason` that of the
-    last failure, None after a success; `successes` and `failures` are those in a row.
-    """
+def _check(node: NodeParts, system: str) -> Check | None:
+    """Return the state of a system's health check, or None if it has none."""
     found = node.health.conditions.get(system)
     if found is None:
         return None
@@ -261,7 +253,7 @@ def _check(node: NodeParts, system: str) -> dict[str, Any] | None:
 
 
 def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> str | None:
-    """Why this node does not (yet) do what the plan says about a data point."""
+    """Return why a data point has not reached its desired state here, or None if it has."""
     name = reconciler.system.name
     holding = reconciler.holdings.get(datum, Holding())
     wanted, held = datum in reconciler.wanted, holding.phase is Phase.HELD

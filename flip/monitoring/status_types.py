@@ -1,14 +1,16 @@
-"""What people are shown of a node's answer to ``flip status``, which may be another version's.
+"""The structure of the status document and of the response to the ``where`` command.
 
-`flip.monitoring.status` makes the answer, and says what everything means. What else it has is passed
-over here. A field that the first release did not have must be `NotRequired`.
+The node that produces these documents and all their readers share these types. A reader may query
+a node of a different version, so a field that 0.1.0 lacks must be `NotRequired`, even though this
+version always sends it. Durations and ages are in seconds; an age is None if the event has never
+occurred. Class names and docstrings are published in the OpenAPI document.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
-from typing import Any, NotRequired, TypedDict
+from collections.abc import Iterator
+from typing import Literal, NotRequired, TypedDict
 
 import msgspec
 
@@ -25,136 +27,233 @@ LEGACY_CODES = {
 
 
 class SyncStatus(TypedDict):
-    last: float | None
-    error: str | None
+    """The state synchronization over TCP that this node initiates with a peer."""
+
+    last: float | None  # age of the last successful sync
+    error: str | None  # why the last attempt failed
 
 
 class Claimed(TypedDict):
+    """A member's eligibility for one system, and its claims in that system."""
+
     eligible: bool
-    standing: str
-    held: list[str]
-    claims: dict[str, str]
+    standing: str  # eligibility state: fit, returned, drained, failing, unfit or unknown
+    held: list[str]  # data points whose `alive` has succeeded and whose `down` has not yet
+    claims: dict[str, str]  # phase by data point: taking, held, releasing or unsure
 
 
 class MemberStatus(TypedDict):
-    state: str
-    status: str | None
+    """A member's self-reported state, and its reachability from this node."""
+
+    state: str  # derived from the failure votes: alive, probably_down, down or left
+    status: str | None  # self-reported; None until a record of the member has arrived
+    incarnation: int
+    # The IDs of the nodes that cannot reach the member. "/witness" is the extra vote of a node that
+    # reached a witness; "/operator" means that an operator confirmed that the member is down.
     votes: list[str]
-    reachable: bool | None
-    unreached: NotRequired[float | None]
-    last_ack: float | None
+    reachable: bool | None  # None until the first probe has completed
+    unreached: NotRequired[float | None]  # time since the last contact; None unless unreachable
+    last_ack: float | None  # age of the last acknowledged probe
+    address: str  # HOST:PORT
     sync: SyncStatus
-    config: str
+    config: str  # compared with this node's: same, differs or unknown
+    revision: NotRequired[int | None]  # the member's active revision
     systems: dict[str, Claimed]
 
 
-Check = TypedDict("Check", {"fit": bool | None, "for": float, "reason": str | None})
+Check = TypedDict(
+    "Check",
+    {
+        "fit": bool | None,  # whether the health check passes; None before the first result
+        "for": float,  # time since `fit` last changed
+        "successes": int,  # consecutive
+        "failures": int,  # consecutive
+        "reason": str | None,  # of the last failure; None after a success
+    },
+)
 
 
 class PointStatus(TypedDict):
-    granted: dict[str, float]
-    permitted: bool
-    left: float | None
-    lets_go: float | None
+    """This node's lease on one data point."""
+
+    number: list[int]  # the claim number
+    granted: dict[str, float]  # by lease voter: age of the request that it granted
+    permitted: bool  # whether this node may serve the data point
+    left: float | None  # time until the lease expires; None without a quorum of grants
+    lets_go: float | None  # time until the release starts unless renewed; None as for `left`
 
 
 class GrantsStatus(TypedDict):
+    """The lease terms of an exclusive system, and this node's leases in it."""
+
     voters: list[str]
-    quorum: int
-    lease: float
-    points: dict[str, PointStatus]
+    quorum: int  # grants that a lease requires
+    lease: float  # duration
+    points: dict[str, PointStatus]  # only the data points that this node claims
 
 
 class KeptStatus(TypedDict):
+    """The addresses of one data point that flip manages without hooks."""
+
     interface: str | None
-    left: float | None
-    missing: list[str]
-    conflict: str | None
+    left: float | None  # time until the kernel removes them unless renewed; None if permanent
+    missing: list[str]  # addresses that should be on the interface but are not
+    conflict: str | None  # MAC address of a different host that answers for one of them
 
 
 class SystemStatus(TypedDict):
+    """The desired and the actual state of one system on this node."""
+
     type: str
-    wanted: list[str]
+    groups: NotRequired[dict[str, list[str]]]  # members by data point, unless equal to its ID
+    wanted: list[str]  # data points that the placement assigns to this node
     held: list[str]
-    failed: dict[str, str]
-    waiting: dict[str, str]
-    ineligible: str | None
-    standing: str
-    check: Check | None
-    grants: GrantsStatus | None
-    addresses: dict[str, KeptStatus] | None
+    failed: dict[str, str]  # by data point: why its last hook failed
+    waiting: dict[str, str]  # by data point: why `wanted` and `held` still differ
+    ineligible: str | None  # why this node is not eligible; None if it is
+    standing: str  # as in `Claimed`
+    check: Check | None  # None without a health check
+    grants: GrantsStatus | None  # None unless the system is exclusive
+    addresses: dict[str, KeptStatus] | None  # by data point; None if the system uses hooks
 
 
 class Granted(TypedDict):
-    to: str
-    kept: float
+    """A lease that this node has granted as a voter."""
+
+    to: str  # the holder's ID
+    number: list[int]  # the claim number
+    answered: float  # age of the last grant or renewal
+    kept: float  # time until the data point can be granted to a different node
 
 
 class Voting(TypedDict):
-    granted: dict[str, dict[str, Granted]]
+    """This node's state as a lease voter."""
+
+    silent: float  # remaining hold-down time, during which it grants nothing
+    granted: dict[str, dict[str, Granted]]  # by system and data point
 
 
 class GuardStatus(TypedDict):
-    pid: int | None
-    ready: bool
-    armed: int
+    """The state of the lease watchdog."""
+
+    pid: int | None  # None while there is no watchdog process
+    ready: bool  # it has responded, so `alive` hooks may start
+    armed: int  # number of data points that it watches
+    restarts: int  # number of earlier watchdogs that died or were replaced
+    trouble: str | None  # the current problem, if any
 
 
 class WitnessStatus(TypedDict):
+    """The reachability of the witness."""
+
     reached: bool
-    answered: dict[str, float | None]
+    answered: dict[str, float | None]  # by address: age of the last reply
+    trouble: str | None  # why the witness cannot be pinged, if known
 
 
 class Configuration(TypedDict):
+    """The active configuration."""
+
     path: str
-    digest: str
-    version: int
-    revision: NotRequired[int]
-    notes: NotRequired[list[str]]
+    digest: str  # nodes with equal digests compute the same placement
+    version: int  # the file's `config_version`; 0 if a revision is active
+    revision: NotRequired[int]  # 0 if the node runs from its file
+    notes: NotRequired[list[str]]  # remarks that do not affect the node's health
 
 
 class JournalStatus(TypedDict):
+    """The location and health of the state database."""
+
     path: str
     error: str | None
 
 
 class EventStatus(TypedDict):
-    time: float
+    """The summary of a recent event."""
+
+    time: float  # Unix time
+    kind: str
     text: str
 
 
 class DataStatus(TypedDict):
-    points: int
-    unserved: list[str]
-    twice: list[str]
+    """The cluster-wide availability of one system, as this node sees it."""
+
+    points: int  # number of configured data points
+    unserved: list[str]  # data points without an owner
+    twice: list[str]  # single-owner data points with several owners (split brain)
+
+
+class TroubleFields(TypedDict):
+    """A problem that affects this node or the cluster."""
+
+    kind: str  # a coarser category than `code`
+    severity: Literal["warning", "critical"]
+    text: str
+    cure: str | None  # the remedy; None if the condition clears without one
+    code: NotRequired[str]  # see `flip.alarms.AlarmCode`
+    subject: NotRequired[str]  # see `flip.alarms.Alarm`
 
 
 class NodeStatus(TypedDict):
+    """A node's state and its view of the cluster."""
+
     id: str
-    status: str
-    in_touch: bool
-    settled: bool
-    quorum: int
-    needed: NotRequired[int]
-    health: int
-    uptime: float
-    version: str
     incarnation: int
-    boot: str
+    boot: str  # the boot ID of this run, in hexadecimal
+    version: str
+    status: str  # joining, active, leaving or left
+    in_touch: bool  # this node has quorum
+    settled: bool  # this node is ready: it has quorum and has finished the initial sync
+    quorum: int  # failure votes that mark a member down
+    needed: NotRequired[int]  # members that this node must reach for quorum, itself included
+    health: int  # local health score: 0 is healthy, higher values extend the probe timeouts
     config: Configuration
-    witness: WitnessStatus | None
-    members: dict[str, MemberStatus]
-    data: NotRequired[dict[str, DataStatus]]
-    systems: dict[str, SystemStatus]
+    uptime: float
+    witness: WitnessStatus | None  # None without a witness
+    members: dict[str, MemberStatus]  # by ID, this node included
+    data: NotRequired[dict[str, DataStatus]]  # all systems, by name
+    systems: dict[str, SystemStatus]  # this node's systems, by name
     voting: Voting
-    guard: GuardStatus | None
-    alarms: list[str]
-    active_alarms: NotRequired[list[AlarmFields]]
+    guard: GuardStatus | None  # None if no system needs a lease watchdog
+    alarms: list[str]  # `active_alarms` as text
+    active_alarms: NotRequired[list[AlarmFields]]  # the alarms that this node has raised
     journal: JournalStatus
-    events: list[EventStatus]
+    traffic: dict[str, int]  # datagram counters
+    events: list[EventStatus]  # the most recent events, oldest first
+    troubles: NotRequired[list[TroubleFields]]  # derived from the other fields; most severe first
 
 
-def legacy_alarms(status: Mapping[str, Any]) -> Iterator[Alarm]:
+class ArrivalFields(TypedDict):
+    """The event in which the current owner acquired a data point."""
+
+    time: float  # Unix time
+    text: str
+    reason: str | None
+
+
+class OwnershipFields(TypedDict):
+    """The ownership of one data point."""
+
+    system: str
+    datum: str  # the data point's ID
+    servers: dict[str, str]  # claim phase by node ID
+    unreached: list[str]  # those of `servers` that this node cannot reach
+    # The remaining fields are present only if the query matches a single data point.
+    since: NotRequired[ArrivalFields | None]  # None without an owner or a recent event
+    next: NotRequired[str | None]  # the next owner, should the current one fail
+    why: NotRequired[str | None]  # why this node has not yet applied the placement
+
+
+class WhereAnswer(TypedDict):
+    """The ownership of the data points that match a query."""
+
+    in_touch: bool  # this node has quorum
+    points: list[OwnershipFields]
+    more: int  # number of matches omitted because of the size limit
+
+
+def legacy_alarms(status: NodeStatus) -> Iterator[Alarm]:
     """Convert the alarms of a node that predates alarm codes."""
     for text in status["alarms"]:
         codes = (code for words, code in LEGACY_CODES.items() if words in text)
@@ -166,12 +265,12 @@ def legacy_alarms(status: Mapping[str, Any]) -> Iterator[Alarm]:
         yield Alarm(AlarmCode.STATE_UNWRITABLE, f"journal {journal['path']}: {journal['error']}")
 
 
-def read(answer: Any) -> NodeStatus:
-    """What is shown of an answer.
+def read(answer: object) -> NodeStatus:
+    """Validate a decoded status document, and drop the fields that this version does not know.
 
-    :raises UnknownAnswer: something is missing, or is of another kind.
+    :raises UnknownAnswer: a required field is missing, or a field has the wrong type.
     """
-    # The name of a file may have signs that are no text.
+    # A file name may contain lone surrogates, which are not valid UTF-8.
     text = json.dumps(answer, ensure_ascii=False).encode("utf-8", "replace")
     try:
         return msgspec.json.decode(text, type=NodeStatus)

@@ -26,9 +26,10 @@ from flip.membership.roster import State
 from flip.monitoring.events import EventSubscriber
 from flip.monitoring.move_messages import is_takeover
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.status_types import MemberStatus, NodeStatus
 from flip.web.response import Response
 
-Status = Mapping[str, Any]
+Status = NodeStatus  # alias for the released name
 # prometheus_client has no name for it that means the same in all supported versions.
 TEXT_FORMAT = b"text/plain; version=0.0.4; charset=utf-8"
 DROPPED = "dropped_"  # begins the counters of packets that were refused
@@ -86,7 +87,7 @@ class Metrics:
     :param status: what the node answers to ``flip status``.
     """
 
-    def __init__(self, running: Callable[[], NodeParts], status: Callable[[], Status]) -> None:
+    def __init__(self, running: Callable[[], NodeParts], status: Callable[[], NodeStatus]) -> None:
         self._running = running
         self._status = status
         self._moves = MoveCounter()
@@ -145,7 +146,7 @@ class Metrics:
         )
 
 
-def _node(status: Status) -> Iterator[Any]:
+def _node(status: NodeStatus) -> Iterator[Any]:
     gauges = (
         ("flip_uptime_seconds", "Since the node started.", status["uptime"]),
         ("flip_in_touch", "1 while the node reaches a quorum.", status["in_touch"]),
@@ -161,7 +162,7 @@ def _node(status: Status) -> Iterator[Any]:
     )
     for name, meaning, value in gauges:
         yield GaugeMetricFamily(name, meaning, value=float(value))
-    found = Counter(trouble["severity"] for trouble in status["troubles"])
+    found = Counter[str](trouble["severity"] for trouble in status["troubles"])
     told = GaugeMetricFamily("flip_troubles", "What is not well.", labels=["severity"])
     for severity in Severity:
         if severity is not Severity.OK:
@@ -171,11 +172,11 @@ def _node(status: Status) -> Iterator[Any]:
     labels = ["code", "severity", "subject"]
     active = GaugeMetricFamily("flip_alarm", "1 while the alarm is active.", labels=labels)
     for trouble in status["troubles"]:
-        active.add_metric([trouble[label] for label in labels], 1)
+        active.add_metric([trouble["code"], trouble["severity"], trouble["subject"]], 1)
     yield active
 
 
-def _members(members: Mapping[str, Status]) -> Iterator[Any]:
+def _members(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
     states = [member["state"] for member in members.values()]
     family = GaugeMetricFamily("flip_members", "Members by their state.", labels=["state"])
     for state in State:
@@ -187,28 +188,44 @@ def _members(members: Mapping[str, Status]) -> Iterator[Any]:
     yield votes
 
 
-def _data(status: Status) -> Iterator[Any]:
-    own, all = status["systems"], status["data"]
+def _data(status: NodeStatus) -> Iterator[Any]:
+    local, cluster = status["systems"].items(), status["data"].items()
     for name, meaning, found in (
-        ("flip_wanted", "Data points that this node should have.", _count(own, "wanted")),
-        ("flip_held", "Data points that it has.", _count(own, "held")),
-        ("flip_failed", "Data points whose last hook failed here.", _count(own, "failed")),
-        ("flip_unserved", "Data points that nobody has.", _count(all, "unserved")),
-        ("flip_served_twice", "Data points that two nodes have.", _count(all, "twice")),
+        (
+            "flip_wanted",
+            "Data points that this node should have.",
+            {system: len(one["wanted"]) for system, one in local},
+        ),
+        (
+            "flip_held",
+            "Data points that it has.",
+            {system: len(one["held"]) for system, one in local},
+        ),
+        (
+            "flip_failed",
+            "Data points whose last hook failed here.",
+            {system: len(one["failed"]) for system, one in local},
+        ),
+        (
+            "flip_unserved",
+            "Data points that nobody has.",
+            {system: len(one["unserved"]) for system, one in cluster},
+        ),
+        (
+            "flip_served_twice",
+            "Data points that two nodes have.",
+            {system: len(one["twice"]) for system, one in cluster},
+        ),
         (
             "flip_data_points",
             "Data points that there are.",
-            {system: one["points"] for system, one in all.items()},
+            {system: one["points"] for system, one in cluster},
         ),
     ):
         family = GaugeMetricFamily(name, meaning, labels=["system"])
         for system, count in found.items():
             family.add_metric([system], count)
         yield family
-
-
-def _count(systems: Mapping[str, Status], field: str) -> dict[str, int]:
-    return {name: len(system[field]) for name, system in systems.items()}
 
 
 def _traffic(traffic: Mapping[str, int]) -> Iterator[Any]:

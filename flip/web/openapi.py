@@ -5,28 +5,21 @@ https://spec.openapis.org/oas/v3.1.0; it is made of the types that `flip status`
 
 from __future__ import annotations
 
-from typing import Any, Literal, NotRequired, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 import msgspec
 
 import flip
 from flip.monitoring.events import LARGEST
-from flip.monitoring.status_types import NodeStatus
+from flip.monitoring.status_types import (
+    ArrivalFields,
+    NodeStatus,
+    OwnershipFields,
+    TroubleFields,
+    WhereAnswer,
+)
 
-
-class TroubleFields(TypedDict):
-    kind: str
-    severity: Literal["warning", "critical"]
-    text: str
-    cure: str | None
-    code: str
-    subject: str
-
-
-# `_schemas` adds the fields of NodeStatus. This is not a subclass because, on Python 3.14, msgspec
-# cannot resolve the annotations that a TypedDict inherits from a different module.
-class StatusAnswer(TypedDict):
-    troubles: list[TroubleFields]
+StatusAnswer = NodeStatus  # the name under which the schema is published
 
 
 class HealthAnswer(TypedDict):
@@ -59,28 +52,6 @@ EventFields = TypedDict(
 )
 
 
-class ArrivalFields(TypedDict):
-    time: float
-    text: str
-    reason: str | None
-
-
-class OwnershipFields(TypedDict):
-    system: str
-    datum: str
-    servers: dict[str, str]
-    unreached: list[str]
-    since: NotRequired[ArrivalFields | None]
-    next: NotRequired[str | None]
-    why: NotRequired[str | None]
-
-
-class WhereAnswer(TypedDict):
-    in_touch: bool
-    points: list[OwnershipFields]
-    more: int
-
-
 class EventsAnswer(TypedDict):
     events: list[EventFields]
     after: int
@@ -95,6 +66,8 @@ ANSWERS = (
     HealthAnswer,
     ReadyAnswer,
     WhereAnswer,
+    OwnershipFields,
+    ArrivalFields,
     EventsAnswer,
     RefusalAnswer,
 )
@@ -142,10 +115,11 @@ def document() -> dict[str, Any]:
 
 
 def _schemas() -> dict[str, Any]:
-    _, schemas = msgspec.json.schema_components((NodeStatus, *ANSWERS), ref_template=REFERENCE)
-    status, base = schemas["StatusAnswer"], schemas.pop("NodeStatus")
-    status["properties"] = base["properties"] | status["properties"]
-    status["required"] = sorted(base["required"] + status["required"])
+    _, schemas = msgspec.json.schema_components(ANSWERS, ref_template=REFERENCE)
+    schemas["StatusAnswer"] = schemas.pop("NodeStatus") | {"title": "StatusAnswer"}
+    # These fields are optional only for readers of older nodes; this node always sends them.
+    for name, fields in (("StatusAnswer", ["troubles"]), ("TroubleFields", ["code", "subject"])):
+        schemas[name]["required"] = sorted(schemas[name]["required"] + fields)
     return schemas
 
 

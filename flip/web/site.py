@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IAddress, IReactorTime
@@ -17,6 +17,7 @@ from flip.errors import BadRequest
 from flip.monitoring.ownership import where
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status import status
+from flip.monitoring.status_types import NodeStatus
 from flip.web.connection import (
     MOST_CONNECTIONS,
     MOST_STREAMS,
@@ -51,9 +52,7 @@ def _same(make: Callable[[], Response]) -> Page:
     return lambda request: make()
 
 
-def _metrics(
-    running: Callable[[], NodeParts], status: Callable[[], dict[str, Any]]
-) -> Metrics | None:
+def _metrics(running: Callable[[], NodeParts], status: Callable[[], NodeStatus]) -> Metrics | None:
     """None in an environment that was made for an earlier flip, and lacks what they need."""
     try:
         from flip.web.metrics import Metrics

@@ -6,17 +6,25 @@ import copy
 import io
 import math
 from collections.abc import Iterator
-from typing import Any
+from types import UnionType
+from typing import Any, Union, get_args, get_origin, get_type_hints, is_typeddict
 
 from hamcrest import assert_that, contains_string, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.alarms import AlarmCode
 from flip.cli.page import Page
 from flip.cli.status import show
 from flip.errors import UnknownAnswer
-from flip.monitoring.status_types import read
+from flip.monitoring import status_types
+from flip.monitoring.ownership import where
+from flip.monitoring.status_types import NodeStatus, WhereAnswer, read
 from tests.cli.test_status import STATUS
+from tests.cluster.case import TWO, ClusterTestCase, system
+from tests.cluster.test_address_systems import ADDRESSES
+from tests.cluster.test_checks import CHECK
 from tests.matchers import all_of
+from tests.monitoring.test_status import ask
 
 OTHERS: tuple[Any, ...] = (
     None,
@@ -41,7 +49,7 @@ def everything() -> dict[str, Any]:
     """An answer in which nothing is empty."""
     status = copy.deepcopy(STATUS)
     status["witness"] = {"reached": True, "answered": {"10.0.0.254": 0.1}, "trouble": None}
-    status["guard"] = {"pid": 7, "ready": True, "armed": 1, "trouble": None}
+    status["guard"] = {"pid": 7, "ready": True, "armed": 1, "restarts": 0, "trouble": None}
     status["voting"]["granted"] = {"ip": {"192.168.0.2": GRANT}}
     status["alarms"] = ["look here"]
     status["journal"]["error"] = "full"
@@ -97,8 +105,8 @@ class AnswerTests(SynchronousTestCase):
                 container.clear()
                 container.update(order)
             container[key] = before
-        assert_that(shown, greater_than(300))
-        assert_that(refused, greater_than(300))
+        assert_that(shown, greater_than(200))
+        assert_that(refused, greater_than(1000))
 
     def test_more(self) -> None:
         """What a newer node says beyond that is passed over."""
@@ -106,6 +114,12 @@ class AnswerTests(SynchronousTestCase):
         for part in (answer, answer["members"]["flip"], answer["systems"]["ip"], answer["guard"]):
             part["newer"] = [{}]
         assert_that(self.try_it(answer), equal_to(True))
+
+    def test_problems_without_codes(self) -> None:
+        """A node that predates alarm codes reports `troubles` without `code` and `subject`."""
+        problem = {"kind": "down", "severity": "warning", "text": "b is down", "cure": None}
+        answer = everything() | {"troubles": [problem]}
+        assert_that(read(answer)["troubles"], equal_to([problem]))
 
     def test_revision(self) -> None:
         """By which revision a node goes is shown, where it says so."""
@@ -121,3 +135,44 @@ class AnswerTests(SynchronousTestCase):
         told = str(self.assertRaises(UnknownAnswer, read, answer))
         assert_that(told, all_of(*map(contains_string, ("9.0", "`votes`", "--json"))))
         self.assertRaises(UnknownAnswer, read, [])
+
+
+def check_fields(value: Any, declared: Any) -> set[type]:
+    """Assert that each object has exactly its declared fields, in order; return the types seen."""
+    if value is None:
+        return set()
+    if is_typeddict(declared):
+        fields = get_type_hints(declared)
+        assert_that(list(value), equal_to(list(fields)), declared.__name__)
+        return {declared}.union(*(check_fields(value[name], fields[name]) for name in fields))
+    origin, arguments = get_origin(declared), get_args(declared)
+    if origin in (dict, list):
+        items = value.values() if origin is dict else value
+        return set().union(*(check_fields(item, arguments[-1]) for item in items))
+    if origin in (UnionType, Union):
+        return check_fields(value, arguments[0])
+    return set()
+
+
+class DeclarationTests(ClusterTestCase):
+    """The documents of a simulated node match their declared types."""
+
+    def test_exact_fields(self) -> None:
+        """The status and the ``where`` response have exactly the declared fields, recursively."""
+        exclusive = system(exclusive=True, check=CHECK)
+        witnessed = system() | {"witness": {"ping": ["10.0.0.254"]}}  # cannot be exclusive
+        witnessed["cluster"]["system"]["ip"] = ADDRESSES | {"data": [TWO]}
+        seen: set[type] = set()
+        for description in (exclusive, witnessed):
+            world = self.cluster(description)
+            world.start()
+            world.run(15)
+            world["flip1"].kill()
+            world.run(15)
+            parts = world["flip"].running_node.parts
+            parts.alarms.set(AlarmCode.HOOK_FAILED, "failed", "ip")
+            status = ask(world, "flip")
+            seen |= check_fields(status, NodeStatus) | check_fields(where(parts, TWO), WhereAnswer)
+            assert_that(read(status), equal_to(status))
+        declared = {one for one in vars(status_types).values() if is_typeddict(one)}
+        assert_that(declared - seen, equal_to(set()))
