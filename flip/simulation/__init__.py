@@ -1,1 +1,1 @@
-"""Whole real nodes on virtual time: machines, network, hooks and faults from one seed."""
+"""Deterministic simulation of production nodes, with virtual time, hosts, network and faults."""

@@ -1,4 +1,4 @@
-"""An operator who changes a simulated cluster with the production commands, and retries."""
+"""A simulated operator who reconfigures the cluster with the production commands."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from flip.simulation.environment import Environment
 from flip.simulation.machine import Machine
 from flip.simulation.method import Method
 
-PACE = 0.25  # seconds between two actions
+PACE = 0.25  # seconds between actions
 
 File = Mapping[str, Any]
 
@@ -32,12 +32,12 @@ Task = Iterator[None]  # yields whenever it waits
 
 
 class Administrator:
-    """Makes one change after the other, and starts and stops the servers that come and go.
+    """An operator who makes changes in order, starts added nodes and stops removed ones.
 
-    An acknowledged change is repeated only if the cluster may legitimately have lost it, so
-    `done` stays false if it loses one otherwise.
+    Failed commands are retried. An acknowledged change is repeated only if the cluster may
+    legitimately have lost it, so `done` stays false after any other loss.
 
-    :param install: creates the machine of a new server with a file.
+    :param install: creates the machine for a new server, given its ID and configuration file.
     """
 
     def __init__(
@@ -54,11 +54,11 @@ class Administrator:
 
     @property
     def done(self) -> bool:
-        """Whether all nodes run the last file, with nothing left to do."""
+        """True if all nodes run the latest file and no task is pending."""
         return not self._tasks and all(map(self._is_current, self._world.machines.values()))
 
     def change(self, method: Method, file: File | None = None) -> None:
-        """Make a change after all earlier ones."""
+        """Queue a change behind all earlier ones; without `file`, drop the previous key."""
         self._tasks.append(self._drop_key() if file is None else self._change(method, file))
         if not self._ticking:
             self._ticking = True
@@ -66,7 +66,7 @@ class Administrator:
 
     def _tick(self) -> None:
         self._world.schedule(PACE, self._tick)
-        self._tend_servers()
+        self._stop_or_restart_nodes()
         if not self._tasks and not self.done and self._may_have_lost_it():
             self._tasks.append(self._recover())
         if self._tasks and next(self._tasks[0], StopIteration) is StopIteration:
@@ -120,7 +120,7 @@ class Administrator:
             machine = waiting.pop(0)
             machine.file = self._file
             result = yield from self._command(machine, lambda one: one.file_watch.reload())
-            # A node whose base is older than the previous file misses edits that undo that one.
+            # A node whose base predates the previous file misses edits that revert that file.
             node = _node(machine)
             behind = node and node.parts.consensus and node.parts.consensus.file_note
             if isinstance(result, EditConflict) or (machine.id in self._unseen and behind):
@@ -136,13 +136,14 @@ class Administrator:
                 self._stop(machine, restart=True)
                 yield
             yield from self._pause(1.0)
-        # A node that has lost its state cannot tell edits from outdated settings, and says so.
+        # A node that lost its state cannot distinguish edits from outdated settings, and reports
+        # this instead of applying them.
         yield from self._pause(3.0)
         if not all(map(self._is_current, self._members())):
             yield from self._reload_all()
 
     def _ask(self, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
-        """Give a command on any member; evaluates to its result or error."""
+        """Run a command on a random node; the generator returns its result or error."""
         return (yield from self._command(self._rng.choice(self._members()), command))
 
     def _command(self, machine: Machine, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
@@ -152,7 +153,7 @@ class Administrator:
             reactor.deliver(
                 lambda: command(node).addErrback(self._refused, machine).addCallback(results.append)
             )
-            # Giving up earlier could let this command undo a later one.
+            # Do not time out: an abandoned command could undo a later one.
             while not results and machine.node is node:
                 yield
         yield
@@ -162,7 +163,7 @@ class Administrator:
         failure.trap(FlipError)
         assert isinstance(failure.value, FlipError)
         why = summary(failure.value)
-        self._world.note(f"{machine.id} refuses the change: {why}")
+        self._world.note(f"{machine.id} rejects the change: {why}")
         if not self._refusals:
             for refused in self._world.observers.refused:
                 refused(machine, why)
@@ -185,8 +186,8 @@ class Administrator:
                 if machine.node is None:
                     machine.start()
 
-    def _tend_servers(self) -> None:
-        """Stop the servers that were removed, and restart those that were locked out."""
+    def _stop_or_restart_nodes(self) -> None:
+        """Stop the nodes that were removed, and restart those whose key was revoked."""
         for machine in self._world.machines.values():
             node = _node(machine)
             alarm = node and node.parts.consensus and node.parts.consensus.alarm
@@ -231,7 +232,7 @@ class Administrator:
         return joined and not stepping and node.config.revision == revision.number
 
     def _may_have_lost_it(self) -> bool:
-        """Return whether running nodes lack the last file for a reason that consensus allows."""
+        """Return whether running nodes lack the latest file for a reason that consensus allows."""
         nodes = self._nodes()
         newest = max(nodes, key=lambda node: node.config.revision, default=None)
         if newest is None or (newest.fingerprint == self._fingerprint and newest.config.revision):

@@ -1,4 +1,4 @@
-"""The view of a failure detector that errs as badly as can be."""
+"""The cluster view of a worst-case failure detector."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from flip.wire.eligibility import EligibilityState
 
 
 class BlindView(ClusterView):
-    """By this view nobody else is there, and nobody else claims anything."""
+    """A cluster view that ignores all peers and their claims."""
 
     def candidates(self, system: str) -> Candidates:
         return Candidates(frozenset(self.standings(system)))
 
     def standings(self, system: str) -> Mapping[str, EligibilityState]:
         me = self._roster.me
-        return {id: word for id, word in super().standings(system).items() if id == me}
+        return {id: state for id, state in super().standings(system).items() if id == me}
 
     def rivals(self, system: str, datum: str) -> RivalClaims:
         return NO_RIVALS

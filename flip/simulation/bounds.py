@@ -1,10 +1,9 @@
-"""`python -m flip.simulation.bounds`: what holds with certainty, or in 99 of 100 runs.
+"""`python -m flip.simulation.bounds`: statistical checks of the failure detector's bounds.
 
-quiet: under 20 % loss on every link, and no other fault, no member is ever down
-(invariant 1). detection: a killed member is down at all others within
-`detection_bound` in 99 of 100 runs (invariant 2). Both take clusters of several
-sizes with the default settings, and many seeds; with --state they can be stopped
-and gone on with.
+quiet: with 20 % packet loss on every link and no other fault, no node is ever declared down
+(invariant 1). detection: in 99 of 100 runs, all peers declare a killed node down within
+`detection_bound` (invariant 2). Both checks run many seeds on clusters of several sizes with the
+default settings. With --state, a check can be interrupted and resumed.
 """
 
 from __future__ import annotations
@@ -31,23 +30,23 @@ from flip.simulation.world import World
 SIZES = (3, 5, 10)
 LOSS = 0.2
 QUIET = 600.0  # seconds
-SETTLED = 5.0  # seconds that a cluster of these sizes has to start
-LONGEST = 60.0  # seconds within which a killed member is down, or it counts as never
+SETTLED = 5.0  # seconds allowed for a cluster of these sizes to start
+LONGEST = 60.0  # seconds to wait for a killed node to be declared down
 
 
 class _Downs(WorldObserver):
-    """Counts the times at which a node took another one for down."""
+    """A counter of how often any node declared a peer down."""
 
     def __init__(self) -> None:
         self.count = 0
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
-        """One more, perhaps."""
+        """Count the transition if the new state is down."""
         self.count += after is State.DOWN
 
 
 def configuration(size: int) -> dict[str, Any]:
-    """So many servers with the default settings, and as many data points."""
+    """Return a configuration with `size` servers, `size` data points and default settings."""
     return {
         "key": "secret",
         "servers": {
@@ -67,7 +66,7 @@ def configuration(size: int) -> dict[str, Any]:
 
 
 def quiet(size: int, seed: int) -> float:
-    """How often a member was taken for down in ten minutes of nothing but loss."""
+    """Return how often a node was declared down in ten minutes with only packet loss."""
     world = World(configuration(size), seed)
     Invariants(world)
     try:
@@ -82,7 +81,7 @@ def quiet(size: int, seed: int) -> float:
 
 
 def detection(size: int, seed: int) -> float:
-    """Seconds from the end of a process until it is down at all other members."""
+    """Return the seconds from a node's power loss until all peers have declared it down."""
     world = World(configuration(size), seed)
     Invariants(world)
     try:
@@ -99,7 +98,7 @@ def detection(size: int, seed: int) -> float:
 
 
 def bound_of(size: int) -> float:
-    """The detection bound of a cluster of this size, with the default settings."""
+    """Return the detection bound for a cluster of this size with default settings."""
     world = World(configuration(size))
     try:
         return detection_bound(world.base)
@@ -116,7 +115,7 @@ def _measure(job: tuple[str, int, int]) -> float:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command; returns its exit status: 1 when a bound was not met."""
+    """Run the command and return its exit status, which is 1 if a bound was not met."""
     options = _parser().parse_args(arguments)
     found: dict[str, list[float]] = {}
     if options.state is not None and options.state.exists():
@@ -134,7 +133,7 @@ def main(arguments: list[str] | None = None) -> int:
                 if options.state is not None:
                     _save(found, options.state)
     except KeyboardInterrupt:
-        print("stopped; with --state the same command goes on")
+        print("interrupted; if you used --state, run the same command to resume")
     met = [
         _report(options.what, size, found.get(f"{options.what} {size}", []))
         for size in options.sizes
@@ -147,14 +146,18 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n\n", 1)[1])
     parser.add_argument("what", choices=MEASURES)
     parser.add_argument("--runs", type=int, default=100, help="seeds per size (%(default)s)")
-    parser.add_argument("--sizes", type=int, nargs="+", default=SIZES, help="servers (%(default)s)")
-    parser.add_argument("--state", type=Path, metavar="FILE", help="go on from this file")
+    parser.add_argument(
+        "--sizes", type=int, nargs="+", default=SIZES, help="cluster sizes (%(default)s)"
+    )
+    parser.add_argument(
+        "--state", type=Path, metavar="FILE", help="save progress to this file and resume from it"
+    )
     parser.add_argument("--workers", type=int, default=len(os.sched_getaffinity(0)))
     return parser
 
 
 def _report(what: str, size: int, values: list[float]) -> bool:
-    """Print what was found about one size; returns whether the bound was met."""
+    """Print the results for one cluster size, and return whether the bound was met."""
     if not values:
         return False
     if what == "quiet":
@@ -164,7 +167,7 @@ def _report(what: str, size: int, values: list[float]) -> bool:
     ordered, bound = sorted(values), bound_of(size)
     within = ordered[math.ceil(0.99 * len(ordered)) - 1]
     print(
-        f"{size} nodes: {len(values)} kills, down at all others after"
+        f"{size} nodes: {len(values)} kills, detected by all peers after"
         f" {ordered[len(ordered) // 2]:.2f} s (median), {within:.2f} s (99 %),"
         f" {ordered[-1]:.2f} s (longest); bound {bound:.2f} s"
     )
@@ -176,13 +179,13 @@ def _load(path: Path) -> dict[str, list[float]]:
         value = json.loads(path.read_text())
         return {str(key): [float(number) for number in numbers] for key, numbers in value.items()}
     except (ValueError, TypeError, AttributeError) as error:
-        raise BadSchedule(f"({path} is no state of this command: {error})") from error
+        raise BadSchedule(f"({path} is not a state file of this command: {error})") from error
 
 
 def _save(found: dict[str, list[float]], path: Path) -> None:
-    aside = path.with_name(f"{path.name}.new")
-    aside.write_text(json.dumps(found))
-    os.replace(aside, path)
+    temporary = path.with_name(f"{path.name}.new")
+    temporary.write_text(json.dumps(found))
+    os.replace(temporary, path)
 
 
 if __name__ == "__main__":

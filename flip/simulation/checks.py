@@ -1,4 +1,4 @@
-"""Health checks on virtual time: `flip.checks.prober.Prober`."""
+"""Simulated health checks, implementing `flip.checks.prober.Prober`."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 
 CHECK_TIME = Uniform(0.0005, 0.02)
-FLAPS = 0.5  # of the checks of a system that flaps fail
+FLAPS = 0.5  # probability that a flapping health check fails
 
 
 class SimulatedProber:
-    """The checks of one process: they end well, fail or hang as their machine says.
+    """The health checks of one process, which pass, fail or hang according to `Machine.ailing`.
 
-    :param config: has the checks, if the machine's own does not.
+    :param config: the configuration that defines the checks; defaults to the machine's.
     """
 
     def __init__(
@@ -40,9 +40,9 @@ class SimulatedProber:
 
         def end() -> None:
             if done.called:
-                return  # it was given up
+                return  # cancelled
             if fails:
-                done.errback(CheckFailed(f"({system}: the simulation lets it fail)"))
+                done.errback(CheckFailed(f"({system}: simulated failure)"))
             else:
                 done.callback(None)
 

@@ -1,4 +1,4 @@
-"""Virtual time: one agenda of what happens when, and the clocks that machines have of it."""
+"""Virtual time: the global event queue and each machine's clock."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import math
 from collections.abc import Callable
 from functools import partial
 
-RESOLUTION = 1e-9  # seconds by which the times of two clocks may miss each other
+RESOLUTION = 1e-9  # seconds of rounding error tolerated between two clocks
 
 
 class Agenda:
-    """What happens when, in one heap; things at the same time happen in the order of their entry.
+    """The simulation's event queue; simultaneous events run in insertion order.
 
-    :ivar now: seconds since the world began.
+    :ivar now: seconds since the simulation started.
     """
 
     __slots__ = ("_count", "_heap", "now")
@@ -24,24 +24,24 @@ class Agenda:
         self._heap: list[tuple[float, int, Callable[[], object]]] = []
 
     def after(self, delay: float, call: Callable[[], object]) -> None:
-        """Let `call` happen in `delay` seconds."""
+        """Schedule `call` to run in `delay` seconds."""
         self.at(self.now + delay, call)
 
     def at(self, time: float, call: Callable[[], object]) -> None:
-        """Let `call` happen at `time`, or now if that is past.
+        """Schedule `call` to run at `time`, or as soon as possible if `time` has passed.
 
-        :param call: returns False when nothing was to be done after all.
+        :param call: returns False if it had nothing to do.
         """
         self._count += 1
         heapq.heappush(self._heap, (time, self._count, call))
 
     @property
     def clear(self) -> bool:
-        """Whether nothing more happens at this very moment."""
+        """True if no further event is scheduled for the current instant."""
         return not self._heap or self._heap[0][0] > self.now
 
     def step(self, end: float) -> bool:
-        """Let the next thing happen; False when there is nothing until `end`."""
+        """Run the next event; return False if there is none up to `end`."""
         heap = self._heap
         while heap and heap[0][0] <= end:
             time, _, call = heapq.heappop(heap)
@@ -53,60 +53,60 @@ class Agenda:
 
 
 class Clock:
-    """A machine's monotonic clock, which all its processes read.
+    """A machine's monotonic clock, shared by all its processes.
 
-    It shows 0 when the world begins and gains or loses as its `drift` says.
+    The clock reads 0 when the simulation starts, and runs fast or slow according to `drift`.
     """
 
-    __slots__ = ("_agenda", "_awaited", "_count", "_drift", "_since", "_then")
+    __slots__ = ("_agenda", "_count", "_drift", "_since", "_then", "_timers")
 
     def __init__(self, agenda: Agenda) -> None:
         self._agenda = agenda
-        self._awaited: dict[int, tuple[float, Callable[[], object]]] = {}
+        self._timers: dict[int, tuple[float, Callable[[], object]]] = {}
         self._count = 0
         self._drift = 0.0
-        self._since = self._then = 0.0  # both clocks when the drift last changed
+        self._since = self._then = 0.0  # simulation time and reading at the last drift change
 
     @property
     def drift(self) -> float:
-        """Seconds that it gains in a second: 0.05 is 5 % too fast."""
+        """Seconds gained per second: 0.05 is 5 % fast."""
         return self._drift
 
     @drift.setter
     def drift(self, drift: float) -> None:
         if drift <= -1:
-            raise ValueError(f"a clock that drifts by {drift} runs backwards or not at all")
+            raise ValueError(f"a drift of {drift} would stop the clock or run it backwards")
         self._then = self.seconds()
         self._since = self._agenda.now
         self._drift = drift
-        for number in list(self._awaited):
+        for number in list(self._timers):
             self._plan(number)
 
     def seconds(self) -> float:
-        """What it shows."""
+        """Return the clock's current reading."""
         if not self._drift:
             return self._then + (self._agenda.now - self._since)
         return self._then + (self._agenda.now - self._since) * (1 + self._drift)
 
     def when(self, seconds: float) -> float:
-        """The world's time at which it will show `seconds`, if it goes on like this."""
+        """Return the simulation time at which the clock will read `seconds` at its current rate."""
         return self._since + (seconds - self._then) / (1 + self._drift)
 
     def after(self, seconds: float, call: Callable[[], object]) -> None:
-        """Let `call` happen when this clock has gone on by `seconds`, whatever its drift becomes.
+        """Schedule `call` to run after `seconds` on this clock, even if the drift changes.
 
-        :param call: returns False when nothing was to be done after all.
+        :param call: returns False if it had nothing to do.
         """
         self._count += 1
-        self._awaited[self._count] = self.seconds() + seconds, call
+        self._timers[self._count] = self.seconds() + seconds, call
         self._plan(self._count)
 
     def _plan(self, number: int) -> None:
-        self._agenda.at(self.when(self._awaited[number][0]), partial(self._ring, number))
+        self._agenda.at(self.when(self._timers[number][0]), partial(self._fire, number))
 
-    def _ring(self, number: int) -> object:
-        due, call = self._awaited.get(number, (math.inf, None))
+    def _fire(self, number: int) -> object:
+        due, call = self._timers.get(number, (math.inf, None))
         if call is None or self.seconds() < due - RESOLUTION:
-            return False  # it drifts otherwise since this was planned
-        del self._awaited[number]
+            return False  # stale event: the drift changed after it was scheduled
+        del self._timers[number]
         return call()

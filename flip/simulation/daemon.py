@@ -1,4 +1,4 @@
-"""The node of a simulated machine, and everything that it stands on there."""
+"""A production node wired to a simulated machine's disk, kernel, hooks and network."""
 
 from __future__ import annotations
 
@@ -33,11 +33,12 @@ from flip.wire.seal import stretch
 
 
 class SimulatedNode(Node):
-    """The node of one run of a machine's daemon.
+    """The node in one run of a machine's daemon.
 
-    On a machine with a file it has the production code for reloads, commands and consensus.
+    If the machine has a configuration file, the node uses the production code for reloads, commands
+    and consensus.
 
-    :param life: distinguishes it from the other runs on its machine.
+    :param life: the run number, which distinguishes this run from others on the same machine.
     """
 
     def __init__(self, machine: Machine, reactor: VirtualReactor, life: int) -> None:
@@ -79,12 +80,12 @@ class SimulatedNode(Node):
             agreed=None if stored is None else (stored, self._reload),
         )
         self._machine = machine
-        self._life = life
+        self._run_number = life
         self._make_guard = partial(guard_of, machine, reactor, runner)
 
     @property
     def committed(self) -> Revision | None:
-        """The latest revision that this node knows."""
+        """The latest committed revision known to this node."""
         return None if self.parts.consensus is None else self.parts.consensus.revision
 
     @property
@@ -93,11 +94,11 @@ class SimulatedNode(Node):
         return self._reload.fingerprint
 
     def startService(self) -> None:
-        """Start; observers see its requests to the kernel as they see hooks."""
+        """Start the node, and report its address changes to observers as hook calls."""
         super().startService()
         self.file_watch.start()
         if self.parts.addresses is not None:
-            _overhear(self._machine, self.parts.addresses.provider)
+            _report_as_hooks(self._machine, self.parts.addresses.provider)
 
     def stopService(self) -> Deferred[None]:
         """Leave the cluster."""
@@ -105,14 +106,14 @@ class SimulatedNode(Node):
         return super().stopService()
 
     def reload(self, config: Config) -> None:
-        """Reload a node that takes no part in the consensus.
+        """Reload the configuration of a node that does not take part in consensus.
 
-        :raises ConfigError: the configuration is refused, and nothing has changed.
+        :raises ConfigError: the configuration was rejected; nothing has changed.
         """
         failures: list[Failure] = []
         self._reload.loaded = _loaded(self.config)
-        asked = Deferred.fromCoroutine(self._reload.admit(_loaded(config)))
-        asked.addErrback(failures.append)  # nothing takes time here
+        admitted = Deferred.fromCoroutine(self._reload.admit(_loaded(config)))
+        admitted.addErrback(failures.append)  # completes synchronously in the simulation
         if failures:
             failures[0].raiseException()
 
@@ -133,14 +134,14 @@ class SimulatedNode(Node):
             hooks=found_hooks(config),
             prober=SimulatedProber(machine, reactor),
             guard=before.guard or self._make_guard(),
-            echo=_echo(machine, reactor, self._life),
+            echo=_echo(machine, reactor, self._run_number),
         )
         if before.addresses is None and self.parts.addresses is not None:
-            _overhear(machine, self.parts.addresses.provider)
+            _report_as_hooks(machine, self.parts.addresses.provider)
 
 
 def _loaded(config: Config) -> ActiveConfig:
-    """Return what `flip.consensus.active_config.read` would make of a file."""
+    """Return the equivalent of `flip.consensus.active_config.read` for a parsed file."""
     return ActiveConfig(config, found_hooks(config), _keys(config), {}, {})
 
 
@@ -155,10 +156,10 @@ def _echo(machine: Machine, reactor: VirtualReactor, life: int) -> SimulatedEcho
     return SimulatedEcho(reactor, machine.world.network, rng)
 
 
-def _overhear(machine: Machine, provider: AddressProvider) -> None:
+def _report_as_hooks(machine: Machine, provider: AddressProvider) -> None:
     run_all = provider.run_all
 
-    def overheard(calls: Sequence[HookCall]) -> Deferred[Results]:
+    def run_and_report(calls: Sequence[HookCall]) -> Deferred[Results]:
         for call in calls:
             machine.hook_started(call)
 
@@ -169,4 +170,4 @@ def _overhear(machine: Machine, provider: AddressProvider) -> None:
 
         return run_all(calls).addCallback(ended)
 
-    provider.run_all = overheard  # type: ignore[method-assign]
+    provider.run_all = run_and_report  # type: ignore[method-assign]

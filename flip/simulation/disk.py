@@ -1,4 +1,4 @@
-"""A machine's disk in memory: it survives killed processes, and can be lost."""
+"""An in-memory disk that survives process crashes and can be slow, full or lost."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from flip.journal.disk import REGISTER
 
 
 class _Database(sqlite3.Connection):
-    """Survives the process that closes it, as a file does."""
+    """An in-memory SQLite database that, like a file, survives being closed."""
 
     def close(self) -> None:
-        """Undo what is not committed; `discard` really closes."""
+        """Roll back uncommitted changes but stay open; `discard` closes the database."""
         self.rollback()
 
     def discard(self) -> None:
@@ -21,11 +21,11 @@ class _Database(sqlite3.Connection):
 
 
 class MemoryDisk:
-    """What the processes of one machine leave to one another.
+    """The persistent state shared by the processes of one machine.
 
-    :param name: for people.
-    :ivar latency: seconds that it takes to save something.
-    :ivar saved: see `flip.journal.disk.Disk.save`.
+    :param name: the name shown in messages.
+    :ivar latency: seconds that a durable write takes.
+    :ivar saved: file contents by name; see `flip.journal.disk.Disk.save`.
     """
 
     def __init__(self, name: str) -> None:
@@ -35,12 +35,12 @@ class MemoryDisk:
         self.latency = 0.0
         self._database: _Database | None = None
         self.saved: dict[str, bytes] = {}
-        self._durable: bytes | None = None  # the database, as it was when something was saved
+        self._durable: bytes | None = None  # snapshot of the database at the last `save`
         self._writable = True
 
     @property
     def writable(self) -> bool:
-        """Whether there is room; a disk that is full takes nothing but an empty file."""
+        """False if the disk is full, in which case only an empty file can be created."""
         return self._writable
 
     @writable.setter
@@ -50,11 +50,11 @@ class MemoryDisk:
             self._database.execute(f"PRAGMA query_only = {not writable:d}")
 
     def mount(self) -> Mount:
-        """The disk as one process sees it."""
+        """Return a new handle to the disk for one process."""
         return Mount(self)
 
     def database(self) -> sqlite3.Connection:
-        """What is on it; made when there is nothing."""
+        """Return the journal's database, creating it if necessary."""
         if self._database is None:
             if not self.writable:
                 raise OSError(f"no space left on {self.name}")
@@ -62,7 +62,7 @@ class MemoryDisk:
         return self._database
 
     def recorded(self) -> set[tuple[str, str]] | None:
-        """The data points that the journal names; None when it does not claim to name all."""
+        """Return the data points in the journal, or None if it is missing, stale or incomplete."""
         if self._database is None or self.stale:
             return None
         complete = "SELECT value FROM facts WHERE name = 'complete'"
@@ -71,15 +71,16 @@ class MemoryDisk:
         return set(self._database.execute("SELECT system, datum FROM held"))
 
     def lose_power(self, rng: random.Random) -> None:
-        """Lose what was written since something was saved, or nothing.
+        """Simulate a power loss: with probability 0.5, lose all writes since the last `save`.
 
-        Where nothing ever was, nothing is lost: the system wrote it back long ago.
+        If `save` was never called, nothing is lost: the kernel is assumed to have flushed the
+        writes long ago.
         """
         if self._database is not None and self._durable is not None and rng.random() < 0.5:
             self._database.deserialize(self._durable)
 
     def lose(self) -> None:
-        """Replace it by an empty one."""
+        """Replace the disk with an empty one."""
         if self._database is not None:
             self._database.discard()
         self._database = self._durable = None
@@ -87,14 +88,14 @@ class MemoryDisk:
         self.stale = False
 
     def save(self, content: bytes, name: str = REGISTER) -> None:
-        """Keep something for sure, and with it all that was written before."""
+        """Store a file durably, which also makes all earlier database writes durable."""
         self.saved[name] = content
         if self._database is not None:
             self._durable = self._database.serialize()
 
 
 class Mount:
-    """A `flip.journal.disk.Disk`: what one process has of its machine's disk."""
+    """One process's handle to its machine's disk, implementing `flip.journal.disk.Disk`."""
 
     def __init__(self, disk: MemoryDisk) -> None:
         self._disk = disk
@@ -121,7 +122,7 @@ class Mount:
             self._disk.user = None
 
     def vanish(self) -> None:
-        """The process is gone, whatever it was about to write."""
+        """Roll back uncommitted writes and release the lock, as when the process dies."""
         if self.locked:
             self._disk.database().rollback()
             self._disk.user = None
@@ -135,7 +136,7 @@ class Mount:
     def save(self, content: bytes, name: str = REGISTER) -> None:
         self._refuse_full()
         if not self.locked:
-            raise OSError(f"{self.name} is another process's")
+            raise OSError(f"{self.name} is not locked by this process")
         self._disk.save(content, name)
 
     def reject(self, mark: str, name: str = REGISTER) -> str:

@@ -1,4 +1,4 @@
-"""How long things take: durations by chance, from a seeded source."""
+"""Probability distributions of durations, sampled with a seeded generator."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from typing import NamedTuple, Protocol
 
 
 class Distribution(Protocol):
-    """A duration that differs each time."""
+    """A random duration."""
 
     @property
     def longest(self) -> float:
-        """The most that it ever is, in seconds."""
+        """The upper bound, in seconds."""
 
     def draw(self, rng: random.Random) -> float:
-        """Seconds, never negative."""
+        """Return a non-negative sample, in seconds."""
 
 
 class Uniform(NamedTuple):
-    """Anything between two durations, each as likely; a wide range reorders what travels."""
+    """A uniform distribution; as a network latency, a wide range reorders packets."""
 
     low: float
     high: float
@@ -33,11 +33,10 @@ class Uniform(NamedTuple):
 
 
 class LogNormal(NamedTuple):
-    """Mostly short, now and then very long, as networks and hooks are.
+    """A long-tailed distribution, typical of network latency and hook run times.
 
-    Half of all take less than `median`. `spread` is the standard deviation of the
-    logarithm: with 1.0 one in a hundred takes ten times the median, one in a
-    thousand 22 times. `limit` cuts the tail off.
+    `spread` is the standard deviation of the logarithm: with 1.0, the 99th percentile is 10 times
+    `median` and the 99.9th is 22 times. Samples are capped at `limit`.
     """
 
     median: float
@@ -49,5 +48,5 @@ class LogNormal(NamedTuple):
         return self.limit
 
     def draw(self, rng: random.Random) -> float:
-        # Not rng.gauss, which keeps a second value for the next call.
+        # Avoid rng.gauss, which caches a second value for the next call.
         return min(self.median * math.exp(self.spread * rng.normalvariate(0.0, 1.0)), self.limit)

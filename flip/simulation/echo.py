@@ -1,7 +1,7 @@
-"""Pings on the simulated network: `flip.membership.witness.Echo` for the witnesses of a machine.
+"""Simulated pings to witnesses, implementing `flip.membership.witness.Echo`.
 
-A witness is an address that no machine has. It always answers; a cut between it and a machine,
-or all of them, is what makes it unreachable, or dead.
+A witness is an address that belongs to no machine and always replies. To make it unreachable,
+partition it from one machine; to simulate its failure, partition it from all machines.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from flip.simulation.reactor import VirtualReactor
 
 
 class SimulatedEcho:
-    """What one process asks, over a network that loses, delays and cuts as it does all packets."""
+    """The pings of one process, subject to the network's loss, latency and partitions."""
 
     def __init__(self, reactor: VirtualReactor, network: Network, rng: random.Random) -> None:
         self._reactor = reactor
@@ -25,7 +25,7 @@ class SimulatedEcho:
         self._answered: Answered | None = None
 
     def start(self, answered: Answered) -> None:
-        """Begin to listen."""
+        """Start passing echo replies to `answered`."""
         self._answered = answered
 
     def ask(self, address: str, nonce: int) -> None:
@@ -36,12 +36,12 @@ class SimulatedEcho:
             self._send(here, address, back)
 
     def stop(self) -> None:
-        """Listen no more."""
+        """Stop listening for echo replies."""
         self._answered = None
 
     @property
     def trouble(self) -> str | None:
-        """A simulated network reports nothing."""
+        """Always None, because the simulated network reports no errors."""
         return None
 
     def _send(self, source: str, target: str, arrival: Callable[[], object]) -> None:
@@ -51,9 +51,9 @@ class SimulatedEcho:
             network.schedule(network.latency.draw(self._rng), arrival)
 
     def _arrive(self, address: str, nonce: int) -> bool:
-        """The answer reaches the host; False: it was not seen yet."""
-        return self._reactor.receive(partial(self._hear, address, nonce))
+        """Deliver an echo reply to the host; return whether it was read immediately."""
+        return self._reactor.receive(partial(self._handle_reply, address, nonce))
 
-    def _hear(self, address: str, nonce: int) -> None:
+    def _handle_reply(self, address: str, nonce: int) -> None:
         if self._answered is not None:
             self._answered(address, nonce)

@@ -1,4 +1,4 @@
-"""What the machines of one world have in common: time, a network, and who watches them."""
+"""The state shared by all machines in a simulation: time, network and observers."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from flip.simulation.reactor import VirtualReactor
 from flip.wire.eligibility import EligibilityState
 from flip.wire.seal import Cipher
 
-M = TypeVar("M")  # the machines, which know their surroundings
+M = TypeVar("M")  # the machine type; generic because machines depend on this module
 
 
 class Observers(Generic[M]):
-    """Per event, those that want to hear of it: see `flip.simulation.observer`."""
+    """The observer callbacks for each event type; see `flip.simulation.observer`."""
 
     def __init__(self) -> None:
         self.hook_started: list[Callable[[M, HookCall], None]] = []
@@ -41,17 +41,17 @@ class Observers(Generic[M]):
 
 
 class Environment(Generic[M]):
-    """All that a machine knows of its world.
+    """The part of the simulated world that a machine can access.
 
-    :param daemon: makes the node of one life of a machine's daemon.
-    :ivar schedule: lets something outside of the nodes happen after so many seconds.
-    :ivar strangers: by IP address, the MAC of somebody outside of the cluster who has it.
+    :param daemon: creates the node for one run of a machine's daemon.
+    :ivar schedule: schedules an event outside the nodes, after a delay in seconds.
+    :ivar strangers: MAC addresses of hosts outside the cluster, by the IP address they use.
     """
 
     def __init__(self, seed: int, daemon: Callable[[M, VirtualReactor, int], Node]) -> None:
         self.seed = seed
         self.last_acquirer: dict[tuple[str, str], str] = {}  # by system and member
-        self.state_hooks_flaky_until = 0.0  # until then they are slow and fail at random
+        self.state_hooks_flaky_until = 0.0  # state hooks are slow and unreliable until this time
         self.daemon = daemon
         self.machines: dict[str, M] = {}
         self.strangers: dict[str, str] = {}
@@ -60,13 +60,13 @@ class Environment(Generic[M]):
         self.agenda = Agenda()
         self.schedule = self.agenda.after
         self.network = Network(self.schedule, random.Random(f"{seed} network"))
-        self.ciphers = cache(Cipher)  # one per life of a node, not one per pair of nodes
+        self.ciphers = cache(Cipher)  # one per run of a node, not one per pair of nodes
 
     @property
     def now(self) -> float:
-        """Seconds since the world began."""
+        """Seconds since the simulation started."""
         return self.agenda.now
 
     def note(self, text: str) -> None:
-        """Keep what happened, for reports."""
+        """Append a timestamped line to the history shown in violation reports."""
         self.history.append(f"{self.now:9.3f} {text}")

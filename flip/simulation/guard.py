@@ -1,4 +1,4 @@
-"""The guard of a machine on virtual time: the real logic, in a process of its own."""
+"""The production guard logic, running in its own simulated process."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from flip.simulation.reactor import VirtualReactor
 def guard_of(
     machine: Machine, reactor: VirtualReactor, runner: SimulatedHooks
 ) -> RemoteGuard | None:
-    """The guard for a daemon of this machine, None when it lists no exclusive system.
+    """Return a guard for the machine's daemon, or None if the node has no exclusive system.
 
-    :param reactor: the daemon's.
-    :param runner: runs the hooks of ordinary systems.
+    :param reactor: the daemon's reactor.
+    :param runner: runs the hooks of non-exclusive systems.
     """
     longest = longest_hook(machine.config)
     if longest is None:
@@ -42,10 +42,10 @@ def guard_of(
 
 
 class GuardProcess:
-    """One life of a guard, and the daemon's connection to it (`flip.guard.handle.GuardLink`).
+    """One guard process and the daemon's connection to it (`flip.guard.handle.GuardLink`).
 
-    Orders and reports are delivered in order, each to the other's reactor, so that a
-    frozen process finds them when it thaws, and a dead one never.
+    Orders and reports are delivered in sequence through the receiver's reactor, so a frozen process
+    reads them when it resumes and a dead process never does.
     """
 
     def __init__(
@@ -68,29 +68,29 @@ class GuardProcess:
         self._acting = False
         self._hooks = GuardedHooks(machine, self)
         turn = LockWaiter(MachineTurn(machine, self.name))
-        self._core = GuardCore(self.reactor.seconds, self._hooks, turn, self._tell)
+        self._core = GuardCore(self.reactor.seconds, self._hooks, turn, self._send_report)
         self.reactor.at_end.append(self._ended)
         daemon.at_end.append(self._daemon_ended)
 
     def send(self, order: Order) -> None:
-        """An order of the daemon's is on its way."""
+        """Send an order from the daemon to the guard."""
         self.deliver(lambda: self._core.receive(order))
 
     def close(self) -> Deferred[None]:
-        """The daemon says no more."""
+        """Close the daemon's end of the connection."""
         self._daemon_ended()
         return succeed(None)
 
     def kill(self) -> None:
-        """SIGKILL, at once."""
+        """Kill the guard immediately, as SIGKILL does."""
         if not self.reactor.dead:
             self._machine.end(self.name)
 
     def kill_group(self, pid: int) -> None:
-        """The kernel has done that: an `alive` dies with its guard."""
+        """Do nothing, because an `alive` hook has already died with its guard."""
 
     def deliver(self, happens: Callable[[], None]) -> None:
-        """Something happens to this process; then it does what is due."""
+        """Run a callback in the guard process, then let the guard do any work that is due."""
 
         def react() -> None:
             happens()
@@ -99,7 +99,7 @@ class GuardProcess:
         self.reactor.deliver(react)
 
     def ended(self, number: int, failure: str | None) -> None:
-        """A hook has ended."""
+        """Notify the guard that a hook has exited."""
         self.deliver(lambda: self._core.ended(number, failure))
 
     def _ended(self) -> None:
@@ -107,14 +107,14 @@ class GuardProcess:
         self._daemon.deliver(self._lost)
 
     def _daemon_ended(self) -> None:
-        """The other end of the pipe is closed, whatever closed it."""
+        """Notify the guard that the daemon's end of the pipe has closed, for any reason."""
         self.deliver(self._core.lost)
 
-    def _tell(self, report: Report) -> None:
+    def _send_report(self, report: Report) -> None:
         self._daemon.deliver(lambda: self._received(report))
 
     def _act_soon(self) -> None:
-        # As the real process does: it reads all that has arrived, and then acts.
+        # Like the real process, read all pending input before acting.
         if not self.reactor.dead and not self._acting:
             self._acting = True
             self.reactor.callLater(0, self._act)
@@ -137,7 +137,7 @@ class GuardProcess:
 
 
 class MachineTurn:
-    """The lock file of a machine's guards, as one process sees it: one of them, or the daemon."""
+    """One process's handle to the machine's guard lock file, used by a guard or the daemon."""
 
     def __init__(self, machine: Machine, process: str) -> None:
         self._machine = machine
@@ -171,10 +171,10 @@ class MachineTurn:
 
 
 class GuardedHooks:
-    """The hooks of one guard: they end on time, fail or hang as their machine says.
+    """The hooks run by one guard, which succeed, fail or hang as configured on the machine.
 
-    What makes them end early, TERM and KILL, comes from the guard. An `alive` dies
-    with it; a `down` goes on without it, until its own alarm clock rings.
+    The guard stops hooks early with SIGTERM and SIGKILL. An `alive` hook dies with its guard; a
+    `down` hook keeps running until it finishes or receives its own SIGALRM.
     """
 
     def __init__(self, machine: Machine, guard: GuardProcess) -> None:
@@ -200,7 +200,7 @@ class GuardedHooks:
         return pid
 
     def signal(self, number: int, number_of_signal: signal.Signals) -> None:
-        """A hook that hangs ignores TERM."""
+        """Send a signal to a hook; a hanging hook ignores SIGTERM."""
         run = self._ends.get(number)
         if run is not None:
             call, end = run
@@ -209,13 +209,13 @@ class GuardedHooks:
                 end(False, f"killed by {number_of_signal.name}")
 
     def guard_ended(self) -> None:
-        """The guard was killed, or has ended."""
+        """Kill the running `alive` hooks after the guard has exited or been killed."""
         for call, end in list(self._ends.values()):
             if call.event == "alive":
                 end(False, "killed by SIGKILL")
 
     def _plan(self, call: HookCall, end: Callable[[bool, str | None], None]) -> None:
-        # All by the machine's clock, which the timeouts are measured with.
+        # Use the machine's clock, because timeouts are measured with it.
         machine = self._machine
         duration = machine.hook_time.draw(machine.rng)
         if afflicted(call, machine.slow):

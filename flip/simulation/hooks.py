@@ -1,4 +1,4 @@
-"""Hooks on virtual time: how long they take, and whether they end well."""
+"""Simulated hooks: their durations, results and effects."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 
 FLAKY, FLAKY_TIME = 0.25, 0.3  # failure rate and mean seconds of unreliable state hooks
-NARROWLY = 0.99  # of the time that it has, that a slow hook takes
+NARROWLY = 0.99  # fraction of its timeout that a slow hook takes
 
 
 class SimulatedHooks:
-    """The hook runner of one process: hooks end on time, fail or hang as their machine says.
+    """The hook runner of one process; hooks succeed, fail or hang as configured on the machine.
 
-    A hook that takes longer than its timeout, by its machine's clock, is killed
-    then. It goes on when the process that ran it dies, until the next one starts.
+    A hook is killed when it exceeds its timeout on the machine's clock. If its parent process dies,
+    the hook keeps running until the next process starts.
     """
 
     def __init__(self, machine: Machine, reactor: VirtualReactor) -> None:
         self._machine = machine
         self._reactor = reactor
         self._ended = False
-        # Separate, so that state hooks do not change the durations of other hooks.
+        # A separate generator, so that state hooks do not affect the durations of other hooks.
         self._rng = random.Random(f"{machine.world.seed} {machine.id} {machine.world.now}")
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
@@ -40,16 +40,16 @@ class SimulatedHooks:
 
     def _run_one(self, call: HookCall) -> Deferred[HookResult]:
         if self._ended:
-            return fail(HookFailed("(not started, flip ends)"))
+            return fail(HookFailed("(not started: flip is shutting down)"))
         machine = self._machine
         begin(machine, call)
-        return self._spawn(*self._fate(call), lambda good: finish(machine, call, good))
+        return self._spawn(*self._outcome(call), lambda good: finish(machine, call, good))
 
     def tell(self, call: EventCall) -> Deferred[HookResult]:
-        """Run a state hook; it takes effect when it succeeds, and is undefined until then."""
+        """Run a state hook; the resource's state is undefined until the hook succeeds."""
         machine, world, given = self._machine, self._machine.world, json.loads(call.given)
         resources = [(given["system"], member) for member in given["members"]]
-        calls = machine.state_calls  # a reboot replaces it
+        calls = machine.state_calls  # a reboot replaces this dictionary
         calls |= dict.fromkeys(resources, f"an incomplete {call.event}")
 
         def finished(good: bool) -> None:
@@ -95,21 +95,21 @@ class SimulatedHooks:
         return done
 
     def end_former(self) -> None:
-        """Kill what former processes left running: it fails, and what is served stays as it is."""
+        """Kill hooks left by earlier processes; they fail without changing what is served."""
         for end, reactor in list(self._machine.running_hooks.items()):
             if reactor is not self._reactor:
                 end(False)
 
     def end_all(self) -> Deferred[None]:
-        """End what runs, as production's TERM and KILL do, but without their grace."""
+        """Kill this process's hooks, without production's grace period between TERM and KILL."""
         self._ended = True
         for end, reactor in list(self._machine.running_hooks.items()):
             if reactor is self._reactor:
                 end(False)
         return succeed(None)
 
-    def _fate(self, call: HookCall) -> tuple[float, bool]:
-        """The seconds, by its machine's clock, that a hook takes, and whether it ends well."""
+    def _outcome(self, call: HookCall) -> tuple[float, bool]:
+        """Return a hook's duration in seconds on the machine's clock, and whether it succeeds."""
         machine, limit = self._machine, call.timeout
         duration = machine.hook_time.draw(machine.rng)
         if afflicted(call, machine.slow):
@@ -122,20 +122,20 @@ class SimulatedHooks:
 
 
 def begin(machine: Machine, call: HookCall) -> None:
-    """The program of a hook starts; what `alive` is for counts as live from now on."""
+    """Record the start of a hook; a resource counts as served as soon as `alive` starts."""
     machine.hook_started(call)
     if call.event == "alive":
         machine.serve((call.system, call.datum), *call.members)
 
 
 def finish(machine: Machine, call: HookCall, good: bool) -> None:
-    """It has ended, well or not; what `down` is for is live until then."""
+    """Record the end of a hook; a resource counts as served until `down` succeeds."""
     if call.event == "down" and good:
         machine.cease((call.system, call.datum), *call.members)
     machine.hook_ended(call, good)
 
 
 def afflicted(call: HookCall, hooks: Container[tuple[str, str]]) -> bool:
-    """Whether the hook of a call is among these, by its data point or its member."""
+    """Return whether `hooks` contains the call's event with its data point or group member."""
     (member,) = call.members
     return (call.event, call.datum) in hooks or (call.event, member) in hooks

@@ -1,4 +1,4 @@
-"""What a simulated node finds on its host: a file, programs, interfaces and stored revisions."""
+"""A simulated host's configuration file, programs, interfaces and stored revisions."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ STATE = Path("/var/lib/flip")
 
 
 class SimulatedHost:
-    """Implements `flip.consensus.host.HostAccess` for a machine.
+    """A machine's implementation of `flip.consensus.host.HostAccess`.
 
-    Every program and interface that a configuration names exists, unless a fault says otherwise.
+    Every program and interface that a configuration names exists, unless a fault removes it.
     """
 
     path = PATH
@@ -69,14 +69,14 @@ class SimulatedHost:
 
 
 def validated(description: Mapping[str, Any]) -> Config:
-    """Return a file's configuration for its first server.
+    """Validate a configuration file and return the configuration of its first server.
 
-    :raises ConfigError: with every problem.
+    :raises ConfigError: the file is invalid; the error lists every problem.
     """
     return _validated(json.dumps(description))
 
 
-@lru_cache(maxsize=256)  # all nodes of a world, and many worlds, have the same files
+@lru_cache(maxsize=256)  # many nodes and simulations share the same files
 def _validated(text: str) -> Config:
     value = json.loads(text)
     servers = value.get("servers")
@@ -103,9 +103,9 @@ def _hooks(system: System) -> dict[str, Hook]:
 def acceptor_store(
     disk: Disk, name: str, elsewhere: Elsewhere, now: Callable[[], float]
 ) -> AcceptorStore:
-    """Return the consensus state on a machine's disk.
+    """Return the consensus state stored on a machine's disk.
 
-    :param name: the identity of a new disk.
+    :param name: the storage ID to assign if the disk is new.
     """
     page = read(disk.load(AGREEMENT), lambda: name)
     return AcceptorStore(page, partial(disk.save, name=AGREEMENT), elsewhere, now)

@@ -1,4 +1,4 @@
-"""Ctrl-C ends a simulation, whatever its nodes make of it."""
+"""Ctrl-C handling that stops a simulation even if a node swallows the exception."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ from flip.simulation.world import World
 
 @contextmanager
 def interruptible(world: World) -> Iterator[None]:
-    """Let SIGINT raise `KeyboardInterrupt` here at once, or after the present step at the latest.
+    """Make SIGINT raise `KeyboardInterrupt` immediately, or at the latest after the current step.
 
-    Twisted takes any exception in a callback, this one too, for the failure of a `Deferred`:
-    the run would go on. Nothing changes where somebody else looks after the signal.
+    Twisted turns any exception in a callback, including this one, into a failed `Deferred`, so the
+    run would otherwise continue. This has no effect outside the main thread or if a different
+    SIGINT handler is installed.
     """
     if (
         threading.current_thread() is not threading.main_thread()
@@ -30,11 +31,11 @@ def interruptible(world: World) -> Iterator[None]:
         world.broken = KeyboardInterrupt()
         raise world.broken
 
-    def tell(unraisable: sys.UnraisableHookArgs) -> None:
-        if not isinstance(unraisable.exc_value, KeyboardInterrupt):  # it is raised again
+    def report_unraisable(unraisable: sys.UnraisableHookArgs) -> None:
+        if not isinstance(unraisable.exc_value, KeyboardInterrupt):  # the world re-raises it
             hook(unraisable)
 
-    hook, sys.unraisablehook = sys.unraisablehook, tell
+    hook, sys.unraisablehook = sys.unraisablehook, report_unraisable
     signal.signal(signal.SIGINT, interrupt)
     try:
         yield

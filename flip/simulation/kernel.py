@@ -1,4 +1,4 @@
-"""The kernel as one process of the simulation sees it: `flip.kernel.interface.Kernel`."""
+"""One simulated process's access to the kernel, implementing `flip.kernel.interface.Kernel`."""
 
 from __future__ import annotations
 
@@ -23,20 +23,19 @@ from flip.kernel.watch import ChangeNotifier
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 
-AT_ONCE = 50  # changes that one call to the kernel makes
-PROBE_LIMIT = 0.2  # seconds for which an answer to a probe is waited for
+AT_ONCE = 50  # changes per system call
+PROBE_LIMIT = 0.2  # seconds to wait for a reply to an address probe
 
 _Results = list[AddressError | None]
 
 
 class SimulatedKernel:
-    """Asks the stack of a process's machine, and hears what it tells.
+    """A client that sends changes to the machine's network stack and receives its notifications.
 
-    Like a real process it makes the first changes at once, by system calls, and those beyond
-    `AT_ONCE` in steps between which other things happen to it. What the stack tells waits in
-    a socket of a process that is frozen, and never comes to one that is dead. Where the
-    machine's `overruns` make that socket too small, everything is asked for again. Observers
-    are told by `flip.kernel.watch`, as the real kernel's are.
+    As in a real process, the first `AT_ONCE` changes are applied synchronously, and the rest in
+    batches interleaved with other events. Notifications queue up while the process is frozen and
+    are dropped once it is dead. After a socket overrun (`Machine.overruns`), the full state is read
+    again. Observers are notified through `flip.kernel.watch`, as in production.
     """
 
     def __init__(self, machine: Machine, reactor: VirtualReactor) -> None:
@@ -45,41 +44,41 @@ class SimulatedKernel:
         self._reactor = reactor
         self._addresses: dict[Address, Assigned] = {}
         self._links: dict[str, Link] = {}
-        self._telling = ChangeNotifier(reactor, TimeSlicer(reactor), self._addresses, self._links)
-        self._asked: dict[Deferred[_Results], tuple[_Results, int]] = {}
-        self._runs = False
+        self._notifier = ChangeNotifier(reactor, TimeSlicer(reactor), self._addresses, self._links)
+        self._pending: dict[Deferred[_Results], tuple[_Results, int]] = {}
+        self._running = False
 
     def start(self) -> Deferred[None]:
         self._stack.watch(self)
         self._reactor.at_end.append(partial(self._stack.unwatch, self))
-        self._runs = True
+        self._running = True
         self._addresses.update(self._stack.dump())
         self._links.update(self._stack.links)
-        self._telling.open()
+        self._notifier.open()
         started: Deferred[None] = Deferred()
-        self._tell(lambda: started.callback(None))
+        self._enqueue(lambda: started.callback(None))
         return started
 
     def stop(self) -> None:
-        self._runs = False
+        self._running = False
         self._stack.unwatch(self)
-        self._telling.close()
-        asked, self._asked = self._asked, {}
-        for done, (results, count) in asked.items():
+        self._notifier.close()
+        pending, self._pending = self._pending, {}
+        for done, (results, count) in pending.items():
             done.callback([*results, *_unavailable(count - len(results))])
 
     def apply(
         self, changes: Sequence[AddAddress | RemoveAddress]
     ) -> Deferred[list[AddressError | None]]:
-        if not self._runs:
+        if not self._running:
             return succeed(_unavailable(len(changes)))
         done: Deferred[_Results] = Deferred()
         results: _Results = []
-        self._asked[done] = results, len(changes)
-        self._make(list(changes), results, done)
+        self._pending[done] = results, len(changes)
+        self._apply_batch(list(changes), results, done)
         return done
 
-    def _make(
+    def _apply_batch(
         self,
         changes: list[AddAddress | RemoveAddress],
         results: _Results,
@@ -88,14 +87,14 @@ class SimulatedKernel:
         results += map(self._stack.change, changes[:AT_ONCE])
         rest = changes[AT_ONCE:]
 
-        def go_on() -> None:
+        def next_batch() -> None:
             if rest:
-                self._make(rest, results, done)
+                self._apply_batch(rest, results, done)
             else:
-                del self._asked[done]
+                del self._pending[done]
                 done.callback(results)
 
-        self._tell(go_on)
+        self._enqueue(next_batch)
 
     def addresses(self) -> Mapping[Address, Assigned]:
         return self._addresses
@@ -110,7 +109,7 @@ class SimulatedKernel:
         self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
     ) -> Deferred[None]:
         if notice not in (None, AnnouncementKind.REQUEST):
-            return succeed(None)  # the neighbours here heed the first kind
+            return succeed(None)  # simulated neighbours act only on the first kind
         for address in addresses:
             link = self._stack.links.get(address.interface)
             if link is not None and link.up and link.announces:
@@ -124,21 +123,21 @@ class SimulatedKernel:
         found: Deferred[str | None] = Deferred()
         limit = self._reactor.callLater(PROBE_LIMIT, found.callback, None)
 
-        def hear(mac: str) -> None:
+        def on_reply(mac: str) -> None:
             if limit.active():
                 limit.cancel()
                 found.callback(mac)
 
         for after, mac in answers(self._machine, address.ip):
-            arrives = partial(self._reactor.deliver, partial(hear, mac))
+            arrives = partial(self._reactor.deliver, partial(on_reply, mac))
             self._machine.world.schedule(after, arrives)
         return found
 
     def observe(self, observer: AddressObserver) -> None:
-        self._telling.observe(observer)
+        self._notifier.observe(observer)
 
     def supervise_order(self, changed: Callable[[], None]) -> None:
-        """Never call back: a simulated interface has no address of the host's own."""
+        """Do nothing, because simulated interfaces carry none of the host's own addresses."""
 
     def misplaced(self) -> Collection[Address]:
         return ()
@@ -150,26 +149,26 @@ class SimulatedKernel:
         return SimulatedRoutes()
 
     def assigned(self, address: Address, assigned: Assigned) -> None:
-        """Part of `flip.simulation.stack.Watcher`, as the next two."""
-        self._hear(lambda: self._learn(address, assigned))
+        """Queue a notification of an added or renewed address (`stack.Watcher`)."""
+        self._notify(lambda: self._learn(address, assigned))
 
     def vanished(self, address: Address) -> None:
-        self._hear(lambda: self._learn(address, None))
+        self._notify(lambda: self._learn(address, None))
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        self._hear(lambda: self._learn_link(name, link))
+        self._notify(lambda: self._learn_link(name, link))
 
-    def _hear(self, news: Callable[[], None]) -> None:
+    def _notify(self, callback: Callable[[], None]) -> None:
         overruns = self._machine.overruns
         lost = overruns > 0 and self._machine.rng.random() < overruns
-        self._tell(self._ask_again if lost else news)
+        self._enqueue(self._resync if lost else callback)
 
-    def _tell(self, news: Callable[[], None]) -> None:
-        """Let the process read something, in the order in which it was said."""
+    def _enqueue(self, callback: Callable[[], None]) -> None:
+        """Queue a callback for the process to run, preserving order."""
 
         def read() -> None:
-            if self._runs:
-                news()
+            if self._running:
+                callback()
 
         self._reactor.deliver(read)
 
@@ -178,16 +177,16 @@ class SimulatedKernel:
             self._addresses.pop(address, None)
         else:
             self._addresses[address] = assigned
-        self._telling.touched(address)
+        self._notifier.touched(address)
 
     def _learn_link(self, name: str, link: Link | None) -> None:
         if link is None:
             self._links.pop(name, None)
         else:
             self._links[name] = link
-        self._telling.touched(name)
+        self._notifier.touched(name)
 
-    def _ask_again(self) -> None:
+    def _resync(self) -> None:
         links, addresses = self._stack.links, self._stack.dump()
         for name in list(self._links) + list(links):
             self._learn_link(name, links.get(name))
@@ -196,7 +195,7 @@ class SimulatedKernel:
 
 
 class SimulatedRoutes:
-    """Routes that no packet takes: the network knows one way to each machine."""
+    """A routing table that stores routes but has no effect on the simulated network."""
 
     def __init__(self) -> None:
         self.there: list[Entry] = []
@@ -217,13 +216,14 @@ class SimulatedRoutes:
         return True
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, because there is no socket to close."""
 
 
 def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
-    """Who answers a machine that asks for an address: after how many seconds, and its MAC.
+    """Yield the delay in seconds and the MAC address of each reply to an address probe.
 
-    A kernel does, whatever the processes on its machine do, where the network carries that.
+    The kernel of any reachable machine that has the address replies, regardless of the state of
+    that machine's processes.
     """
     world, network = asker.world, asker.world.network
     if ip in world.strangers:
@@ -236,4 +236,4 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
 
 
 def _unavailable(count: int) -> _Results:
-    return [AddressError("(the kernel is not asked any more)")] * count
+    return [AddressError("(the connection to the kernel is closed)")] * count

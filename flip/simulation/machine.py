@@ -1,4 +1,4 @@
-"""A machine of the simulation: its disk, its clock, its processes, and what is live on it."""
+"""A simulated host: its disk, clock and processes, and the resources that it serves."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ from flip.simulation.reactor import WORK, VirtualReactor
 from flip.simulation.stack import Stack
 from flip.wire.eligibility import EligibilityState, standing
 
-START = 1_700_000_000.0  # the wall clock when the virtual clock shows 0
+START = 1_700_000_000.0  # wall-clock time when the virtual clock reads 0
 DAEMON = "flip"  # the process that runs the node
-HOOK_TIME = Uniform(0.005, 0.04)  # of a hook that sets an address
+HOOK_TIME = Uniform(0.005, 0.04)  # duration of a hook that adds an address
 
 
 @dataclass
 class FailingSystems:
-    """The systems that a machine cannot serve well: how their checks go."""
+    """The systems whose health checks fail, hang or flap on a machine."""
 
     fails: set[str] = field(default_factory=set)
     hangs: set[str] = field(default_factory=set)
@@ -41,33 +41,31 @@ class FailingSystems:
 
 
 class Machine:
-    """A host: its disk and what it serves outlive the processes that run on it.
+    """A simulated host, whose disk and served resources outlive its processes.
 
-    :ivar served: the data points of which anything is live here: what hooks made so, counted
-        from the start of `alive` to the end of `down`, or addresses that are in the `stack`.
-        Changed by `serve` and `cease` only.
-    :ivar ailing: whose health checks go wrong.
-    :ivar drained: what an operator last said of each system.
-    :ivar obeyed: per system, when a process last took what an operator said of it.
-    :ivar told: and what that was, for as long as its disk is kept.
-    :ivar overruns: the chance that what the stack tells a process does not fit its socket.
-    :ivar uplink: the interface that the gossip goes over, too; None: one of its own.
-    :ivar processes: the reactor of each process that runs, by the process's name.
-    :ivar retired: it is no server of the cluster, not yet or no more, and nobody starts it.
-    :ivar node: what the daemon runs, None while there is none; `reactor` is its reactor.
-    :ivar failing: (event, datum) whose hook fails; also `hanging` ones, and `slow`
-        ones, which end well just before their timeout.
+    :ivar served: the data points that are at least partly active here, from the start of `alive` to
+        the end of `down`, or while an address is in `stack`. Use `serve` and `cease` to change.
+    :ivar ailing: the systems with faulty health checks.
+    :ivar drained: per system, the drain state that the operator last requested.
+    :ivar obeyed: per system, when a process last received a drain or undrain command.
+    :ivar told: per system, the drain state acknowledged as durable; cleared if the disk is lost.
+    :ivar overruns: the probability that a kernel notification overruns the process's socket.
+    :ivar uplink: the interface that also carries gossip; None if gossip has a dedicated one.
+    :ivar processes: the reactor of each running process, by process name.
+    :ivar retired: true while the machine is outside the cluster; `start` then does nothing.
+    :ivar node: the daemon's node, or None if no daemon runs; `reactor` is its reactor.
+    :ivar failing: (event, data point) pairs whose hooks fail. Those in `hanging` hang, and those in
+        `slow` succeed just before their timeout.
     :ivar state_calls: by system and member, the last state hook call.
-    :ivar file: its configuration file; None if its node takes no part in the consensus.
-    :ivar interfaces: all that it has had; `lacks`: those that it will never have.
-    :ivar pids: the process ids that are to be given out.
-    :ivar guards_starve: the guards get no processor, nor does one that starts.
-    :ivar guards_thawed: when they went on last, or a daemon did whose guard had died: with what
-        they were told before.
-    :ivar turn: which process has its turn to run hooks: a guard, or the daemon in its place.
-    :ivar left_running: the hooks that a guard leaves behind should it be killed now.
-    :ivar guarded_hooks: the process ids of those that run, of all guards.
-    :ivar running_hooks: what ends each hook of an ordinary system, well or not, and who ran it.
+    :ivar file: the configuration file; None if the node does not take part in consensus.
+    :ivar interfaces: every interface ever created; those in `lacks` are never created.
+    :ivar pids: the source of new process IDs.
+    :ivar guards_starve: true while guards, including newly started ones, get no CPU time.
+    :ivar guards_thawed: when the guards, or a daemon without one, last resumed with stale state.
+    :ivar turn: the process that holds the guard lock: a guard, or the daemon as its fallback.
+    :ivar left_running: the hooks that would be orphaned if the guard were killed now.
+    :ivar guarded_hooks: the process IDs of running hooks started by any guard.
+    :ivar running_hooks: for each other running hook, its completion callback and parent reactor.
     """
 
     def __init__(self, world: Environment[Machine], config: Config, disk: MemoryDisk) -> None:
@@ -78,7 +76,7 @@ class Machine:
         self.clock = Clock(world.agenda)
         self.rng = random.Random(f"{world.seed} {self.id}")
         self.served: set[Point] = set()
-        self._members: dict[Point, set[str]] = {}  # of what is served by hooks: what is live
+        self._members: dict[Point, set[str]] = {}  # the active members of each data point
         self.ailing = FailingSystems()
         self.drained: dict[str, bool] = {}
         self.obeyed: dict[str, float] = {}
@@ -96,7 +94,7 @@ class Machine:
         self.runs: list[tuple[float, str, str]] = []
         self.wall_offset = 0.0
         self.leaving = self.retired = False
-        self.stopped = False  # the node ended by itself
+        self.stopped = False  # the node exited on its own
         self.file: Mapping[str, Any] | None = None
         self.disks_lost = 0
         self.pids = count(1)
@@ -115,14 +113,14 @@ class Machine:
         )
         self.interfaces: set[str] = set()
         self.lacks: set[str] = set()
-        self._equip(config)
+        self._create_interfaces(config)
         self.stack.watch(self)
         self.stack.lapsing = self._lapsing
         self.stack.refuses = self._refuses
         self.placement = Placement(config, self.stack)
         self._slowness = WORK
-        self._standings: dict[str, EligibilityState] = {}
-        self._lives = 0
+        self._eligibility: dict[str, EligibilityState] = {}
+        self._starts = 0
 
     @property
     def address(self) -> str:
@@ -130,34 +128,34 @@ class Machine:
 
     @property
     def running(self) -> bool:
-        """Whether the daemon runs and is not frozen."""
+        """True if the daemon is running and not frozen."""
         return self.reactor is not None and not self.reactor.frozen
 
     @property
     def has_left(self) -> bool:
-        """Whether the daemon has announced its departure, but still runs."""
+        """True if the daemon has announced its departure but is still running."""
         return self.leaving and self.node is not None and self.state(self.id) is State.LEFT
 
     def exclusive(self, system: str) -> bool:
-        """Whether a system is exclusive by this machine's configuration."""
+        """Return whether a system is exclusive in this machine's configuration."""
         systems = self.config.systems
         return system in systems and systems[system].exclusive
 
     @property
     def guards(self) -> dict[str, VirtualReactor]:
-        """The guards that run, by name: of this daemon, and maybe of an earlier one."""
+        """The running guards by name, including any left by an earlier daemon."""
         return {name: one for name, one in self.processes.items() if name != DAEMON}
 
     @property
     def guarded(self) -> bool:
-        """Whether anything runs here that lets go of exclusive data points in time."""
+        """True if an unfrozen daemon or guard can release exclusive data points in time."""
         return self.running or any(not guard.frozen for guard in self.guards.values())
 
     @property
     def running_node(self) -> Node:
-        """The node of this machine's daemon, also while that is frozen.
+        """The daemon's node, even while the daemon is frozen.
 
-        :raises AssertionError: none runs here.
+        :raises AssertionError: no daemon is running.
         """
         if self.node is None:
             raise AssertionError(f"no process runs on {self.id}")
@@ -165,7 +163,7 @@ class Machine:
 
     @property
     def slowness(self) -> float:
-        """Seconds that every call of this machine's processes takes: each timer, each packet."""
+        """Seconds that this machine's processes spend on each timer and each packet."""
         return self._slowness
 
     @slowness.setter
@@ -176,7 +174,7 @@ class Machine:
 
     @property
     def drift(self) -> float:
-        """Seconds that the machine's clocks gain in a second."""
+        """Seconds that the machine's clocks gain per second."""
         return self.clock.drift
 
     @drift.setter
@@ -187,11 +185,11 @@ class Machine:
             reactor.plan()
 
     def wall(self) -> float:
-        """The wall clock: the same crystal as the monotonic one, and steps."""
+        """Return the wall-clock time, which drifts with the monotonic clock and can also jump."""
         return START + self.clock.seconds() + self.wall_offset
 
     def spawn(self, name: str) -> VirtualReactor:
-        """The reactor of a new process, which ends with `end` or with the machine."""
+        """Create a process and return its reactor; it runs until `end` or a power loss."""
         world = self.world
         reactor = VirtualReactor(self.address, world.network, world.agenda, self.clock)
         reactor.work = self._slowness
@@ -199,53 +197,53 @@ class Machine:
         return reactor
 
     def end(self, name: str, *, silently: bool = False) -> None:
-        """End a process at once.
+        """Terminate a process immediately.
 
-        :param silently: its peers hear nothing of it.
+        :param silently: do not reset its TCP connections.
         """
         self.processes.pop(name).die(silently=silently)
         if self.turn == name:
             self.turn = None
 
     def start(self, config: Config | None = None) -> None:
-        """Start the daemon, unless nobody would."""
+        """Start the daemon, unless the machine is retired."""
         if self.retired:
             return
         self.adopt(config or self.config)
         self.leaving = self.stopped = False
-        self._standings.clear()
-        self._lives += 1
+        self._eligibility.clear()
+        self._starts += 1
         self.reactor = self.spawn(DAEMON)
-        self.node = self.world.daemon(self, self.reactor, self._lives)
+        self.node = self.world.daemon(self, self.reactor, self._starts)
         self.world.note(f"{self.id} starts")
         self.node.startService()
         self.node.parts.membership.roster.subscribe(self._member_changed)
         self._process_changed()
-        self._judge_standings()  # it may have been drained before
+        self._update_eligibility()  # the node may start out drained
 
     def adopt(self, config: Config) -> None:
-        """Have another configuration, for a node that runs or the next one."""
+        """Set the configuration for the running node or for the next start."""
         if config != self.config:
             self.config = config
-            self._equip(config)
+            self._create_interfaces(config)
             self.placement.adopt(config)
             for reconfigured in self.world.observers.reconfigured:
                 reconfigured(self)
 
-    def _equip(self, config: Config) -> None:
-        """Have all interfaces that a configuration names."""
+    def _create_interfaces(self, config: Config) -> None:
+        """Create the interfaces that a configuration names."""
         for name in interfaces(config):
-            if name not in self.interfaces | self.lacks:  # it may be pulled out at the moment
+            if name not in self.interfaces | self.lacks:  # do not restore an unplugged one
                 self.interfaces.add(name)
                 self.stack.plug_in(name)
 
     def stop(self) -> None:
-        """The node ends by itself."""
+        """Record that the node exited on its own, and end its process."""
         self.stopped = True
         self.kill()
 
     def kill(self) -> None:
-        """SIGKILL of the daemon: the machine goes on, and so do the hooks that run."""
+        """Send SIGKILL to the daemon; the machine and any running hooks continue."""
         assert self.reactor is not None
         self._end_daemon(f"{self.id} is killed", silently=False)
 
@@ -256,9 +254,9 @@ class Machine:
         self._process_changed()
 
     def reboot(self) -> None:
-        """The machine's power fails: what it served is gone."""
+        """Simulate a power loss, which ends all processes and removes all served resources."""
         if self.reactor is not None:
-            self._end_daemon(f"{self.id} loses its power", silently=True)
+            self._end_daemon(f"{self.id} loses power", silently=True)
         self.guarded_hooks.clear()
         self.state_calls = {}
         for name in list(self.processes):
@@ -269,28 +267,28 @@ class Machine:
             self.cease(point)
 
     def lose_disk(self) -> None:
-        """The disk is replaced by an empty one."""
+        """Replace the disk with an empty one."""
         self.told.clear()
         self.disks_lost += 1
         self.disk.lose()
 
     def leave(self) -> Deferred[None]:
-        """SIGTERM; fires when the process has ended."""
+        """Send SIGTERM to the daemon; the result fires when the process has exited."""
         node = self.running_node
-        self.world.note(f"{self.id} is asked to leave")
+        self.world.note(f"{self.id} receives SIGTERM")
         self.leaving = True
         self._process_changed()
         return node.stopService().addCallback(lambda _: self.kill())
 
     def freeze(self, name: str = DAEMON) -> None:
-        """SIGSTOP of a process."""
+        """Send SIGSTOP to a process."""
         self.world.note(f"{self.id} freezes")
         self.processes[name].freeze()
         self._process_changed()
 
     def thaw(self, name: str = DAEMON) -> None:
-        """SIGCONT."""
-        self.world.note(f"{self.id} thaws")
+        """Send SIGCONT to a process."""
+        self.world.note(f"{self.id} resumes")
         reactor = self.processes[name]
         reactor.frozen = False
         if not self.guards:
@@ -299,48 +297,48 @@ class Machine:
         reactor.thaw(sockets_first=self.rng.random() < 0.5)
 
     def kill_guard(self) -> None:
-        """SIGKILL of the guard; of all of them, should one of an earlier daemon be left."""
-        self.world.note(f"{self.id}: its guard is killed")
+        """Send SIGKILL to all guards, including any left by an earlier daemon."""
+        self.world.note(f"{self.id}: the lease watchdog is killed")
         for name in self.guards:
             self.end(name)
         self._process_changed()
 
     def freeze_guard(self) -> None:
-        """SIGSTOP of the guard."""
+        """Send SIGSTOP to all guards."""
         for name in self.guards:
             self.freeze(name)
 
     def starve_guards(self) -> None:
-        """Other work takes the whole processor from the guard, and from one that starts."""
+        """Starve the running guards, and any started later, of CPU time."""
         self.guards_starve = True
         self.freeze_guard()
 
     def feed_guards(self) -> None:
-        """They get their processor back."""
+        """End the CPU starvation of the guards."""
         self.guards_starve = False
         self.thaw_guard()
 
     def thaw_guard(self) -> None:
-        """SIGCONT of the guard, unless it was replaced in the meantime."""
+        """Send SIGCONT to all guards that are still running."""
         self.guards_thawed = self.world.now
         for name in self.guards:
             self.thaw(name)
 
     def hook_started(self, call: HookCall) -> None:
-        """A hook begins to run here."""
+        """Record the start of a hook and notify observers."""
         self.runs.append((self.world.now, call.event, call.datum))
         self.world.note(f"{self.id}: {call.event} {call.datum}")
         for hook_started in self.world.observers.hook_started:
             hook_started(self, call)
 
     def hook_ended(self, call: HookCall, good: bool) -> None:
-        """A hook has ended here; its process may be gone by now."""
+        """Record the end of a hook and notify observers, even if its parent process has died."""
         self.world.note(f"{self.id}: {call.event} {call.datum} {'done' if good else 'failed'}")
         for hook_ended in self.world.observers.hook_ended:
             hook_ended(self, call, good)
 
     def serve(self, point: Point, member: str | None = None) -> None:
-        """Make a data point live here, or a member of it, as an `alive` hook does."""
+        """Mark a data point, or one of its members, as served, as an `alive` hook does."""
         self._members.setdefault(point, set()).add(point[1] if member is None else member)
         if point not in self.served:
             self.served.add(point)
@@ -348,7 +346,7 @@ class Machine:
                 served_changed(self, point, True)
 
     def cease(self, point: Point, member: str | None = None) -> None:
-        """A data point, or a member of it, is no longer live here, as after a `down` hook."""
+        """Mark a data point, or one of its members, as no longer served, as after `down`."""
         left = self._members.get(point, set())
         left.discard(member) if member is not None else left.clear()
         if point in self.served and not left:
@@ -357,35 +355,35 @@ class Machine:
                 served_changed(self, point, False)
 
     def whole(self, point: Point) -> bool:
-        """Whether all members of a data point are live here, and can be reached."""
+        """Return whether all members of a data point are active and reachable on this machine."""
         if self.placement.addresses_of(point):
             return self.placement.whole(point)
         system, datum = self.config.systems.get(point[0]), point[1]
         if system is None or datum not in system.points:
-            return True  # what is left of it is all that there ought to be
+            return True  # no longer configured, so no member can be missing
         return self._members.get(point, set()).issuperset(system.points[datum].members)
 
     def has(self, point: Point, member: str) -> bool:
-        """Whether a member of a data point is live here, by its hooks."""
+        """Return whether a hook has activated this member of a data point on this machine."""
         return member in self._members.get(point, ())
 
     def take_away(self, point: Point) -> None:
-        """Somebody ends a data point here by hand."""
+        """Remove a data point's resources without flip's involvement, as an operator might."""
         for address in self.placement.addresses_of(point):
             self.stack.remove(address)
         self.cease(point)
 
     def announce(self, address: Address) -> None:
-        """Tell the neighbours, who are always reached, that an address is here."""
+        """Announce an address to the neighbours, which always receive the announcement."""
         point = self.placement.point_of(address)
         if point is not None:
             for announced in self.world.observers.announced:
                 announced(self, point)
 
     def assigned(self, address: Address, assigned: Assigned) -> None:
-        """An address is there: what it belongs to is served, also while the link is down.
+        """Mark an added address's data point as served, even if the link is down.
 
-        Part of `flip.simulation.stack.Watcher`, as the next two.
+        This method and the next two implement `flip.simulation.stack.Watcher`.
         """
         point = self.placement.point_of(address)
         if point is not None:
@@ -410,7 +408,7 @@ class Machine:
                 lapsed(self, point)
 
     def _refuses(self, change: AddAddress | RemoveAddress) -> bool:
-        """Whether the kernel fails where a hook would."""
+        """Return whether the kernel rejects a change, because the equivalent hook would fail."""
         point = self.placement.point_of(change.address)
         event = "alive" if isinstance(change, AddAddress) else "down"
         return point is not None and (event, point[1]) in self.failing
@@ -421,29 +419,29 @@ class Machine:
 
     def _member_changed(self, change: Change) -> None:
         if change.member == self.id:
-            self._judge_standings()
+            self._update_eligibility()
         if change.state is not change.state_before:
             for member_changed in self.world.observers.member_changed:
                 member_changed(self, change.member, change.state_before, change.state)
 
     def standing(self, system: str) -> EligibilityState:
-        """What this machine's node says of how well it can serve a system."""
-        return self._standings.get(system, EligibilityState.FIT)
+        """Return the eligibility state that this machine's node advertises for a system."""
+        return self._eligibility.get(system, EligibilityState.FIT)
 
-    def _judge_standings(self) -> None:
+    def _update_eligibility(self) -> None:
         record = self.running_node.parts.membership.own.record
         for system in self.config.me.systems:
-            says = standing(record, system)
-            if says is not self.standing(system):
-                self._standings[system] = says
+            advertised = standing(record, system)
+            if advertised is not self.standing(system):
+                self._eligibility[system] = advertised
                 for standing_changed in self.world.observers.standing_changed:
-                    standing_changed(self, system, says)
+                    standing_changed(self, system, advertised)
 
     def state(self, member: str) -> State:
-        """What this node thinks of a member."""
+        """Return a member's state as seen by this machine's node."""
         roster = self.running_node.parts.membership.roster
         return roster.state(member) if member in roster else State.LEFT
 
     def held(self, system: str = "ip") -> set[str]:
-        """What is served here of one system."""
+        """Return the data points of one system that this machine serves."""
         return {datum for name, datum in self.served if name == system}

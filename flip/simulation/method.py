@@ -4,7 +4,7 @@ import enum
 
 
 class Method(enum.Enum):
-    """How a change is made."""
+    """A method of applying a configuration change."""
 
     APPLY = "flip apply on one node"
     RELOAD = "deploy the file everywhere, and reload every node"

@@ -1,4 +1,4 @@
-"""An in-memory network: UDP and TCP with latency, loss, duplicates, reordering and cuts."""
+"""An in-memory UDP and TCP network with latency, loss, duplication, reordering and partitions."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from flip.simulation.distributions import Distribution, Uniform
 
 Address = tuple[str, int]
 
-LATENCY = Uniform(0.0005, 0.002)  # of a network in good order
-OVERTAKEN = Uniform(0.0, 0.05)  # what a datagram takes longer that others overtake
+LATENCY = Uniform(0.0005, 0.002)  # seconds, on a healthy network
+OVERTAKEN = Uniform(0.0, 0.05)  # extra delay of a reordered datagram
 
 
 class Reactor(Protocol):
-    """What the network needs of a process's reactor."""
+    """The part of a process's reactor that the network uses."""
 
     address: str
     dead: bool
@@ -40,17 +40,17 @@ class Reactor(Protocol):
 
 
 class Network:
-    """Everything between the machines.
+    """The network that connects the machines.
 
-    :param schedule: calls a function after so many seconds.
-    :ivar latency: seconds from one machine to another.
-    :ivar loss: the chance that a packet is lost; TCP sends it again.
-    :ivar duplication: the chance that a datagram arrives twice.
-    :ivar reordering: the chance that later datagrams overtake one.
-    :ivar udp_only: a firewall lets no TCP through.
-    :ivar changes: how often something was cut or healed.
-    :ivar sent: datagrams by the address that sent them.
-    :ivar sent_bytes: bytes, of datagrams and of streams, by the address that sent them.
+    :param schedule: calls a function after a delay in seconds.
+    :ivar latency: the one-way delay between machines, in seconds.
+    :ivar loss: the probability that a packet is lost; TCP retransmits it.
+    :ivar duplication: the probability that a datagram arrives twice.
+    :ivar reordering: the probability that a datagram is delayed so that later ones overtake it.
+    :ivar udp_only: true while a firewall blocks all TCP traffic.
+    :ivar changes: the number of connectivity changes so far.
+    :ivar sent: datagram counts by source address.
+    :ivar sent_bytes: UDP and TCP byte counts by source address.
     """
 
     def __init__(
@@ -75,14 +75,14 @@ class Network:
         self._watchers: list[Callable[[Address, bytes, Address], None]] = []
 
     def cut(self, sources: Iterable[str], targets: Iterable[str]) -> None:
-        """Nothing gets from one of `sources` to one of `targets` any more."""
+        """Drop all packets from `sources` to `targets`."""
         self._cut |= set(product(sources, targets))
         self.changes += 1
 
     def heal(
         self, sources: Iterable[str] | None = None, targets: Iterable[str] | None = None
     ) -> None:
-        """Undo cuts: all of them, or those from `sources` to `targets`."""
+        """Restore connectivity from `sources` to `targets`, or heal all partitions by default."""
         self.changes += 1
         if sources is None or targets is None:
             self._cut.clear()
@@ -90,27 +90,27 @@ class Network:
             self._cut -= set(product(sources, targets))
 
     def attach(self, address: str, attached: bool) -> None:
-        """A machine's link to the network is up, or down: then nothing gets to it or from it."""
+        """Bring a machine's network link up or down; while it is down, no packets pass."""
         (self._detached.discard if attached else self._detached.add)(address)
         self.changes += 1
 
     @property
     def whole(self) -> bool:
-        """Whether nothing is cut."""
+        """True if there are no partitions and no detached machines."""
         return not self._cut and not self._detached
 
     def passes(self, source: str, target: str) -> bool:
-        """Whether packets get from one address to another."""
+        """Return whether packets can travel from `source` to `target`."""
         if source == target:
             return True
         return (source, target) not in self._cut and self._detached.isdisjoint((source, target))
 
     def mutual(self, one: str, two: str) -> bool:
-        """Whether packets get from each of two addresses to the other."""
+        """Return whether packets can travel in both directions between two addresses."""
         return self.passes(one, two) and self.passes(two, one)
 
     def carries(self, source: str, target: str) -> bool:
-        """Whether a segment of TCP that is sent now arrives, and its acknowledgement as well."""
+        """Return whether a TCP segment sent now, and its acknowledgement, both arrive."""
         return (
             not self.udp_only
             and self.mutual(source, target)
@@ -118,7 +118,7 @@ class Network:
         )
 
     def delay(self) -> float:
-        """Seconds for one packet."""
+        """Return a random one-way packet delay, in seconds."""
         return self.latency.draw(self._rng)
 
     def watch(self, watcher: Callable[[Address, bytes, Address], None]) -> None:
@@ -126,11 +126,11 @@ class Network:
         self._watchers.append(watcher)
 
     def hold_up(self, sources: Iterable[str], targets: Iterable[str]) -> None:
-        """Keep the datagrams from `sources` to `targets` until `let_through`."""
+        """Queue datagrams from `sources` to `targets` until `let_through` is called."""
         self._holding |= set(product(sources, targets))
 
     def let_through(self) -> None:
-        """Deliver what was held up, all of it now."""
+        """Stop queueing datagrams and send all those queued by `hold_up`."""
         self._holding.clear()
         held, self._held = self._held, []
         for source, packet, target in held:
@@ -158,7 +158,7 @@ class Network:
             del self._tcp[port.address]
 
     def listener(self, address: Address) -> Listener | None:
-        """Who accepts connections at an address."""
+        """Return the TCP listener at an address, if any."""
         return self._tcp.get(address)
 
     def send_datagram(self, source: Address, packet: bytes, target: Address) -> None:
@@ -183,13 +183,13 @@ class Network:
             self.schedule(delay, partial(self.arrive, source, packet, target))
 
     def arrive(self, source: Address, packet: bytes, target: Address) -> bool:
-        """A datagram reaches its target, if anybody listens there; False: it was not seen yet."""
+        """Deliver a datagram if its port is open; return whether it was read immediately."""
         port = self._udp.get(target)
         return port is not None and port.reactor.receive(partial(port.receive, packet, source))
 
 
 class Listener:
-    """A port that accepts connections."""
+    """A listening TCP port."""
 
     def __init__(self, network: Network, reactor: Reactor, address: Address, factory: Any) -> None:
         self.address = address

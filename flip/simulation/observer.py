@@ -1,4 +1,4 @@
-"""What may be watched of a world: hooks, what machines serve, faults, what nodes believe."""
+"""The observer interface for simulation events: hooks, ownership, faults and membership."""
 
 from __future__ import annotations
 
@@ -10,47 +10,46 @@ from flip.wire.eligibility import EligibilityState
 
 
 class WorldObserver:
-    """Hears of what happens in a world; override what you need, the rest costs nothing.
+    """Base class for simulation observers; methods that are not overridden are never called.
 
-    The world's clock, `World.now`, shows when it happened. An exception that an
-    observer raises ends the run.
+    `World.now` gives the time of the event. An exception raised by an observer ends the run.
     """
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """A hook begins to run; an `alive` hook has not made anything live yet."""
+        """Handle the start of a hook; an `alive` hook has not activated its resource yet."""
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
-        """A hook has ended, well or not; its process need not be alive to hear of it."""
+        """Handle a hook's success or failure; its parent process may already be dead."""
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """A machine began, or ceased, to serve a data point."""
+        """Handle a machine starting or ceasing to serve a data point."""
 
     def announced(self, machine: Machine, point: Point) -> None:
-        """A machine tells its neighbours that it has an address of a data point."""
+        """Handle a machine announcing an address of a data point to its neighbours."""
 
     def lapsed(self, machine: Machine, point: Point) -> None:
-        """A kernel ends the lifetime of an address of a data point."""
+        """Handle the kernel expiring the lifetime of an address of a data point."""
 
     def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
-        """A running node says something else than before of how well it can serve a system."""
+        """Handle a change in the eligibility state that a node advertises for a system."""
 
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
-        """An interface of a machine came up, or went down or away."""
+        """Handle an interface coming up, going down or being removed."""
 
     def process_changed(self, machine: Machine) -> None:
-        """A process of the machine started, ended, froze, thawed, or is asked to leave."""
+        """Handle a process starting, exiting, freezing, resuming or receiving SIGTERM."""
 
     def reconfigured(self, machine: Machine) -> None:
-        """A machine goes by another configuration than before, or is new."""
+        """Handle a machine being added or switching to a different configuration."""
 
     def refused(self, machine: Machine, why: str) -> None:
-        """A node does not take another configuration yet; told once for each."""
+        """Handle a node rejecting a configuration change; retries are not reported again."""
 
     def fault(self, text: str, began: bool) -> None:
-        """Something was broken, or (`began` False) is whole again."""
+        """Handle the start of a fault, or its end if `began` is False."""
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
-        """A running node thinks something else of a member than before."""
+        """Handle a change in a member's state as seen by a running node."""
 
     def stepped(self, now: float) -> None:
-        """Something happened somewhere, and all that followed at once has happened as well."""
+        """Handle the end of a simulation step, after all its immediate effects."""

@@ -1,4 +1,4 @@
-"""What the addresses on a machine make live there."""
+"""The mapping between a machine's IP addresses and the data points that they belong to."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ Point = tuple[str, str]  # a system and one of its data points
 
 
 def provided(system: System) -> bool:
-    """Whether flip itself, and no hook, sets the addresses of a system."""
+    """Return whether flip manages a system's addresses itself rather than through hooks."""
     return system.provider is not None
 
 
 def addresses_in(config: Config, node: str | None = None) -> Iterator[tuple[Point, Address]]:
-    """The addresses that flip sets, of all systems or of those that a node lists."""
+    """Yield each managed address with its data point, for all systems or those of `node`."""
     names = config.systems if node is None else config.servers[node].systems
     for name in names:
         system = config.systems[name]
@@ -40,14 +40,14 @@ def _address(member: str, config: Mapping[str, Any]) -> Address:
 
 
 def interfaces(config: Config, node: str | None = None) -> list[str]:
-    """The interfaces that these addresses are to be on."""
+    """Return the sorted interfaces of the managed addresses, for all systems or those of `node`."""
     return sorted({address.interface for _, address in addresses_in(config, node)})
 
 
 def uplink(config: Config) -> str | None:
-    """The interface that the gossip most likely goes over, too; None where flip sets no address.
+    """Return the interface most likely to carry gossip too, or None without managed addresses.
 
-    Of several it is the one whose addresses are most like the servers' own.
+    This is the interface whose addresses share the longest prefix with the servers' addresses.
     """
     alike: dict[str, int] = {}
     own = {ip_address(server.ip) for server in config.servers.values()}
@@ -59,23 +59,23 @@ def uplink(config: Config) -> str | None:
 
 
 def _common(one: IPv4Address | IPv6Address, two: IPv4Address | IPv6Address) -> int:
-    """How many bits two addresses begin with alike."""
+    """Return the length in bits of the common prefix of two addresses."""
     if one.version != two.version:
         return 0
     return one.max_prefixlen - (int(one) ^ int(two)).bit_length()
 
 
 class Placement:
-    """Which data points the addresses in the stack of a machine belong to."""
+    """An index between data points and the addresses in a machine's network stack."""
 
     def __init__(self, config: Config, stack: Stack) -> None:
         self._stack = stack
-        self._points: dict[Address, Point] = {}  # of all configurations that there ever were
+        self._points: dict[Address, Point] = {}  # accumulated over all configurations
         self._places: dict[Point, set[Address]] = {}
         self.adopt(config)
 
     def adopt(self, config: Config) -> None:
-        """Learn which data points the addresses of a configuration belong to."""
+        """Index the addresses of a configuration."""
         self._addresses: dict[Point, list[Address]] = {}
         self._interfaces: dict[str, set[str]] = {}
         for point, address in addresses_in(config):
@@ -85,23 +85,23 @@ class Placement:
                 self._interfaces.setdefault(point[0], set()).add(address.interface)
 
     def point_of(self, address: Address) -> Point | None:
-        """The data point that an address belongs to."""
+        """Return the data point that an address belongs to, if any."""
         return self._points.get(address)
 
     def addresses_of(self, point: Point) -> list[Address]:
-        """The addresses of a data point; none where hooks make it live."""
+        """Return a data point's addresses; the list is empty if hooks manage the data point."""
         return self._addresses.get(point, [])
 
     def whole(self, point: Point) -> bool:
-        """Whether all of a data point's addresses are there, and can be reached."""
+        """Return whether all of a data point's addresses are assigned and reachable."""
         return all(map(self._stack.reachable, self.addresses_of(point)))
 
     def gone(self, point: Point) -> bool:
-        """Whether none of them is there, nor any that it had before."""
+        """Return whether none of a data point's current or former addresses is assigned."""
         return not any(address in self._stack for address in self._places.get(point, ()))
 
     def connected(self, system: str) -> bool:
-        """Whether the links of all addresses of a system are up."""
+        """Return whether all interfaces used by a system's addresses are up."""
         links = self._stack.links
         needed = self._interfaces.get(system, ())
         return all(name in links and links[name].up for name in needed)

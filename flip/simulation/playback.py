@@ -1,4 +1,4 @@
-"""One schedule of faults, played on a cluster and recorded."""
+"""Playback of a fault schedule on a simulated cluster, with a recording of the run."""
 
 from __future__ import annotations
 
@@ -21,27 +21,27 @@ from flip.simulation.schedules import Schedule, play
 from flip.simulation.schedules.play import overheard
 from flip.simulation.world import Violation, World
 
-LARGE = 50  # nodes; the start of more, and the checks, would take very long
+LARGE = 50  # nodes; above this, a cold start and the invariant checks take too long
 
 
 Watch = Callable[[World], object]
 
 
-def _nobody(world: World) -> None:
-    """Watches nothing."""
+def _no_observers(world: World) -> None:
+    """Attach no observers."""
 
 
 class RecordedRun(NamedTuple):
-    """What was recorded of a run, and the answers that follow from it."""
+    """The recording of a run and the results derived from it."""
 
     recording: Recording
     answers: Answers
 
 
 class Play(Protocol):
-    """Plays a schedule.
+    """A function that plays a schedule.
 
-    :param watch: gets the world before anything happens, to observe it.
+    :param watch: called with the world before the run starts, to attach observers.
     """
 
     def __call__(self, schedule: Schedule, *, watch: Watch = ...) -> RecordedRun: ...
@@ -50,22 +50,21 @@ class Play(Protocol):
 def rehearse(
     schedule: Schedule,
     *,
-    watch: Watch = _nobody,
+    watch: Watch = _no_observers,
     hook_time: Distribution | None = None,
     uplink: str | None = None,
 ) -> RecordedRun:
-    """Start all nodes, let the faults befall them, and watch until `schedule.duration`.
+    """Start all nodes, inject the faults, and record the run until `schedule.duration`.
 
-    Nodes start within the first gossip interval, each at a time of its own, as their
-    rounds would otherwise go on in step; those of a cluster of more than `LARGE` nodes
-    all begin at once and know one another. A broken safety rule ends the run, and is
-    among the answers, as is an error that a node did not expect; the rules of a large
-    cluster are not checked.
+    Nodes start at random times within the first gossip interval, so that their rounds are not in
+    lockstep. A safety violation ends the run and is included in the results, as is an unexpected
+    error in a node. A cluster of more than `LARGE` nodes gets a warm start instead, and its safety
+    invariants are not checked.
 
-    :param watch: gets the world before anything happens, to observe it.
-    :param hook_time: how long hooks take, if not as long as flip's own.
-    :param uplink: the interface of every machine that the gossip goes over, too.
-    :raises ConfigError: the schedule's configuration cannot be used.
+    :param watch: called with the world before the run starts, to attach observers.
+    :param hook_time: the duration of hooks; defaults to that of flip's bundled hooks.
+    :param uplink: the interface on every machine that also carries gossip.
+    :raises ConfigError: the schedule's configuration is invalid.
     """
     world = schedule.world()
     if len(world.machines) <= LARGE:
@@ -88,13 +87,13 @@ def rehearse(
         violation = str(error)
     finally:
         world.close()
-    return _told(recording, schedule, violation, uplink)
+    return _recorded_run(recording, schedule, violation, uplink)
 
 
-def replay(schedule: Schedule, *, watch: Watch = _nobody) -> RecordedRun:
-    """Play a schedule as the search for broken rules does, step by step the same, and record it.
+def replay(schedule: Schedule, *, watch: Watch = _no_observers) -> RecordedRun:
+    """Play and record a schedule with exactly the same steps as the search for violations.
 
-    After `schedule.duration` everything is mended, and has to be well again in time.
+    After `schedule.duration`, all faults are cleared and the cluster must recover in time.
     """
     recordings: list[Recording] = []
     violation = None
@@ -109,10 +108,10 @@ def replay(schedule: Schedule, *, watch: Watch = _nobody) -> RecordedRun:
             play(schedule, begin)
         except Violation as error:
             violation = str(error)
-    return _told(recordings[0], schedule, violation)
+    return _recorded_run(recordings[0], schedule, violation)
 
 
-def _told(
+def _recorded_run(
     recording: Recording, schedule: Schedule, violation: str | None, uplink: str | None = None
 ) -> RecordedRun:
     recording.finish()
@@ -120,15 +119,16 @@ def _told(
 
 
 def _start(world: World, faults: Sequence[Fault]) -> None:
-    """Let every node start in time for the first fault that names it.
+    """Start every node in time for the first fault that names it.
 
-    They were here before, and left: who finds no journal claims everything until it has
-    run `down` for it, which is another story, and takes long to tell with much data.
+    Each node gets a complete, empty journal, as after a clean shutdown. Without a journal, a node
+    claims every data point until it has run `down` for it, which is a different scenario and is
+    slow with many data points.
     """
     for machine in world.machines.values():
         journal = Journal(machine.disk.mount(), now=machine.wall)
         journal.open()
-        journal.forget("", "")  # whatever it is: from now on the journal is known to be whole
+        journal.forget("", "")  # any write marks the journal as complete
         journal.close()
     if len(world.machines) > LARGE:
         world.start_acquainted()
@@ -136,5 +136,5 @@ def _start(world: World, faults: Sequence[Fault]) -> None:
     rng, interval = Random(f"{world.seed} starts"), world.base.gossip_interval
     early = {id for fault in faults if fault.span.begin <= interval for id in fault.named}
     for id, machine in world.machines.items():
-        after = rng.uniform(0, interval)  # drawn for every node, so that faults change no other
+        after = rng.uniform(0, interval)  # always drawn, so a fault shifts no other node's start
         world.schedule(0.0 if id in early else after, machine.start)

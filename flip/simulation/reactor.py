@@ -1,4 +1,4 @@
-"""One process's reactor on virtual time: timers, UDP and TCP, and the stalls of a real one."""
+"""A per-process reactor on virtual time, with timers, UDP, TCP and simulated stalls."""
 
 from __future__ import annotations
 
@@ -17,24 +17,24 @@ from flip.simulation.clock import RESOLUTION, Agenda, Clock
 from flip.simulation.network import Network
 from flip.simulation.streams import Connector
 
-WORK = 1e-6  # seconds that a call takes; nothing happens at quite the same time
-BACKLOG = 5000  # datagrams that a socket keeps for a process that does not read
+WORK = 1e-6  # seconds per callback, so that no two callbacks see the same time
+BACKLOG = 5000  # datagrams that a socket buffers while its process is not reading
 
 _Call = Callable[[], object]
 
 
 @implementer(IReactorTime)
 class VirtualReactor:
-    """What `flip.node.Node` needs of a reactor, for one process of a machine.
+    """The subset of a Twisted reactor that `flip.node.Node` needs, for one simulated process.
 
-    Like a real one it works in rounds: the timers that are due, then what has
-    arrived. It puts itself on the world's agenda for its next round. A frozen
-    process neither reads its sockets nor runs its timers. One that thaws finds
-    all of it at once, timers before sockets or the other way round.
+    Like a real reactor, each iteration runs the due timers and then reads pending input. The
+    reactor schedules its next iteration on the world's agenda. A frozen process neither reads its
+    sockets nor runs its timers; on resuming, it handles the whole backlog, with either timers or
+    sockets first.
 
-    :ivar work: seconds that each call takes before anything comes of it. More
-        than `WORK` is a slow process, whose calls wait for one another.
-    :ivar at_end: what follows when the process is gone.
+    :ivar work: seconds that each callback takes before it has any effect. A value above `WORK`
+        models a slow process, whose callbacks queue behind one another.
+    :ivar at_end: callbacks to run when the process dies.
     """
 
     def __init__(self, address: str, network: Network, agenda: Agenda, clock: Clock) -> None:
@@ -42,27 +42,27 @@ class VirtualReactor:
         self.dead = False
         self.frozen = False
         self.work = WORK
-        self.streams: dict[Any, None] = {}  # in the order in which they were made
+        self.streams: dict[Any, None] = {}  # an ordered set, in creation order
         self.at_end: list[Callable[[], object]] = []
         self._network = network
         self._agenda = agenda
         self._clock = clock
-        self._shown = 0.0
+        self._reading = 0.0
         self._timers: list[tuple[float, int, DelayedCall]] = []
         self._count = 0
         self._inbox: deque[_Call] = deque()
-        self._round: deque[_Call] = deque()  # what is left of it, in a slow process
+        self._round: deque[_Call] = deque()  # the rest of a slow process's current iteration
         self._busy_until: float | None = None
-        self._wakes_at: float | None = None  # by the world's time; other wakes are void
+        self._wakes_at: float | None = None  # simulation time; all other wake-ups are stale
         self._working = False
         self._ports: list[Any] = []
 
     def seconds(self) -> float:
-        """The machine's clock, and a little more while this process works."""
+        """Return the machine's clock reading, plus the time this process has spent working."""
         now = self._clock.seconds()
-        if now > self._shown:
-            self._shown = now
-        return self._shown
+        if now > self._reading:
+            self._reading = now
+        return self._reading
 
     def callLater(
         self, delay: float, callable: Callable[..., Any], *args: object, **kw: object
@@ -85,19 +85,19 @@ class VirtualReactor:
             self.plan()
 
     def deliver(self, arrival: _Call) -> None:
-        """Something has arrived on a stream, or from a child."""
+        """Queue input from a stream or a child process."""
         if not self.dead:
             self._inbox.append(arrival)
             if not self._working:
                 self.plan()
 
     def receive(self, arrival: _Call) -> bool:
-        """A datagram has arrived, for which the socket's buffer may be full.
+        """Queue a datagram, or drop it if the socket buffer is full.
 
-        Where nothing else happens at this moment the round that reads it is the next
-        in any case: it comes at once, and the agenda is spared most of its entries.
+        If nothing else is scheduled for this instant, the iteration that reads the datagram would
+        be the next event anyway. It then runs immediately, which avoids most agenda entries.
 
-        :returns: whether it was read at once.
+        :returns: whether the datagram was read immediately.
         """
         if self.dead or len(self._inbox) >= BACKLOG:
             return False
@@ -110,16 +110,16 @@ class VirtualReactor:
 
     @property
     def waiting(self) -> int:
-        """How many calls come before the next that is made: what has arrived, timers that are due.
+        """The number of queued callbacks: pending input and due timers.
 
-        In a slow process each of them takes `work`.
+        In a slow process, each one takes `work` seconds.
         """
         now = self.seconds() + RESOLUTION
         due = sum(call.active() and call.getTime() <= now for _, _, call in self._timers)
         return len(self._round) + len(self._inbox) + due
 
     def plan(self) -> None:
-        """Put the next round on the agenda: after all that may have changed when it is."""
+        """Schedule the next iteration; call this after anything that may change its time."""
         if self.dead or self.frozen:
             self._wakes_at = None
             return
@@ -159,7 +159,7 @@ class VirtualReactor:
         return None
 
     def iterate(self, *, sockets_first: bool = False) -> bool:
-        """One round, or one call of it in a slow process; False if nothing was to be done."""
+        """Run one iteration, or one callback in a slow process; return False if none ran."""
         self._working = True
         try:
             if self.work > WORK or self._round:
@@ -174,7 +174,7 @@ class VirtualReactor:
             self.plan()
 
     def _run_due(self) -> bool:
-        # Calls that are made meanwhile wait for the next round, behind the sockets.
+        # Timers added during this iteration wait for the next one, after the sockets are read.
         due = self._next_timer()
         now, last = self.seconds() + RESOLUTION, self._count
         if due is None or due > now:
@@ -192,11 +192,11 @@ class VirtualReactor:
         return True
 
     def _run(self, call: DelayedCall) -> None:
-        # No timer may see a time before its own, however clocks are rounded.
-        self._shown = max(self._shown, call.time)
+        # A timer must never see a time before its deadline, despite clock rounding.
+        self._reading = max(self._reading, call.time)
         call.called = 1
         call.func(*call.args, **call.kw)
-        self._shown += WORK
+        self._reading += WORK
 
     def _read(self) -> bool:
         count = len(self._inbox)
@@ -204,11 +204,11 @@ class VirtualReactor:
             if self.dead:
                 break
             self._inbox.popleft()()
-            self._shown += WORK
+            self._reading += WORK
         return count > 0
 
     def _work_slowly(self, sockets_first: bool) -> bool:
-        """One call at a time, `work` seconds after the one before."""
+        """Run one callback at a time, each `work` seconds after the previous one."""
         if self._busy_until is None:
             self._begin_round(sockets_first)
             if not self._round:
@@ -232,7 +232,7 @@ class VirtualReactor:
         self._round.extend([*reads, *timers] if sockets_first else [*timers, *reads])
 
     def _run_if_due(self, at: float, number: int, call: DelayedCall) -> None:
-        # Much may have happened since the round began.
+        # The timer may have been cancelled or rescheduled since the iteration began.
         if call.time == at and call.active():
             if call.delayed_time:
                 heapq.heappush(self._timers, (at, number, call))
@@ -240,19 +240,19 @@ class VirtualReactor:
                 self._run(call)
 
     def freeze(self) -> None:
-        """Stand still, as after SIGSTOP."""
+        """Pause the process, as SIGSTOP does."""
         self.frozen = True
         self.plan()
 
     def thaw(self, *, sockets_first: bool) -> None:
-        """Go on, as after SIGCONT, with whatever has waited."""
+        """Resume the process, as SIGCONT does, and handle its backlog."""
         self.frozen = False
         self.iterate(sockets_first=sockets_first)
 
     def die(self, *, silently: bool = False) -> None:
-        """The process is gone: no timer runs, no socket is open any more.
+        """Terminate the process, dropping its timers and closing its sockets.
 
-        :param silently: nobody hears of it, as when the machine has no power.
+        :param silently: send no TCP resets, as when the machine loses power.
         """
         self.dead = True
         self._timers.clear()
@@ -293,4 +293,4 @@ class VirtualReactor:
 
 
 def _ignore(call: DelayedCall) -> None:
-    """A cancelled call stays in the heap until its time: nothing looks at it again."""
+    """Leave a cancelled call in the heap; it is discarded when it reaches the top."""

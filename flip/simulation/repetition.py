@@ -1,4 +1,4 @@
-"""One schedule with many seeds, in several processes, and how the answers are spread."""
+"""Parallel runs of one schedule with many seeds, and statistics over their results."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ SHARE = 0.95
 
 @dataclass(frozen=True)
 class AnswerDistribution:
-    """A question's answers over many runs.
+    """The distribution of one measurement over many runs.
 
-    :ivar count: of the runs that have an answer; in the others it did not happen.
-    :ivar runs: all that could have one.
-    :ivar p95: no more than this in 95 of 100 runs (nearest rank).
+    :ivar count: the number of runs with a value; in the others, the event did not occur.
+    :ivar runs: the number of runs that could have had a value.
+    :ivar p95: the 95th percentile (nearest rank).
     """
 
     median: float | None
@@ -34,7 +34,7 @@ class AnswerDistribution:
 
 
 def spread(values: Sequence[float | None]) -> AnswerDistribution:
-    """How these are spread; None is no answer."""
+    """Return the distribution of `values`, in which None means that a run had no value."""
     known = sorted(value for value in values if value is not None)
     if not known:
         return AnswerDistribution(None, None, None, 0, len(values))
@@ -47,10 +47,10 @@ def spread(values: Sequence[float | None]) -> AnswerDistribution:
 def repeated(
     play: Play, schedule: Schedule, count: int, workers: int
 ) -> Iterator[Iterator[Answers]]:
-    """The answers of `count` runs with the schedule's seed and those after it, in this order.
+    """Provide the results of `count` runs with consecutive seeds, starting at the schedule's.
 
-    The order does not depend on `workers`, how many processes play them; these are
-    there from the beginning, and end with the context.
+    Results are in seed order, regardless of the number of `workers`. The worker processes start
+    when the context is entered and stop when it exits.
     """
     schedules = (replace(schedule, seed=schedule.seed + number) for number in range(count))
     task = _Task(play)
@@ -63,7 +63,7 @@ def repeated(
 
 @dataclass(frozen=True)
 class _Task:
-    """What a worker does; only the answers come back, not the whole recording."""
+    """A worker's job, which returns only the results and not the whole recording."""
 
     play: Play
 
@@ -73,12 +73,12 @@ class _Task:
 
 @dataclass(frozen=True)
 class RepeatedRuns:
-    """Everything about many runs.
+    """Statistics over many runs, each keyed by the name of the measurement.
 
-    :ivar failures: per failure, as "flip1 killed at 5 s", per question.
-    :ivar data: per data point, as "ip 192.168.0.1", per question.
-    :ivar cluster: per question about all.
-    :ivar traffic: per node, packets and bytes that it sends in a second.
+    :ivar failures: statistics per failure, such as "flip1 killed at 5 s".
+    :ivar data: statistics per data point, such as "ip 192.168.0.1".
+    :ivar cluster: cluster-wide statistics.
+    :ivar traffic: packets and bytes sent per second, per node.
     """
 
     failures: dict[str, dict[str, AnswerDistribution]]
@@ -87,12 +87,12 @@ class RepeatedRuns:
     traffic: dict[str, dict[str, AnswerDistribution]]
 
     def as_json(self) -> dict[str, Any]:
-        """The same for scripts."""
+        """Return the statistics as a JSON-serializable dictionary."""
         return asdict(self)
 
 
 def spreads(runs: Sequence[Answers]) -> RepeatedRuns:
-    """How the answers of at least one run are spread."""
+    """Return statistics over the results of one or more runs."""
     return RepeatedRuns(
         failures=_by_name((_name_of(found), found) for run in runs for found in run.failures),
         data=_by_name(

@@ -1,4 +1,4 @@
-"""A file on its way to all machines of a world, as docs/operations/reconfiguration.md has it done file by file."""
+"""A node-by-node configuration rollout, as described in docs/operations/reconfiguration.md."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ from flip.errors import ConfigError
 from flip.simulation.environment import Environment
 from flip.simulation.machine import Machine
 
-SPREAD = 1.0  # seconds from the first node that is asked to the last
-PATIENCE = 0.5  # seconds until somebody is asked again
+SPREAD = 1.0  # seconds over which the reloads are spread
+PATIENCE = 0.5  # seconds between retries
 
 
 class Rollout:
-    """An administrator who sees one change through.
+    """A simulated operator who rolls out one configuration change.
 
-    Servers that the file does not name any more are stopped first. Then every machine gets it,
-    arbiters last, and who runs is told to take it; who refuses, or stands still, is asked again.
-    In the end servers that are new are started. Where other votes decide from now on, all must
-    have the change before; of others only the last one is seen through.
+    Removed nodes are stopped first. Then every machine receives the file, arbiters last, and
+    running nodes are reloaded; a node that rejects the file or is stalled is retried. New nodes are
+    started last. A change to the quorum, servers or lease voters waits until the previous rollout
+    is complete; any other change supersedes it.
 
-    :param former: the change before this one.
-    :param install: makes the machine of a new server.
-    :param give: gives a machine the file, or raises what its node has against it.
-    :ivar done: whether all machines have it.
+    :param former: the previous rollout.
+    :param install: creates the machine for a new server.
+    :param give: gives a machine the file; raises `ConfigError` if its node rejects the file.
+    :ivar done: true once all machines have the file.
     """
 
     def __init__(
@@ -41,14 +41,14 @@ class Rollout:
         self.base = base
         self.done = False
         self._begun = self._superseded = self._taken = False
-        self._refused: set[str] = set()  # who has said why
+        self._refused: set[str] = set()  # nodes whose rejection has been reported
         self._world = world
         self._former = former
         self._install = install
         self._give = give
 
     def begin(self) -> None:
-        """Begin, or wait until it is time."""
+        """Start the rollout, waiting for the previous one if necessary."""
         former = self._former
         if former is not None and not former.done:
             if not former._begun or counts_otherwise(former.base, self.base):
@@ -59,7 +59,7 @@ class Rollout:
         self._stop()
 
     def _stop(self) -> None:
-        """Stop who is in the file no more, and go on when they have let go of their data."""
+        """Stop the removed nodes, and continue once they have released their resources."""
         world = self._world
         gone = [one for id, one in world.machines.items() if id not in self.base.servers]
         for machine in gone:
@@ -80,19 +80,19 @@ class Rollout:
             world.schedule(moment, partial(self._offer, machine))
 
     def _members(self) -> Iterable[Machine]:
-        """Those that were there before."""
+        """Return the machines that are in the cluster both before and after the change."""
         machines = self._world.machines.values()
         return (one for one in machines if one.id in self.base.servers and not one.retired)
 
     def _offer(self, machine: Machine) -> None:
         if not (self.done or self._superseded) and all(map(self._has, self._members())):
-            self._complete()  # it takes back a change that nobody had got yet
+            self._complete()  # this rollout reverts a change that no node had received
         if self.done or self._superseded or self._has(machine):
             return
         if machine.reactor is not None:
             machine.reactor.deliver(partial(self._ask, machine))
         elif self._taken or all(one.node is None for one in self._members()):
-            self._take(machine)  # at its next start
+            self._take(machine)  # takes effect at the node's next start
         if not self._has(machine):
             self._world.schedule(PATIENCE, partial(self._offer, machine))
 
@@ -103,7 +103,7 @@ class Rollout:
             self._take(machine)
         except ConfigError as error:
             why = "; ".join(map(str, error.problems))
-            self._world.note(f"{machine.id} refuses another configuration: {why}")
+            self._world.note(f"{machine.id} rejects the new configuration: {why}")
             for refused in self._world.observers.refused if machine.id not in self._refused else ():
                 refused(machine, why)
             self._refused.add(machine.id)
@@ -115,10 +115,10 @@ class Rollout:
             self._complete()
 
     def _has(self, machine: Machine) -> bool:
-        return machine.config.systems is self.base.systems  # each file that is read has its own
+        return machine.config.systems is self.base.systems  # identity is unique to each parsed file
 
     def _complete(self) -> None:
-        """All have it: who is new may come."""
+        """Mark the rollout as complete and start the new nodes."""
         self.done = True
         for machine in [self._world.machines[id] for id in self.base.servers]:
             if machine.retired:
@@ -128,9 +128,9 @@ class Rollout:
 
 
 def follow(before: Config, after: Config) -> None:
-    """Make sure that a cluster can go from one configuration to another without a restart.
+    """Check that a cluster can switch from one configuration to another without a restart.
 
-    :raises ConfigError: says why not, as `flip reload` does.
+    :raises ConfigError: a restart is required; gives the same reasons as `flip reload`.
     """
     problems = tuple(one.problem for one in obstacles(before, after))
     if problems:
@@ -139,4 +139,4 @@ def follow(before: Config, after: Config) -> None:
 
 def _leave(machine: Machine) -> None:
     if not machine.leaving:
-        machine.leave()  # a failure to do so is logged by Twisted, as any unhandled one
+        machine.leave()  # Twisted logs any failure as an unhandled error

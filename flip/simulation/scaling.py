@@ -1,4 +1,4 @@
-"""A configuration as the simulation runs it: with addresses of its own, and more servers."""
+"""Adaptation of a configuration for the simulation: simulated addresses and extra servers."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from flip.config import Config, load
 from flip.config.declarations import MAX_VOTERS
 
 FIRST_ADDRESS = int(IPv4Address("10.0.0.1"))
-OF_THE_HOST = ("bind", "state_dir", "control", "hook_dir", "key_file")  # nothing here is the host's
+OF_THE_HOST = ("bind", "state_dir", "control", "hook_dir", "key_file")  # host-specific, so dropped
 
 
 def simulated(
     description: Mapping[str, Any], known: Mapping[str, Mapping[str, Any]] | None = None
 ) -> dict[str, Any]:
-    """The same cluster, each server on a machine of its own.
+    """Return a copy of the configuration with each server on its own machine.
 
-    A file for one host, with three ports of 127.0.0.1, becomes three machines that
-    can be cut off from each other. What names things of this host is left out.
+    For example, three ports on 127.0.0.1 become three machines that can be partitioned from each
+    other. Host-specific settings are removed.
 
-    :param known: servers of earlier files, which stay where they are.
+    :param known: servers from earlier files, which keep their addresses.
     """
     known = known or {}
     prepared = copy.deepcopy(dict(description))
@@ -42,9 +42,9 @@ def simulated(
 
 
 def configured(description: Mapping[str, Any]) -> Config:
-    """The description as a node reads it.
+    """Load a configuration as a node would.
 
-    :raises ConfigError: it cannot be used.
+    :raises ConfigError: the configuration is invalid.
     """
     with tempfile.TemporaryDirectory(prefix="flip-") as directory:
         path = Path(directory, "flip.json")
@@ -53,12 +53,11 @@ def configured(description: Mapping[str, Any]) -> Config:
 
 
 def scaled(description: Mapping[str, Any], count: int) -> dict[str, Any]:
-    """The cluster with more servers, `count` in all, which is no less than it has.
+    """Return a copy of the configuration grown to `count` servers, at least its current size.
 
-    The new ones are called n4, n5 and so on, counting those that are there, and
-    list the systems of the first, second ... of these, again and again; they have
-    no priority. The quorum becomes a majority of all. Exclusive systems whose
-    voters are all servers keep those that are there as voters.
+    New servers are numbered after the existing ones (n4, n5, ...), copy their systems round-robin,
+    and have no priority. The quorum becomes a majority of all servers. Exclusive systems without
+    explicit `voters` keep the original servers as their voters.
     """
     grown = copy.deepcopy(dict(description))
     servers = grown["servers"]

@@ -1,4 +1,4 @@
-"""The network stack of a machine: links and addresses, which outlive processes."""
+"""A machine's network stack: links and addresses, which outlive processes."""
 
 from __future__ import annotations
 
@@ -15,23 +15,23 @@ from flip.simulation.lifetimes import SimulatedLifetimes
 
 
 class Watcher(Protocol):
-    """Hears at once of every change."""
+    """A listener that is notified synchronously of every change to the stack."""
 
     def assigned(self, address: Address, assigned: Assigned) -> None:
-        """An address is there, or has another lifetime."""
+        """Handle an address being added or receiving a new lifetime."""
 
     def vanished(self, address: Address) -> None:
-        """An address is gone."""
+        """Handle the removal of an address."""
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        """A link came, changed, or (None) is gone."""
+        """Handle a link being added or changed, or removed if `link` is None."""
 
 
 class _Entry(NamedTuple):
-    """How an address is there.
+    """The state of an assigned address.
 
-    :ivar end: of its lifetime, by the machine's clock.
-    :ivar anchor: what has the lifetime in its place.
+    :ivar end: the end of its lifetime, on the machine's clock.
+    :ivar anchor: the anchor address whose lifetime it shares, if any.
     """
 
     end: float
@@ -41,12 +41,12 @@ class _Entry(NamedTuple):
 
 
 class Stack:
-    """What the kernel of one machine knows of links and addresses.
+    """The links and addresses in one machine's kernel.
 
-    :param interfaces: the names of its network interfaces, all of them up.
-    :param number: tells its MAC addresses from those of other machines.
-    :ivar refuses: says which changes fail.
-    :ivar lapsing: called with an address whose lifetime is over, before it vanishes.
+    :param interfaces: the names of the network interfaces, all initially up.
+    :param number: distinguishes this machine's MAC addresses from those of other machines.
+    :ivar refuses: returns whether a change should fail.
+    :ivar lapsing: called with an expired address just before it is removed.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class Stack:
         self.lapsing: Callable[[Address], None] = lambda address: None
         self._clock = clock
         self._number = number
-        self._made = 0  # interfaces, so far
+        self._made = 0  # interfaces created so far
         self._links: dict[str, Link] = {}
         self._entries: dict[Address, _Entry] = {}
         self._watchers: list[Watcher] = []
@@ -80,31 +80,31 @@ class Stack:
         return address in self._entries
 
     def reachable(self, address: Address) -> bool:
-        """Whether an address is there, and its link up."""
+        """Return whether an address is assigned and its link is up."""
         return address in self._entries and self._links[address.interface].up
 
     def mac_of(self, ip: str) -> str | None:
-        """What neighbours who ask for an address are told, None for no answer."""
+        """Return the MAC address that answers for an IP address, or None if there is no reply."""
         for address in self._entries:
             if address.ip == ip and self.reachable(address):
                 return self._links[address.interface].mac.hex(":")
         return None
 
     def watch(self, watcher: Watcher) -> None:
-        """Tell `watcher` of all changes from now on."""
+        """Notify `watcher` of all future changes."""
         self._watchers.append(watcher)
 
     def unwatch(self, watcher: Watcher) -> None:
-        """Tell it no more; nothing happens to one that was told nothing."""
+        """Stop notifying `watcher`; do nothing if it is not registered."""
         if watcher in self._watchers:
             self._watchers.remove(watcher)
 
     def dump(self) -> dict[Address, Assigned]:
-        """Everything that is there; as in Linux, of what is left of a lifetime whole seconds."""
-        return {address: self._told(entry) for address, entry in self._entries.items()}
+        """Return all addresses, with remaining lifetimes rounded down to seconds as in Linux."""
+        return {address: self._as_assigned(entry) for address, entry in self._entries.items()}
 
     def change(self, change: AddAddress | RemoveAddress) -> AddressError | None:
-        """What a process asks for; returns why it is not done."""
+        """Add or remove an address; return the error, or None on success."""
         address = change.address
         if self.refuses(change):
             return AddressError(f"({address}: no buffer space available)", errno.ENOBUFS)
@@ -115,33 +115,33 @@ class Stack:
         else:
             valid = self._seconds(change)
             if valid is not None and valid < 1:
-                return AddressError(f"({address}: its time is over)", errno.ETIME)
-            self._put(change, valid)
+                return AddressError(f"({address}: its deadline has passed)", errno.ETIME)
+            self._add(change, valid)
         return None
 
-    def _seconds(self, put: AddAddress) -> int | None:
-        """The lifetime that is asked for, as far as it ends in time."""
-        if put.by is None:
-            return put.valid
-        left = math.floor(put.by - self._clock.seconds())
-        return left if put.valid is None else min(put.valid, left)
+    def _seconds(self, request: AddAddress) -> int | None:
+        """Return the requested lifetime, shortened if necessary to end by the deadline."""
+        if request.by is None:
+            return request.valid
+        left = math.floor(request.by - self._clock.seconds())
+        return left if request.valid is None else min(request.valid, left)
 
-    def _put(self, put: AddAddress, valid: int | None) -> None:
-        address = put.address
-        there = self._entries.get(address)
+    def _add(self, request: AddAddress, valid: int | None) -> None:
+        address = request.address
+        existing = self._entries.get(address)
         end = math.inf if valid is None else self._clock.seconds() + valid
-        label = put.label if there is None else there.label
+        label = request.label if existing is None else existing.label
         anchor = None
-        if put.anchor and valid is not None and (address.version, address.prefix) == (4, 32):
-            anchor = address._replace(ip=put.anchor)
+        if request.anchor and valid is not None and (address.version, address.prefix) == (4, 32):
+            anchor = address._replace(ip=request.anchor)
         entry = self._entries[address] = _Entry(end, label, marked=True, anchor=anchor)
         for watcher in list(self._watchers):
-            watcher.assigned(address, self._told(entry))
+            watcher.assigned(address, self._as_assigned(entry))
         self._lifetimes[address.version].forget(address)
         self._lifetimes[address.version].begin(anchor or address, valid)
 
     def remove(self, address: Address) -> None:
-        """An address is removed, whoever does it, or its time is over."""
+        """Remove an address, if it is assigned, and notify the watchers."""
         if self._entries.pop(address, None) is not None:
             self._lifetimes[address.version].forget(address)
             for watcher in list(self._watchers):
@@ -156,44 +156,44 @@ class Stack:
             self.remove(one)
 
     def set_link(self, name: str, *, up: bool) -> None:
-        """A link gets or loses its carrier; its addresses stay."""
+        """Set a link's carrier state, keeping its addresses."""
         link = self._links.get(name)
         if link is not None and link.up != up:
             self._links[name] = link._replace(up=up)
-            self._tell_link(name)
+            self._notify_link(name)
 
     def pull_out(self, name: str) -> None:
-        """An interface vanishes, and its addresses with it."""
+        """Remove an interface and its addresses."""
         if name in self._links:
             for address in [one for one in self._entries if one.interface == name]:
                 self.remove(address)
             del self._links[name]
-            self._tell_link(name)
+            self._notify_link(name)
 
     def plug_in(self, name: str) -> None:
-        """An interface comes, or comes back with another index."""
+        """Create an interface; a re-created interface gets a new index."""
         if name not in self._links:
             self._made += 1
             mac = bytes((2, 0, 0, *self._number.to_bytes(2, "big"), self._made % 256))
             self._links[name] = Link(self._made + 1, name, mac, up=True, announces=name != "lo")
-            self._tell_link(name)
+            self._notify_link(name)
 
     def lose_power(self) -> None:
-        """All addresses are gone."""
+        """Remove all addresses, as a power loss does."""
         for address in list(self._entries):
             self.remove(address)
 
     def replan(self) -> None:
-        """The machine's clock goes at another speed from now on."""
+        """Reschedule lifetime checks after the machine's clock rate has changed."""
         for lifetimes in self._lifetimes.values():
             lifetimes.replan()
 
-    def _told(self, entry: _Entry) -> Assigned:
+    def _as_assigned(self, entry: _Entry) -> Assigned:
         if entry.end == math.inf:
             return Assigned(None, entry.label, entry.marked)
         now = self._clock.seconds()
         return Assigned(now + math.floor(max(0.0, entry.end - now)), entry.label, entry.marked)
 
-    def _tell_link(self, name: str) -> None:
+    def _notify_link(self, name: str) -> None:
         for watcher in list(self._watchers):
             watcher.link_changed(name, self._links.get(name))

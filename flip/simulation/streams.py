@@ -1,4 +1,4 @@
-"""TCP of the in-memory network: in order, sent again when lost, reset when a process dies."""
+"""Simulated TCP: ordered delivery, retransmission, and resets when a process dies."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from zope.interface import implementer
 
 from flip.simulation.network import Address, Network, Reactor
 
-RETRANSMISSION = 0.2  # seconds, as in Linux; doubled each time
-PATIENCE = 60.0  # seconds between two tries at which a sender gives up
-SYN_RETRY = 1.0  # seconds until a connection request is sent again; doubled each time
+RETRANSMISSION = 0.2  # seconds, as in Linux; doubles with each retry
+PATIENCE = 60.0  # seconds; the sender gives up once its backoff exceeds this
+SYN_RETRY = 1.0  # seconds until a SYN is retransmitted; doubles with each retry
 
 
 def _address(host: str, port: int) -> IPv4Address:
@@ -30,7 +30,7 @@ def _address(host: str, port: int) -> IPv4Address:
 
 
 class Connector:
-    """A connection that is being made, from the first SYN on."""
+    """An outgoing connection attempt."""
 
     def __init__(
         self, network: Network, reactor: Reactor, factory: Any, target: Address, timeout: float
@@ -44,20 +44,20 @@ class Connector:
         self._timeout = reactor.callLater(timeout, self.fail, TimeoutError())
         factory.doStart()
         factory.startedConnecting(self)
-        self._knock()
+        self._send_syn()
 
     def getDestination(self) -> IPv4Address:
         return _address(*self._target)
 
-    def _knock(self) -> None:
-        """Send a SYN, and again until something is answered or time is up."""
+    def _send_syn(self) -> None:
+        """Send a SYN, and retransmit it until it is answered or the attempt times out."""
         network = self._network
         if self._over or self._reactor.dead:
             return
         if network.carries(self._reactor.address, self._target[0]):
             network.schedule(2 * network.delay(), self._answer)
         else:
-            network.schedule(self._retry, self._knock)
+            network.schedule(self._retry, self._send_syn)
             self._retry *= 2
 
     def _answer(self) -> None:
@@ -112,7 +112,7 @@ class Stream:
         self._protocol: Any = None
         self._early: list[bytes] = []
         self._closed = False
-        self._queue: list[Callable[[], None]] = []  # what the other end has yet to see, in order
+        self._queue: list[Callable[[], None]] = []  # events not yet sent to the peer, in order
         self._sending = False
         self._retry = RETRANSMISSION
         reactor.streams[self] = None
@@ -146,7 +146,7 @@ class Stream:
             self._reactor.callLater(0, self._end, ConnectionAborted())
 
     def break_off(self, *, silently: bool = False) -> None:
-        """Send nothing more but a reset, or (`silently`) not even that."""
+        """Discard unsent data and send a reset, or send nothing if `silently` is true."""
         self._queue.clear()
         if not silently:
             self._send(partial(self.peer._end, ConnectionLost()))

@@ -1,10 +1,9 @@
-"""A large cluster that has run for a while, without the start that it has behind it.
+"""A warm start for large clusters, which skips the initial probes and sync.
 
-A thousand nodes that start at once probe a million pairs and exchange states with
-half of the cluster each: minutes of work that have nothing to do with what a
-simulation of a large cluster is asked. Here every node starts as always and then
-learns at once, by the calls that packets would lead to, what a start would have
-taught it. What a start would have left to do and to say is dropped.
+A thousand nodes that start together probe a million pairs, and each exchanges state with half the
+cluster. That takes minutes and is irrelevant to what a large simulation measures. Here, every node
+starts normally and then receives the outcome of the initial sync directly, through the calls that
+packets would trigger. Any remaining startup work and gossip is discarded.
 """
 
 from __future__ import annotations
@@ -18,16 +17,16 @@ from flip.wire.messages import Update
 
 
 def acquaint(machines: Collection[Machine], rng: random.Random) -> None:
-    """Make nodes that have just started, and sent nothing yet, know one another.
+    """Introduce nodes that have just started, and sent nothing yet, to one another.
 
-    Every node is in touch, settled and active, has no news, and holds nothing yet.
-    Their rotations begin at random moments of the first interval.
+    Afterwards every node has quorum, is ready and active, has no pending updates, and holds no
+    resources. Each node's probe cycle starts at a random time within the first gossip interval.
     """
     members = [machine.running_node.parts.membership for machine in machines]
     for membership in members:
         membership.detector.stop()
         membership.sync.give_up()
-        _be_answered(membership)
+        _finish_sync(membership)
     for machine in machines:
         machine.running_node.parts.reconciler.readiness.enter()
     updates = [membership.roster[membership.roster.me].update for membership in members]
@@ -38,7 +37,7 @@ def acquaint(machines: Collection[Machine], rng: random.Random) -> None:
         node.parts.membership.detector.rest(rng.uniform(0.0, node.config.gossip_interval))
 
 
-def _be_answered(membership: Membership) -> None:
+def _finish_sync(membership: Membership) -> None:
     quorum_tracker = membership.quorum_tracker
     for id in membership.roster.others:
         quorum_tracker.acked(id, quorum_tracker.epoch)

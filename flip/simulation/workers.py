@@ -1,4 +1,4 @@
-"""Processes that play simulations side by side."""
+"""Worker processes that run simulations in parallel."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from multiprocessing.pool import Pool
 from twisted.logger import globalLogBeginner
 from twisted.python import log
 
-GARBAGE = 10_000  # new objects after which to look for some; Python's own number is 700
+GARBAGE = 10_000  # allocations between garbage collections; Python's default is 700
 
 
 @contextmanager
 def worker_processes(count: int) -> Iterator[Pool]:
-    """`count` processes that are there from the beginning, and end with the context.
+    """Provide a pool of `count` worker processes for the duration of the context.
 
-    Forked: they know what the parent has imported and patched. They say nothing,
-    and Ctrl-C is for the parent alone, which may want to keep what they have done.
+    The workers are forked, so they inherit the parent's imports and patches. They log nothing and
+    ignore Ctrl-C, so that the parent can save their results.
     """
     with multiprocessing.get_context("fork").Pool(count, _begin) as pool:
         yield pool
@@ -28,20 +28,20 @@ def worker_processes(count: int) -> Iterator[Pool]:
 
 def _begin() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    # The pool ends its workers by SIGTERM; a reactor's handler for it is forked too,
-    # and would only take note.
+    # The pool stops its workers with SIGTERM. A reactor's handler, inherited from the parent, would
+    # only record the signal.
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    # Nor may they write where the parent does: to one of trial's workers that is a pipe of
-    # commands, and a few lines from somewhere else would end it.
+    # Workers must not write to the parent's log. In a trial worker that is a command pipe, and
+    # stray lines would terminate the trial worker.
     for observer in log.theLogPublisher.observers:
         log.removeObserver(observer)
     ignore_logs()
-    # What was there before is there to stay, and few of a simulation's objects are in cycles:
-    # looking for garbage as often as Python does takes a twentieth of the time.
+    # Inherited objects are never freed, and few simulation objects form cycles. Garbage collection
+    # at Python's default frequency takes 5 % of the run time.
     gc.freeze()
     gc.set_threshold(GARBAGE)
 
 
 def ignore_logs() -> None:
-    """What simulated nodes log is nobody's to read; Twisted would print what is worst of it."""
+    """Discard the logs of simulated nodes; by default Twisted prints the most severe events."""
     globalLogBeginner.beginLoggingTo([], redirectStandardIO=False, discardBuffer=True)

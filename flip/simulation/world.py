@@ -1,7 +1,7 @@
-"""A whole cluster on virtual time: real nodes, simulated machines, network and hooks.
+"""A whole cluster on virtual time: production nodes with simulated hosts, network and hooks.
 
-One seed gives one run. What watches it may check rules, as `flip.simulation.invariants`
-do; a broken one raises `Violation` with the seed and the last things that happened.
+The seed fully determines a run. Observers such as `flip.simulation.invariants` may check safety
+rules; a violation raises `Violation` with the seed and the most recent events.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ from flip.simulation.observer import WorldObserver
 from flip.simulation.rollout import Rollout, follow
 from flip.simulation.warm_start import acquaint
 
-DESCRIBED = 10  # machines in a report
+DESCRIBED = 10  # maximum number of machines in a violation report
 NO_FILES: Mapping[str, Mapping[str, Any]] = {}
 
 
 class Violation(AssertionError):
-    """A safety rule was broken.
+    """A violation of a safety invariant.
 
-    :ivar invariant: the name of the rule's class; what failed while time was
-        awaited for something else bears the name of that.
-    :ivar at: seconds of the world's clock.
+    :ivar invariant: the class name of the invariant, or a label for any other failure, such as
+        "awaited" for a timeout in `World.run_until`.
+    :ivar at: the simulation time, in seconds.
     """
 
     def __init__(self, invariant: str, at: float, text: str) -> None:
@@ -49,12 +49,12 @@ class Violation(AssertionError):
 
 
 class World(Environment[Machine]):
-    """A cluster in its surroundings: how time passes there, and what may be done to it.
+    """A simulated cluster, with methods to advance time, reconfigure nodes and inject faults.
 
     :param description: the configuration file's JSON.
-    :param files: others that it may go by later, by name.
-    :ivar base: the newest one that any machine goes by.
-    :ivar configurations: all that there were, in order.
+    :param files: further configuration files, by name, that may be applied later.
+    :ivar base: the newest configuration that any machine uses.
+    :ivar configurations: all configurations used so far, in order.
     """
 
     def __init__(
@@ -65,8 +65,8 @@ class World(Environment[Machine]):
     ) -> None:
         super().__init__(seed, SimulatedNode)
         self.rng = random.Random(seed)
-        self.script: tuple[str, ...] = ()  # the faults to come, for reports
-        self.broken: BaseException | None = None  # what ends it, from deep inside of a node perhaps
+        self.script: tuple[str, ...] = ()  # the scheduled faults, for reports
+        self.broken: BaseException | None = None  # ends the run, even if a node swallowed it
         self.base = self.configure(description)
         self.configurations = [self.base]
         self._files = files
@@ -83,18 +83,18 @@ class World(Environment[Machine]):
         return validated(description)
 
     def configuration_of(self, id: str, base: Config | None = None) -> Config:
-        """A configuration as the node `id` sees it."""
+        """Return `base`, or the current configuration, as seen by node `id`."""
         return replace(base or self.base, id=id)
 
     def close(self) -> None:
-        """Kill everything and forget the disks; nobody is told of that."""
+        """Kill all processes and discard the disks, without notifying observers."""
         self.observers = Observers()
         for machine in self.machines.values():
             machine.reboot()
             machine.lose_disk()
 
     def observe(self, observer: WorldObserver) -> None:
-        """Tell `observer` of every event for which its class has a method of its own."""
+        """Subscribe `observer` to every event whose method its class overrides."""
         for event, callbacks in vars(self.observers).items():
             if getattr(type(observer), event) is not getattr(WorldObserver, event):
                 callbacks.append(getattr(observer, event))
@@ -103,20 +103,20 @@ class World(Environment[Machine]):
         return self.machines[id]
 
     def start(self, *ids: str) -> None:
-        """Start processes, all of them when none is named."""
+        """Start the daemons on the named machines, or on all machines by default."""
         for id in ids or tuple(self.machines):
             self.machines[id].start()
 
     def reload(self, id: str, base: Config) -> None:
-        """Have a node go by another configuration, whatever stands against that."""
+        """Force a node to switch to a different configuration, bypassing the reload checks."""
         self._follow(base)
         self._node(id).follow(self.configuration_of(id, base))
-        self.note(f"{id} goes by another configuration")
+        self.note(f"{id} switches to a new configuration")
 
     def offer(self, id: str, base: Config) -> None:
-        """Give a machine another file, and its node SIGHUP, if one runs.
+        """Give a machine a new configuration file, and reload its node if one is running.
 
-        :raises ConfigError: the node refuses it, and goes on as before.
+        :raises ConfigError: the node rejected the file and keeps its current configuration.
         """
         before = self.base
         self._follow(base)
@@ -128,7 +128,7 @@ class World(Environment[Machine]):
         except ConfigError:
             self._follow(before)
             raise
-        self.note(f"{id} has another configuration")
+        self.note(f"{id} has a new configuration")
 
     def _node(self, id: str) -> SimulatedNode:
         node = self.machines[id].running_node
@@ -141,7 +141,7 @@ class World(Environment[Machine]):
             self.configurations.append(base)
 
     def install(self, id: str, base: Config) -> None:
-        """Another server, equipped as the others are, that nobody starts yet."""
+        """Add a machine with the same hook time and uplink as the others, without starting it."""
         like = next(iter(self.machines.values()))
         machine = self.machines[id] = self._machine(self.configuration_of(id, base))
         machine.hook_time, machine.uplink = like.hook_time, like.uplink
@@ -153,9 +153,9 @@ class World(Environment[Machine]):
         return Machine(self, config, MemoryDisk(f"{config.id}/journal.sqlite"))
 
     def roll_out(self, file: str) -> None:
-        """Have all machines go by another one of `files`.
+        """Roll out one of `files` to all machines, node by node.
 
-        :raises ConfigError: it cannot follow the one before.
+        :raises ConfigError: the change from the previous configuration requires a restart.
         """
         former = self._rollout.base if self._rollout is not None else self.base
         base = self.configure(self._files[file])
@@ -165,16 +165,16 @@ class World(Environment[Machine]):
 
     @property
     def changing(self) -> bool:
-        """Whether some machines still have to take the last change."""
+        """True while some machines have yet to apply the latest change."""
         return self.administered or (self._rollout is not None and not self._rollout.done)
 
     @property
     def administered(self) -> bool:
-        """Whether the administrator is still at work."""
+        """True while the administrator has unfinished work."""
         return self._administrator is not None and not self._administrator.done
 
     def agree(self, description: Mapping[str, Any], *ids: str) -> None:
-        """Give machines a file; from their next start on, they take part in the consensus."""
+        """Give machines a file, so that they take part in consensus from their next start."""
         self._consensus = True
         for id in ids or self.machines:
             self.machines[id].file = description
@@ -201,7 +201,7 @@ class World(Environment[Machine]):
         self.machines[id].file = description
 
     def _reconfigured(self, machine: Machine) -> None:
-        """With consensus, `base` is the configuration of the latest revision that a member runs."""
+        """With consensus, keep `base` at the latest revision that any node runs."""
         config = machine.config
         if not self._consensus or machine.retired or config.joining:
             return
@@ -210,9 +210,9 @@ class World(Environment[Machine]):
             self._follow(config)
 
     def start_acquainted(self) -> None:
-        """Start all processes, as if their nodes had known one another for long.
+        """Start all nodes as if they had already finished the initial sync.
 
-        For large clusters: a thousand nodes would take minutes over a cold start.
+        Use this for large clusters: a cold start of a thousand nodes takes minutes.
         """
         network = self.network
         loss, network.loss = network.loss, 1.0
@@ -224,20 +224,20 @@ class World(Environment[Machine]):
         return [self.machines[id].address for id in ids]
 
     def cut(self, sources: Iterable[str], targets: Iterable[str], *, one_way: bool = False) -> None:
-        """No packet gets from `sources` to `targets`, nor back."""
+        """Drop packets from `sources` to `targets`, and in reverse unless `one_way` is true."""
         here, there = self.addresses(*sources), self.addresses(*targets)
-        self.note(f"cut {here} {'->' if one_way else '<->'} {there}")
+        self.note(f"partition {here} {'->' if one_way else '<->'} {there}")
         self.network.cut(here, there)
         if not one_way:
             self.network.cut(there, here)
 
     def cut_all(self) -> None:
-        """Nobody can talk to anybody."""
+        """Isolate every machine from all others."""
         for id in self.machines:
             self.cut((id,), self.others(id))
 
     def heal(self, sources: Iterable[str] = (), targets: Iterable[str] = ()) -> None:
-        """Undo all cuts, or those between two groups."""
+        """Heal the partition between two groups, or all partitions by default."""
         here, there = self.addresses(*sources), self.addresses(*targets)
         self.note(f"heal {here or 'everything'} {there}")
         if here:
@@ -250,7 +250,10 @@ class World(Environment[Machine]):
         return [other for other in self.machines if other != id]
 
     def needed(self, id: str) -> int:
-        """How many machines, itself included, a machine has to reach: fewer with a witness."""
+        """Return how many machines, itself included, a machine must reach to have quorum.
+
+        A reachable witness counts as one vote, so one machine fewer is needed.
+        """
         base = self.machines[id].config
         if base.witness is None:
             return base.quorum
@@ -260,71 +263,71 @@ class World(Environment[Machine]):
         return max(base.quorum, len(base.servers) // 2 + 1)
 
     def fault(self, text: str, began: bool = True) -> None:
-        """Tell all observers of a fault, or (`began` False) of the end of one."""
-        self.note(text if began else f"no longer: {text}")
+        """Notify observers of the start of a fault, or of its end if `began` is False."""
+        self.note(text if began else f"ended: {text}")
         for fault in self.observers.fault:
             fault(text, began)
 
     def run(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance the simulation by `seconds`."""
         end = self.now + seconds
         while self._step(end):
             pass
         self.agenda.now = end
 
     def run_until(self, condition: Callable[[], bool], limit: float) -> float:
-        """Let time pass until `condition` holds; returns the seconds that took.
+        """Advance the simulation until `condition` holds, and return the elapsed seconds.
 
-        :raises Violation: it did not within `limit` seconds.
+        :raises Violation: the condition did not hold within `limit` seconds.
         """
         began = self.now
         while not condition():
             if not self._step(began + limit):
                 self.agenda.now = began + limit
                 if not condition():
-                    raise self.violation(f"not within {limit} s", "awaited")
+                    raise self.violation(f"condition not met within {limit} s", "awaited")
         return self.now - began
 
     def await_served(self, id: str, data: Collection[str], limit: float) -> float:
-        """Let time pass until one machine serves just this."""
+        """Advance the simulation until a machine serves exactly `data` in the system "ip"."""
         return self.run_until(lambda: self.machines[id].held() == data, limit)
 
     def await_fired(self, deferred: Deferred[None], limit: float) -> float:
-        """Let time pass until a deferred fires."""
+        """Advance the simulation until a deferred fires."""
         return self.run_until(lambda: bool(deferred.called), limit)
 
     def await_touch(self, id: str, limit: float) -> float:
-        """Let time pass until a node is in touch."""
+        """Advance the simulation until a node has quorum."""
         membership = self.machines[id].running_node.parts.membership
         return self.run_until(lambda: membership.in_touch, limit)
 
     def await_end(self, machine: Machine, limit: float) -> float:
-        """Let time pass until no process runs on a machine."""
+        """Advance the simulation until a machine's daemon has exited."""
         return self.run_until(lambda: machine.node is None, limit)
 
     def _step(self, end: float) -> bool:
-        """The next thing that happens before `end`; False if nothing does."""
+        """Run the next event; return False if there is none up to `end`."""
         if not self.agenda.step(end):
             return False
         for stepped in self.observers.stepped:
             stepped(self.agenda.now)
         if self.broken is not None:
-            raise self.broken  # whatever a node made of it: to some it was a hook that failed
+            raise self.broken  # a node may have swallowed it, for example as a hook failure
         return True
 
     def violation(self, text: str, invariant: str) -> Violation:
-        """The error of a broken rule, with everything that tells how it came about."""
+        """Return a `Violation` with the seed, schedule, recent events and node states."""
         lines = [f"seed {self.seed}, {self.now:.3f} s: {invariant}: {text}"]
         if self.script:
             lines += ["schedule:", *(f"    {fault}" for fault in self.script)]
-        lines += ["last:", *self.history]
+        lines += ["recent events:", *self.history]
         for machine in list(self.machines.values())[:DESCRIBED]:
             lines.append(f"{machine.id} serves {sorted(machine.served)}; {describe(machine)}")
         return Violation(invariant, self.now, "\n".join(lines))
 
 
 def describe(machine: Machine) -> str:
-    """One line on what a node believes."""
+    """Return a one-line summary of a node's view of the cluster."""
     if machine.node is None:
         return "not running"
     membership, reconciler = machine.node.parts.membership, machine.node.parts.reconciler
@@ -335,6 +338,6 @@ def describe(machine: Machine) -> str:
         for name, phases in membership.own.claims.items()
     }
     return (
-        f"in touch {membership.in_touch}, settled {membership.settled}, {states},"
+        f"has quorum {membership.in_touch}, ready {membership.settled}, {states},"
         f" wanted {wanted}, claims {claims}"
     )

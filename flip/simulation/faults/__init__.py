@@ -1,9 +1,8 @@
-"""The language of faults: what can be broken in a simulated cluster, and when.
+"""The fault notation, which describes what fails in a simulated cluster and when.
 
-A fault is a line such as ``kill flip1@5`` or ``cut flip,flip2/flip1@30-45``: a kind,
-what it befalls, and from when to when. It is the same in the options of ``flip
-simulate``, in files of schedules, and in what a search prints; `str` of a fault is
-read back as an equal one.
+A fault is one line, such as ``kill flip1@5`` or ``cut flip,flip2/flip1@30-45``: a kind, a target
+and a time span. The same notation is used in ``flip simulate`` options, in schedule files and in
+the output of a search. `str` of a fault parses back to an equal fault.
 """
 
 from flip.simulation.faults.fault import Fault

@@ -1,4 +1,4 @@
-"""Changes to the configuration, made by an administrator."""
+"""Configuration changes made by a simulated operator."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ class Apply(Fault):
     form: ClassVar[str] = "FILE@TIME"
     example: ClassVar[str] = "changed.json@20"
     meaning: ClassVar[str] = (
-        "the operator runs flip apply until it succeeds, starts the servers that it adds, and stops"
-        " those that it removes."
+        "the operator retries flip apply until it succeeds, starts the added nodes and stops the"
+        " removed ones."
     )
 
     word: ClassVar[str] = "CHANGE"
@@ -34,13 +34,13 @@ class Apply(Fault):
 
     def __post_init__(self) -> None:
         if self.span.end is not None:
-            raise BadFault("it happens once, and has no end")
+            raise BadFault("this fault is a single event and takes no end time")
 
     @classmethod
     def parse(cls, text: str) -> Self:
         file, span = notation.timed(text)
         if not file:
-            raise BadFault("it names no file")
+            raise BadFault("the file name is missing")
         return cls(span, file)
 
     @property
@@ -58,12 +58,12 @@ class Apply(Fault):
             world.change(self.method, self.file)
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
-        raise AssertionError("it has no end")
+        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)
 class ReloadAll(Apply):
-    """The file is deployed on all hosts, and every node is reloaded."""
+    """A deployment of the file to all hosts, followed by a reload of every node."""
 
     kind: ClassVar[str] = "reload"
     method: ClassVar[Method | None] = Method.RELOAD
@@ -72,7 +72,7 @@ class ReloadAll(Apply):
 
 @dataclass(frozen=True)
 class Redeploy(Apply):
-    """The file is deployed on all hosts, and every node is restarted."""
+    """A deployment of the file to all hosts, followed by a restart of every node."""
 
     kind: ClassVar[str] = "deploy"
     method: ClassVar[Method | None] = Method.RESTART

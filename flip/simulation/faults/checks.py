@@ -1,4 +1,4 @@
-"""What befalls health checks: they fail, hang, or say now this and now that."""
+"""Health check faults: failing, hanging and flapping checks."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 @dataclass(frozen=True)
 class _CheckFault(Scoped):
     form: ClassVar[str] = "NODE[,NODE][/SYSTEM]@TIME[-TIME]"
-    part: ClassVar[str] = "system with a check"
-    lacking: ClassVar[str] = "lists no system with a check"
+    part: ClassVar[str] = "health-checked system"
+    lacking: ClassVar[str] = "has no system with a health check"
 
     def parts(self, config: Config, node: str) -> Sequence[str]:
         names = config.servers[node].systems
@@ -32,16 +32,16 @@ class _CheckFault(Scoped):
 
     @abstractmethod
     def afflicted(self, machine: Machine) -> set[str]:
-        """The systems of this machine whose checks go so."""
+        """Return the machine's set of systems whose health checks have this fault."""
 
 
 @dataclass(frozen=True)
 class FailCheck(_CheckFault):
-    """What is checked does not work."""
+    """A health check that fails immediately."""
 
     kind: ClassVar[str] = "fail-check"
     example: ClassVar[str] = "flip1/ip@20-40"
-    meaning: ClassVar[str] = "the health check of a system fails, at once."
+    meaning: ClassVar[str] = "the system's health check fails immediately."
 
     def afflicted(self, machine: Machine) -> set[str]:
         return machine.ailing.fails
@@ -49,11 +49,11 @@ class FailCheck(_CheckFault):
 
 @dataclass(frozen=True)
 class HangCheck(_CheckFault):
-    """What is checked does not answer."""
+    """A health check that times out."""
 
     kind: ClassVar[str] = "hang-check"
     example: ClassVar[str] = "flip1/ip@20-40"
-    meaning: ClassVar[str] = "the health check of a system fails at its timeout."
+    meaning: ClassVar[str] = "the system's health check hangs until it times out."
 
     def afflicted(self, machine: Machine) -> set[str]:
         return machine.ailing.hangs
@@ -61,11 +61,11 @@ class HangCheck(_CheckFault):
 
 @dataclass(frozen=True)
 class FlapCheck(_CheckFault):
-    """What is checked works now and then."""
+    """A health check that fails intermittently."""
 
     kind: ClassVar[str] = "flap-check"
     example: ClassVar[str] = "flip1/ip@20-40"
-    meaning: ClassVar[str] = "every other health check of a system fails, at random."
+    meaning: ClassVar[str] = "the system's health check fails at random, half of the time."
 
     def afflicted(self, machine: Machine) -> set[str]:
         return machine.ailing.flaps

@@ -1,4 +1,4 @@
-"""What befalls a machine's clocks, its speed and that of its disk."""
+"""Timing faults: clock drift, clock jumps, slow CPUs and slow disks."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MOST_DRIFT = 50.0  # percent
 
 @dataclass(frozen=True)
 class _Delay(NodeFault):
-    """Something takes longer than it should."""
+    """Base class for faults that add a fixed delay."""
 
     form: ClassVar[str] = "NODE[,NODE]:MILLISECONDSms@TIME[-TIME]"
 
@@ -35,38 +35,36 @@ class _Delay(NodeFault):
 
 @dataclass(frozen=True)
 class Slow(_Delay):
-    """A machine without enough of a processor.
+    """A machine that is short of CPU time.
 
-    :ivar milliseconds: what each timer and each packet costs a process.
+    :ivar milliseconds: the time that a process spends on each timer and each packet.
     """
 
     kind: ClassVar[str] = "slow"
     example: ClassVar[str] = "flip:20ms@60-120"
     meaning: ClassVar[str] = (
-        "every timer and every packet takes the node so long, and the next has to wait."
+        "the node spends this long on each timer and each packet, while the others queue up."
     )
 
     def befall(self, machine: Machine) -> None:
         machine.slowness = self.milliseconds / 1000
 
     def relieve(self, machine: Machine) -> None:
-        from flip.simulation.reactor import WORK  # and Twisted, of which the language has no need
+        from flip.simulation.reactor import WORK  # deferred: parsing must not load Twisted
 
         machine.slowness = WORK
 
 
 @dataclass(frozen=True)
 class SlowDisk(_Delay):
-    """A disk that others keep busy.
+    """A disk that is slowed down by other I/O.
 
-    :ivar milliseconds: how long it takes until what was written would survive a power cut.
+    :ivar milliseconds: the time until a write is durable.
     """
 
     kind: ClassVar[str] = "slow-disk"
     example: ClassVar[str] = "flip:3000ms@60-120"
-    meaning: ClassVar[str] = (
-        "what a voter of exclusive systems grants takes so long to be safe on its disk."
-    )
+    meaning: ClassVar[str] = "each durable write, such as a lease voter's grant, takes this long."
 
     def befall(self, machine: Machine) -> None:
         machine.disk.latency = self.milliseconds / 1000
@@ -77,15 +75,15 @@ class SlowDisk(_Delay):
 
 @dataclass(frozen=True)
 class Drift(NodeFault):
-    """A clock that goes fast or slow.
+    """A clock that runs fast or slow.
 
-    :ivar percent: how much it gains, from -50 to 50.
+    :ivar percent: the rate at which the clock gains time, from -50 to 50.
     """
 
     kind: ClassVar[str] = "drift"
     form: ClassVar[str] = "NODE[,NODE]:+PERCENT%@TIME[-TIME]"
     example: ClassVar[str] = "flip:+5%@0"
-    meaning: ClassVar[str] = "the machine's clocks gain so much, or lose it with -."
+    meaning: ClassVar[str] = "the host's clocks run fast (+) or slow (-) by this percentage."
 
     percent: float
 
@@ -107,15 +105,17 @@ class Drift(NodeFault):
 
 @dataclass(frozen=True)
 class ClockStep(NodeFault):
-    """Somebody sets the wall clock.
+    """A jump of the wall clock.
 
-    :ivar seconds: how far it is off then.
+    :ivar seconds: the resulting offset of the wall clock.
     """
 
     kind: ClassVar[str] = "step"
     form: ClassVar[str] = "NODE[,NODE]:+SECONDSs@TIME[-TIME]"
     example: ClassVar[str] = "flip:+60s@30"
-    meaning: ClassVar[str] = "the machine's wall clock jumps, back with -; its timers do not."
+    meaning: ClassVar[str] = (
+        "the host's wall clock jumps forward (+) or back (-); timers are not affected."
+    )
 
     seconds: float
 

@@ -1,4 +1,4 @@
-"""What befalls a node's view of the others: a failure detector that errs as badly as can be."""
+"""A fault that gives a node a worst-case failure detector."""
 
 from __future__ import annotations
 
@@ -17,27 +17,27 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class BlindDetector(NodeFault):
-    """The node wants everything: what ordinary systems rely on is gone.
+    """A node that ignores its peers and tries to acquire every data point.
 
-    The promise of exclusive systems must not depend on it.
+    Non-exclusive systems rely on the failure detector. The single-owner guarantee of exclusive
+    systems must hold without it.
     """
 
     kind: ClassVar[str] = "mistrust"
     example: ClassVar[str] = "flip1@5-20"
-    meaning: ClassVar[str] = "the node takes all others for dead, whatever they say."
+    meaning: ClassVar[str] = "the node treats all peers as down, even if they respond."
 
     def problems(self, config: Config) -> Iterator[str]:
         for node in self.nodes:
             names = config.servers[node].systems
             if not names or not all(config.systems[name].exclusive for name in names):
-                yield f"{shown(node)} lists systems that are not exclusive, which rely on trust"
+                yield f"{shown(node)} must have one or more systems, all of them exclusive"
 
     offered: ClassVar[bool] = False
 
     def befall(self, machine: Machine) -> None:
-        from flip.simulation.blind_view import (
-            BlindView,  # and Twisted, of which the language has no need
-        )
+        # Deferred: parsing must not load Twisted.
+        from flip.simulation.blind_view import BlindView
 
         self._see(machine, BlindView)
 
@@ -49,8 +49,7 @@ class BlindDetector(NodeFault):
     def _see(self, machine: Machine, view: type[ClusterView]) -> None:
         if machine.node is not None:
             reconciler = machine.node.parts.reconciler
-            reconciler.cluster_view.__class__ = (
-                view  # all that it has learnt stays, and is learnt on
-            )
+            # Swapping the class preserves the view's state and keeps it receiving updates.
+            reconciler.cluster_view.__class__ = view
             for system in reconciler.systems.values():
                 system.mark_all()

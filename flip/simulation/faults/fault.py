@@ -1,4 +1,4 @@
-"""What all faults are: a text, a time, and what is done to a world then."""
+"""Base classes for faults, which have a notation, a time span and an effect on the world."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Fault(ABC):
-    """Something that breaks, and perhaps is whole again later.
+    """A failure that is injected at a given time and optionally cleared later.
 
-    :cvar kind: the first word of its text.
-    :cvar form: the rest of its text, as a pattern.
-    :cvar example: the rest of a text that can be read.
-    :cvar meaning: what breaks.
-    :cvar offered: whether `flip simulate` has an option for it; the others are for schedules.
-    :cvar word: what it is, in a story of what happened.
+    :cvar kind: the first word of the fault's notation.
+    :cvar form: the syntax of the rest of the notation.
+    :cvar example: a valid example of `form`.
+    :cvar meaning: the description shown in the help.
+    :cvar offered: true if `flip simulate` has an option for it; other faults are for schedules.
+    :cvar word: the fault's label in the timeline.
     """
 
     kind: ClassVar[str]
@@ -40,53 +40,53 @@ class Fault(ABC):
     @classmethod
     @abstractmethod
     def parse(cls, text: str) -> Self:
-        """Read the text after the kind.
+        """Parse the part of the notation that follows the kind.
 
-        :raises BadFault: says what is wrong with it.
+        :raises BadFault: the text is invalid.
         """
 
     @property
     @abstractmethod
     def rest(self) -> str:
-        """The text after the kind."""
+        """The part of the notation that follows the kind."""
 
     def __str__(self) -> str:
         return f"{self.kind} {self.rest}"
 
     @property
     def lasts(self) -> bool:
-        """Whether it goes on until its end, or for good; else it is a moment, perhaps two."""
+        """True if the fault is a lasting condition; False if it is one or two instant events."""
         return True
 
     @property
     def what(self) -> str:
-        """The text without the time."""
+        """The notation without the time span."""
         return str(self).removesuffix(str(self.span)).removesuffix("@").rstrip()
 
     @property
     def named(self) -> Sequence[str]:
-        """The nodes that the text names."""
+        """The nodes that the fault names."""
         return ()
 
     def problems(self, config: Config) -> Iterator[str]:
-        """What does not fit the cluster, of which all named nodes are known."""
+        """Yield each reason why the fault cannot apply to `config`; all named nodes exist."""
         yield from ()
 
     @abstractmethod
     def impose(self, world: World) -> None:
-        """Break it."""
+        """Inject the fault."""
 
     @abstractmethod
     def lift(self, world: World, others: Sequence[Fault]) -> None:
-        """Make it whole again, but for what `others` still break.
+        """Clear the fault, preserving the effects of `others`.
 
-        :param others: all that are in force, the last to begin comes last.
+        :param others: the faults that are still active, ordered by start time.
         """
 
 
 @dataclass(frozen=True)
 class NodeFault(Fault):
-    """What befalls some nodes, each by itself."""
+    """Base class for faults that affect each named node independently."""
 
     form: ClassVar[str] = "NODE[,NODE]@TIME[-TIME]"
 
@@ -120,8 +120,8 @@ class NodeFault(Fault):
 
     @abstractmethod
     def befall(self, machine: Machine) -> None:
-        """Break one node; nothing happens to one that is broken in this way already."""
+        """Inject the fault on one machine; do nothing if the machine already has it."""
 
     @abstractmethod
     def relieve(self, machine: Machine) -> None:
-        """Make one node whole again."""
+        """Clear the fault on one machine."""

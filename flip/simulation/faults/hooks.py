@@ -1,4 +1,4 @@
-"""What befalls hooks: they fail, hang, or take all the time they have."""
+"""Hook faults: failing, hanging and slow hooks."""
 
 from __future__ import annotations
 
@@ -23,11 +23,10 @@ EVENTS = ("alive", "down")
 
 @dataclass(frozen=True)
 class _HookFault(Fault):
-    """Hooks that begin meanwhile do not end as they should.
+    """Base class for faults that affect the hooks started while the fault is active.
 
-    :cvar of_kernel: whether it also befalls what flip asks the kernel for, in place of hooks.
-    :ivar datum: of which data point, or member of one, in whatever system; of all when it
-        is None.
+    :cvar of_kernel: true if the fault also affects address changes that flip makes without hooks.
+    :ivar datum: the affected data point or group member, in any system; None for all.
     """
 
     form: ClassVar[str] = "NODE[,NODE]/alive|down[/DATUM]@TIME[-TIME]"
@@ -43,9 +42,9 @@ class _HookFault(Fault):
         nodes, slash, hook = what.partition("/")
         event, more, datum = hook.partition("/")
         if not slash:
-            raise BadFault('it does not say which hook: expected "/alive" or "/down"')
+            raise BadFault('the hook is missing: add "/alive" or "/down" after the nodes')
         if event not in EVENTS:
-            raise BadFault(f"{shown(event)} is no hook{meant(event, EVENTS)}")
+            raise BadFault(f"{shown(event)} is not a hook{meant(event, EVENTS)}")
         return cls(span, notation.names(nodes), event, datum if more else None)
 
     @property
@@ -59,12 +58,12 @@ class _HookFault(Fault):
 
     def problems(self, config: Config) -> Iterator[str]:
         for node in self.nodes:
-            data = [text for system in self._systems(config, node) for text in _texts(system)]
+            data = [text for system in self._systems(config, node) for text in _names(system)]
             if not data:
-                yield f"{shown(node)} holds nothing, and runs no hooks"
+                yield f"{shown(node)} has no data points that use hooks"
             elif self.datum is not None and self.datum not in data:
                 hint = meant(self.datum, data)
-                yield f"{shown(node)} can hold no data point {shown(self.datum)}{hint}"
+                yield f"{shown(node)} cannot hold data point {shown(self.datum)}{hint}"
 
     def impose(self, world: World) -> None:
         for node in self.nodes:
@@ -73,18 +72,18 @@ class _HookFault(Fault):
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         for node in self.nodes:
             afflicted = self.afflicted(world[node])
-            afflicted -= {one for one in afflicted if self._means(*one)}
+            afflicted -= {one for one in afflicted if self._matches(*one)}
         for other in others:
             if isinstance(other, type(self)):
                 other.impose(world)
 
     def _hooks(self, world: World, node: str) -> Iterator[tuple[str, str]]:
         for system in self._systems(world[node].config, node):
-            for datum in _texts(system):
-                if self._means(self.event, datum):
+            for datum in _names(system):
+                if self._matches(self.event, datum):
                     yield self.event, datum
 
-    def _means(self, event: str, datum: str) -> bool:
+    def _matches(self, event: str, datum: str) -> bool:
         return event == self.event and self.datum in (None, datum)
 
     def _systems(self, config: Config, node: str) -> Iterator[System]:
@@ -94,11 +93,11 @@ class _HookFault(Fault):
 
     @abstractmethod
     def afflicted(self, machine: Machine) -> set[tuple[str, str]]:
-        """Event and datum of the hooks of this machine that behave so."""
+        """Return the machine's set of (event, data point) pairs whose hooks have this fault."""
 
 
-def _texts(system: System) -> Iterator[str]:
-    """The ids of a system's data points, and their members."""
+def _names(system: System) -> Iterator[str]:
+    """Yield the IDs of a system's data points and of their members."""
     for id, point in system.points.items():
         yield id
         yield from (member for member in point.members if member != id)
@@ -106,12 +105,12 @@ def _texts(system: System) -> Iterator[str]:
 
 @dataclass(frozen=True)
 class FailHook(_HookFault):
-    """An exit status other than 0."""
+    """A hook that exits with a non-zero status."""
 
     kind: ClassVar[str] = "fail-hook"
     example: ClassVar[str] = "flip/alive/192.168.0.1@5-30"
     meaning: ClassVar[str] = (
-        "the hook fails, or the kernel refuses the address, for one data point or for all."
+        "the hook fails, or the kernel rejects the address change, for one data point or for all."
     )
     of_kernel: ClassVar[bool] = True
 
@@ -121,7 +120,7 @@ class FailHook(_HookFault):
 
 @dataclass(frozen=True)
 class HangHook(_HookFault):
-    """A hook that has to be killed."""
+    """A hook that hangs until it is killed."""
 
     kind: ClassVar[str] = "hang-hook"
     example: ClassVar[str] = "flip/down@5-30"
@@ -133,11 +132,11 @@ class HangHook(_HookFault):
 
 @dataclass(frozen=True)
 class SlowHook(_HookFault):
-    """A hook that takes all the time it has."""
+    """A hook that succeeds just before its timeout."""
 
     kind: ClassVar[str] = "slow-hook"
     example: ClassVar[str] = "flip/alive@5-30"
-    meaning: ClassVar[str] = "the hook ends well, but only just before its timeout."
+    meaning: ClassVar[str] = "the hook succeeds, but only just before its timeout."
 
     def afflicted(self, machine: Machine) -> set[tuple[str, str]]:
         return machine.slow

@@ -1,4 +1,4 @@
-"""From the text of a fault to the fault, and whether it can befall this cluster."""
+"""Parsing of faults, and their validation against a cluster's configuration."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from flip.simulation.faults.notation import number
 
 NO_FILES: Mapping[str, Config] = {}
 
-# In the order of the help.
+# In the order shown in the help.
 KINDS: dict[str, type[Fault]] = {
     cls.kind: cls
     for cls in (
@@ -72,21 +72,21 @@ KINDS: dict[str, type[Fault]] = {
 
 
 def read(text: str) -> Fault:
-    """Read a fault with its kind, as `str` writes it.
+    """Parse a complete fault, including its kind, as formatted by `str`.
 
-    :raises BadFault: it is none, or this kind needs something else.
+    :raises BadFault: the kind is unknown or its arguments are invalid.
     """
     kind, _, rest = text.partition(" ")
     return parse(kind, rest)
 
 
 def parse(kind: str, text: str) -> Fault:
-    """Read what follows a kind's name.
+    """Parse the arguments of a fault of the given kind.
 
-    :raises BadFault: it is none, or this kind needs something else.
+    :raises BadFault: the kind is unknown or its arguments are invalid.
     """
     if kind not in KINDS:
-        raise BadFault(f"there is no kind {shown(kind)}{meant(kind, KINDS)}")
+        raise BadFault(f"unknown fault kind {shown(kind)}{meant(kind, KINDS)}")
     expected = KINDS[kind]
     try:
         return expected.parse(text)
@@ -100,10 +100,10 @@ def parse(kind: str, text: str) -> Fault:
 def check(
     faults: Sequence[Fault], config: Config, duration: float, files: Mapping[str, Config] = NO_FILES
 ) -> None:
-    """Make sure that faults can befall a cluster within so many seconds.
+    """Check that the faults apply to the cluster and fit within `duration` seconds.
 
-    :param files: by the name that `apply` has for them, what the cluster goes by later.
-    :raises BadFault: names every one that cannot.
+    :param files: later configurations, by the file name that `apply` faults use.
+    :raises BadFault: at least one fault is invalid; the error lists all of them.
     """
     applied = [one for one in faults if isinstance(one, changes.Apply)]
     found = [
@@ -125,8 +125,8 @@ def _problems(fault: Fault, config: Config, duration: float) -> Iterator[str]:
     last = fault.span.last
     if last > duration:
         yield (
-            f"{number(last)} s comes after the end of the simulation, {number(duration)} s;"
-            " let that last longer"
+            f"{number(last)} s is after the end of the simulation, {number(duration)} s;"
+            " increase the duration"
         )
     if not unknown:
         yield from fault.problems(config)

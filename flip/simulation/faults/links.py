@@ -1,4 +1,4 @@
-"""What befalls addresses and what they are on: links, interfaces, and what others do to them."""
+"""Faults of links, interfaces and addresses, including interference from outside flip."""
 
 from __future__ import annotations
 
@@ -17,29 +17,29 @@ if TYPE_CHECKING:
     from flip.simulation.machine import Machine
     from flip.simulation.world import World
 
-STRANGER = "02:ff:ff:ff:ff:ff"  # its MAC
+STRANGER = "02:ff:ff:ff:ff:ff"  # MAC address of the conflicting host
 
 
 @dataclass(frozen=True)
 class _OfInterface(Scoped):
     form: ClassVar[str] = "NODE[,NODE][/INTERFACE]@TIME[-TIME]"
     part: ClassVar[str] = "interface"
-    lacking: ClassVar[str] = "has no addresses that flip itself sets"
+    lacking: ClassVar[str] = "has no addresses that flip manages itself"
 
     def parts(self, config: Config, node: str) -> Sequence[str]:
-        from flip.simulation.placement import interfaces  # and Twisted
+        from flip.simulation.placement import interfaces  # deferred: loads Twisted
 
         return interfaces(config, node)
 
 
 @dataclass(frozen=True)
 class LinkDown(_OfInterface):
-    """A cable is pulled out."""
+    """A loss of carrier, as when a cable is unplugged."""
 
     kind: ClassVar[str] = "link"
     example: ClassVar[str] = "flip1@20-40"
     meaning: ClassVar[str] = (
-        "the link of an interface that has addresses is down; see --gossip-interface."
+        "an interface that carries VIPs loses its link; see --gossip-interface."
     )
 
     def befall(self, machine: Machine, name: str) -> None:
@@ -51,11 +51,13 @@ class LinkDown(_OfInterface):
 
 @dataclass(frozen=True)
 class Unplug(_OfInterface):
-    """A network card that fails, a VLAN that is configured anew."""
+    """The removal of an interface, as when a NIC fails or a VLAN is re-created."""
 
     kind: ClassVar[str] = "unplug"
     example: ClassVar[str] = "flip1/eth0@20-40"
-    meaning: ClassVar[str] = "an interface vanishes with its addresses, and comes back without."
+    meaning: ClassVar[str] = (
+        "an interface is removed with its addresses, and returns without them at the end time."
+    )
 
     def befall(self, machine: Machine, name: str) -> None:
         machine.stack.pull_out(name)
@@ -66,23 +68,23 @@ class Unplug(_OfInterface):
 
 @dataclass(frozen=True)
 class Vanish(Scoped):
-    """Somebody takes away what is live, and tells nobody."""
+    """The removal of an active resource without flip's involvement."""
 
     kind: ClassVar[str] = "vanish"
     form: ClassVar[str] = "NODE[,NODE][/DATUM]@TIME"
     example: ClassVar[str] = "flip1/192.168.0.2@20"
     meaning: ClassVar[str] = (
-        "what is live of a data point is gone, and no hook took it away: an address that somebody"
-        " removed."
+        "an active resource is removed without flip's involvement, as when an operator deletes a"
+        " VIP by hand."
     )
-    part: ClassVar[str] = "data point that would be missed"
+    part: ClassVar[str] = "monitored data point"
     lacking: ClassVar[str] = (
-        "has nothing that would be missed: neither addresses that flip sets nor a `verify` hook"
+        "cannot detect a removed resource: it has no flip-managed addresses and no `verify` hook"
     )
 
     def __post_init__(self) -> None:
         if self.span.end is not None:
-            raise BadFault("it happens once, and has no end")
+            raise BadFault("this fault is a single event and takes no end time")
 
     @property
     def lasts(self) -> bool:
@@ -105,17 +107,17 @@ class Vanish(Scoped):
                 machine.take_away(point)
 
     def relieve(self, machine: Machine, name: str) -> None:
-        raise AssertionError("it has no end")
+        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)
 class Overrun(NodeFault):
-    """More happens to links and addresses than a socket can hold."""
+    """A netlink socket overrun, which loses link and address notifications."""
 
     kind: ClassVar[str] = "overrun"
     example: ClassVar[str] = "flip1@20-40"
     meaning: ClassVar[str] = (
-        "half of what the kernel tells of links and addresses does not fit the socket."
+        "the netlink socket overruns, losing half of the kernel's link and address notifications."
     )
 
     def problems(self, config: Config) -> Iterator[str]:
@@ -134,15 +136,15 @@ class Overrun(NodeFault):
 
 @dataclass(frozen=True)
 class Conflict(Fault):
-    """Somebody outside of the cluster has an address of it.
+    """An address conflict with a host outside the cluster.
 
-    :ivar datum: the data point, in whatever system.
+    :ivar datum: the data point, in any system.
     """
 
     kind: ClassVar[str] = "conflict"
     form: ClassVar[str] = "DATUM@TIME[-TIME]"
     example: ClassVar[str] = "192.168.0.2@20-40"
-    meaning: ClassVar[str] = "a machine that does not belong to the cluster answers for an address."
+    meaning: ClassVar[str] = "a host outside the cluster answers for a VIP (address conflict)."
 
     datum: str
 
@@ -160,7 +162,7 @@ class Conflict(Fault):
 
         data = [d for system in config.systems.values() if provided(system) for d in system.data]
         if self.datum not in data:
-            yield f"flip sets no address {shown(self.datum)}{meant(self.datum, data)}"
+            yield f"flip does not manage the address {shown(self.datum)}{meant(self.datum, data)}"
 
     def impose(self, world: World) -> None:
         for ip in self._addresses(world):

@@ -1,4 +1,4 @@
-"""What befalls the network: cuts, loss, duplicates, delay, blocked TCP."""
+"""Network faults: partitions, packet loss, duplication, reordering, latency and blocked TCP."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ Group = tuple[str, ...]
 
 
 @dataclass(frozen=True)
-class _Separation(Fault):
-    """Packets do not get from some nodes to others.
+class _Partition(Fault):
+    """Base class for network partitions.
 
-    :ivar groups: of nodes; a single one stands against everybody else.
+    :ivar groups: the groups of nodes; a single group is partitioned from all other nodes.
     """
 
     groups: tuple[Group, ...]
@@ -35,7 +35,7 @@ class _Separation(Fault):
     def __post_init__(self) -> None:
         for name in self.named:
             if self.named.count(name) > 1:
-                raise BadFault(f"{shown(name)} stands on two sides of it")
+                raise BadFault(f"{shown(name)} is on more than one side of the partition")
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -52,14 +52,14 @@ class _Separation(Fault):
 
     def problems(self, config: Config) -> Iterator[str]:
         if len(self.groups) == 1 and len(self.groups[0]) == len(config.servers):
-            yield "it names all servers: nobody is left to be cut off from"
+            yield "the group contains all servers, so the partition has no other side"
 
     @abstractmethod
     def ways(self, world: World) -> Iterable[tuple[Group, Group]]:
-        """From whom to whom nothing gets."""
+        """Return the (sources, targets) pairs between which packets are dropped."""
 
     def sides(self, world: World) -> Sequence[Group]:
-        """The groups, and everybody else where only one is named."""
+        """Return the groups; if only one is named, all other nodes form the second."""
         if len(self.groups) > 1:
             return self.groups
         (group,) = self.groups
@@ -73,19 +73,19 @@ class _Separation(Fault):
         for sources, targets in self.ways(world):
             world.network.heal(world.addresses(*sources), world.addresses(*targets))
         for other in others:
-            if isinstance(other, _Separation):
+            if isinstance(other, _Partition):
                 other.impose(world)
 
 
 @dataclass(frozen=True)
-class Cut(_Separation):
-    """A partition."""
+class Cut(_Partition):
+    """A symmetric network partition."""
 
     kind: ClassVar[str] = "cut"
     form: ClassVar[str] = "NODE[,NODE][/NODE[,NODE]]...@TIME[-TIME]"
     example: ClassVar[str] = "flip,flip2/flip1@30-45"
     meaning: ClassVar[str] = (
-        "nothing gets from one of the groups to another; a single group is cut off from all others."
+        "network partition between the groups; a single group is isolated from all other nodes."
     )
 
     def ways(self, world: World) -> Iterable[tuple[Group, Group]]:
@@ -93,20 +93,21 @@ class Cut(_Separation):
 
 
 @dataclass(frozen=True)
-class CutOneWay(_Separation):
-    """A cable with one dead direction."""
+class CutOneWay(_Partition):
+    """An asymmetric network partition, which drops packets in one direction only."""
 
     kind: ClassVar[str] = "cut-one-way"
     form: ClassVar[str] = "NODE[,NODE][/NODE[,NODE]]@TIME[-TIME]"
     example: ClassVar[str] = "flip1/flip,flip2@30-45"
     meaning: ClassVar[str] = (
-        "nothing gets from the first group to the second (or to all others); the way back is open."
+        "packets from the first group to the second (or to all other nodes) are dropped; the"
+        " reverse direction still works."
     )
 
     def __post_init__(self) -> None:
         super().__post_init__()
         if len(self.groups) > 2:
-            raise BadFault(f"it names {len(self.groups)} groups: expected a source and a target")
+            raise BadFault(f"{len(self.groups)} groups given, but at most two are allowed")
 
     def ways(self, world: World) -> Iterable[tuple[Group, Group]]:
         source, target = self.sides(world)
@@ -115,7 +116,7 @@ class CutOneWay(_Separation):
 
 @dataclass(frozen=True)
 class _Setting(Fault):
-    """All links change; of several in force the last to begin counts."""
+    """Base class for network-wide faults; of overlapping ones, the last to start applies."""
 
     def impose(self, world: World) -> None:
         self.change(world.network)
@@ -129,18 +130,18 @@ class _Setting(Fault):
 
     @abstractmethod
     def change(self, network: Network) -> None:
-        """Break all links."""
+        """Apply the fault to all links."""
 
     @abstractmethod
     def reset(self, world: World) -> None:
-        """Make all links whole again."""
+        """Restore the default on all links."""
 
 
 @dataclass(frozen=True)
 class _Share(_Setting):
-    """A chance for each datagram.
+    """Base class for faults that affect each datagram with a given probability.
 
-    :ivar percent: from 0 to 100.
+    :ivar percent: the probability, from 0 to 100.
     """
 
     form: ClassVar[str] = "PERCENT%@TIME[-TIME]"
@@ -159,11 +160,11 @@ class _Share(_Setting):
 
 @dataclass(frozen=True)
 class Loss(_Share):
-    """Datagrams are lost."""
+    """Random packet loss."""
 
     kind: ClassVar[str] = "loss"
     example: ClassVar[str] = "20%@60-120"
-    meaning: ClassVar[str] = "the chance that a datagram is lost, on every link."
+    meaning: ClassVar[str] = "this percentage of packets is lost, on every link."
 
     def change(self, network: Network) -> None:
         network.loss = self.percent / 100
@@ -174,11 +175,11 @@ class Loss(_Share):
 
 @dataclass(frozen=True)
 class Duplicate(_Share):
-    """Datagrams arrive twice."""
+    """Random duplication of datagrams."""
 
     kind: ClassVar[str] = "duplicate"
     example: ClassVar[str] = "5%@60-120"
-    meaning: ClassVar[str] = "the chance that a datagram arrives twice."
+    meaning: ClassVar[str] = "this percentage of datagrams arrives twice."
 
     def change(self, network: Network) -> None:
         network.duplication = self.percent / 100
@@ -189,11 +190,11 @@ class Duplicate(_Share):
 
 @dataclass(frozen=True)
 class Reorder(_Share):
-    """Later datagrams overtake."""
+    """Random reordering of datagrams."""
 
     kind: ClassVar[str] = "reorder"
     example: ClassVar[str] = "10%@60-120"
-    meaning: ClassVar[str] = "the chance that later datagrams overtake one."
+    meaning: ClassVar[str] = "this percentage of datagrams is delayed, so later ones can overtake."
 
     def change(self, network: Network) -> None:
         network.reordering = self.percent / 100
@@ -204,16 +205,16 @@ class Reorder(_Share):
 
 @dataclass(frozen=True)
 class Latency(_Setting):
-    """Packets take longer.
+    """A change in network latency.
 
-    :ivar least: milliseconds.
-    :ivar most: milliseconds.
+    :ivar least: the minimum one-way delay, in milliseconds.
+    :ivar most: the maximum one-way delay, in milliseconds.
     """
 
     kind: ClassVar[str] = "latency"
     form: ClassVar[str] = "LEAST-MOSTms@TIME[-TIME]"
     example: ClassVar[str] = "5-80ms@60-120"
-    meaning: ClassVar[str] = "how long a packet takes on every link; a wide range reorders them."
+    meaning: ClassVar[str] = "the one-way latency of every link; a wide range reorders packets."
 
     least: float
     most: float
@@ -231,19 +232,19 @@ class Latency(_Setting):
         network.latency = Uniform(self.least / 1000, self.most / 1000)
 
     def reset(self, world: World) -> None:
-        from flip.simulation.network import LATENCY  # and Twisted, of which this has no need
+        from flip.simulation.network import LATENCY  # deferred: parsing must not load Twisted
 
         world.network.latency = LATENCY
 
 
 @dataclass(frozen=True)
 class BlockTCP(_Setting):
-    """A firewall that lets UDP through only."""
+    """A firewall that allows only UDP."""
 
     kind: ClassVar[str] = "block-tcp"
     form: ClassVar[str] = "TIME[-TIME]"
     example: ClassVar[str] = "60-120"
-    meaning: ClassVar[str] = "no TCP connection comes about, as behind a firewall for UDP only."
+    meaning: ClassVar[str] = "all TCP traffic is dropped, as by a firewall that allows only UDP."
 
     @classmethod
     def parse(cls, text: str) -> Self:

@@ -1,4 +1,4 @@
-"""How numbers, times and lists of nodes are written in faults; every value is read back exactly."""
+"""Parsing and lossless formatting of the numbers, times and node lists in faults."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from typing import Self
 from flip.config.locations import shown
 from flip.errors import BadFault
 
-LONGEST = 30 * 86400.0  # seconds that a simulation may last
-SLOWEST = 86400_000.0  # milliseconds that anything in it may take
-FARTHEST = 50 * 365 * 86400.0  # seconds by which a clock may be wrong
+LONGEST = 30 * 86400.0  # maximum duration of a simulation, in seconds
+SLOWEST = 86400_000.0  # maximum delay, in milliseconds
+FARTHEST = 50 * 365 * 86400.0  # maximum wall-clock offset, in seconds
 
 _NUMBER = r"\d+(?:\.\d+)?"
 _TIME = re.compile(rf"({_NUMBER})s?(?:-({_NUMBER})s?)?")
@@ -22,18 +22,18 @@ _SIGNED_SECONDS = re.compile(rf"([+-]?{_NUMBER})s?")
 
 
 def number(value: float) -> str:
-    """The shortest decimal that is read back as the same number."""
+    """Format a number as the shortest decimal that parses back to the same value."""
     return format(Decimal(repr(value)), "f").removesuffix(".0")
 
 
 def signed(value: float) -> str:
-    """A number with its sign."""
+    """Format a number with an explicit plus or minus sign."""
     return number(value) if value < 0 else f"+{number(abs(value))}"
 
 
 @dataclass(frozen=True)
 class Span:
-    """When a fault begins and ends, in seconds; it lasts for good when `end` is None."""
+    """The start and end time of a fault, in seconds; the fault is permanent if `end` is None."""
 
     begin: float
     end: float | None = None
@@ -41,28 +41,28 @@ class Span:
     def __post_init__(self) -> None:
         if self.end is not None and self.end <= self.begin:
             raise BadFault(
-                f"its end, {number(self.end)} s, does not come after its start,"
+                f"the end time, {number(self.end)} s, must be after the start time,"
                 f" {number(self.begin)} s"
             )
 
     @property
     def last(self) -> float:
-        """The end, or the start where there is none."""
+        """The end time, or the start time if there is no end."""
         return self.begin if self.end is None else self.end
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read ``5`` or ``30-45``.
+        """Parse a time such as ``5`` or a span such as ``30-45``.
 
-        :raises BadFault: it is something else, or ends before it begins.
+        :raises BadFault: the text is malformed, exceeds `LONGEST`, or does not end after it starts.
         """
         match = _TIME.fullmatch(text)
         if match is None:
-            raise BadFault(f"{shown(text)} is no time in seconds, such as 5, or 30-45")
+            raise BadFault(f"{shown(text)} is not a time in seconds, such as 5 or 30-45")
         begin, end = match.groups()
         if max(float(begin), float(end or 0)) > LONGEST:
             raise BadFault(
-                f"{shown(text)} comes after {number(LONGEST)} s, the most that is simulated"
+                f"{shown(text)} exceeds the maximum simulation time, {number(LONGEST)} s"
             )
         return cls(float(begin), None if end is None else float(end))
 
@@ -72,101 +72,101 @@ class Span:
 
 
 def timed(text: str) -> tuple[str, Span]:
-    """Read ``WHAT@TIME``: what stands before the last @, and the time.
+    """Split ``WHAT@TIME`` at the last @, and return the text before it and the time span.
 
-    :raises BadFault: there is no time, or it is none.
+    :raises BadFault: the time is missing or invalid.
     """
     what, at, time = text.rpartition("@")
     if not at:
-        raise BadFault("it says no time: expected @ and seconds at the end")
+        raise BadFault("the time is missing: append @ and a time in seconds")
     return what, Span.parse(time)
 
 
 def names(text: str) -> tuple[str, ...]:
-    """Read ids with commas between them.
+    """Parse a comma-separated list of node IDs.
 
-    :raises BadFault: one is missing, or named twice.
+    :raises BadFault: an ID is empty or repeated.
     """
     found = tuple(name.strip() for name in text.split(","))
     if not all(found):
-        raise BadFault("a node's id is missing" if found != ("",) else "it names no node")
+        raise BadFault("a node ID is empty" if found != ("",) else "no node is given")
     for name in found:
         if found.count(name) > 1:
-            raise BadFault(f"it names {shown(name)} twice")
+            raise BadFault(f"{shown(name)} is listed twice")
     return found
 
 
 def measured(text: str) -> tuple[tuple[str, ...], str, Span]:
-    """Read ``NODES:VALUE@TIME``, of which the value is still a text.
+    """Parse ``NODES:VALUE@TIME``, leaving the value as a string.
 
-    :raises BadFault: something is missing.
+    :raises BadFault: a part is missing or invalid.
     """
     what, span = timed(text)
     nodes, colon, value = what.rpartition(":")
     if not colon:
-        raise BadFault("it does not say how much: expected : and a value after the nodes")
+        raise BadFault("the value is missing: add : and a value after the nodes")
     return names(nodes), value, span
 
 
 def share(text: str) -> float:
-    """Read a percentage from 0% to 100%; returns 20.0 for ``20%``.
+    """Parse a percentage from 0% to 100%; ``20%`` gives 20.0.
 
-    :raises BadFault: it is none.
+    :raises BadFault: the text is malformed or out of range.
     """
     match = _PERCENT.fullmatch(text)
     if match is None or not 0 <= float(match[1]) <= 100:
-        raise BadFault(f"{shown(text)} is no percentage from 0% to 100%")
+        raise BadFault(f"{shown(text)} is not a percentage from 0% to 100%")
     return abs(float(match[1]))
 
 
 def deviation(text: str, most: float) -> float:
-    """Read a percentage from -`most` to +`most`.
+    """Parse a percentage from -`most` to +`most`.
 
-    :raises BadFault: it is none.
+    :raises BadFault: the text is malformed or out of range.
     """
     match = _PERCENT.fullmatch(text)
     if match is None or abs(float(match[1])) > most:
         allowed = f"-{number(most)}% to +{number(most)}%"
-        raise BadFault(f"{shown(text)} is no percentage from {allowed}")
+        raise BadFault(f"{shown(text)} is not a percentage from {allowed}")
     return float(match[1])
 
 
 def milliseconds(text: str) -> tuple[float, float]:
-    """Read ``5ms`` or a range, ``1-40ms``; returns the least and the most.
+    """Parse ``5ms`` or a range such as ``1-40ms``, and return the minimum and maximum.
 
-    :raises BadFault: it is neither.
+    :raises BadFault: the text is malformed, the range is reversed, or it exceeds `SLOWEST`.
     """
     match = _MILLISECONDS.fullmatch(text)
     if match is None:
-        raise BadFault(f"{shown(text)} is no time such as 5ms, or 1-40ms")
+        raise BadFault(f"{shown(text)} is not a duration such as 5ms or 1-40ms")
     least = float(match[1])
     most = least if match[2] is None else float(match[2])
     if most < least:
-        raise BadFault(f"{number(most)} ms is less than {number(least)} ms")
+        raise BadFault(f"the maximum, {number(most)} ms, is below the minimum, {number(least)} ms")
     if most > SLOWEST:
-        raise BadFault(f"{shown(text)} is more than a day, {number(SLOWEST)}ms")
+        raise BadFault(f"{shown(text)} exceeds the limit of one day ({number(SLOWEST)}ms)")
     return least, most
 
 
 def cost(text: str) -> float:
-    """Read ``20ms``.
+    """Parse a single duration such as ``20ms``, and return it in milliseconds.
 
-    :raises BadFault: it is something else.
+    :raises BadFault: the text is invalid or is a range.
     """
     least, most = milliseconds(text)
     if least != most:
-        raise BadFault(f"{shown(text)} is no single time such as 20ms")
+        raise BadFault(f"{shown(text)} is a range, not a single duration such as 20ms")
     return least
 
 
 def seconds(text: str) -> float:
-    """Read ``+60s`` or ``-0.5s``.
+    """Parse a signed number of seconds, such as ``+60s`` or ``-0.5s``.
 
-    :raises BadFault: it is neither.
+    :raises BadFault: the text is malformed or exceeds `FARTHEST`.
     """
     match = _SIGNED_SECONDS.fullmatch(text)
     if match is None:
-        raise BadFault(f"{shown(text)} is no number of seconds, such as +60s")
+        raise BadFault(f"{shown(text)} is not a number of seconds, such as +60s")
     if abs(float(match[1])) > FARTHEST:
-        raise BadFault(f"{shown(text)} is more than 50 years, {number(FARTHEST)}s")
+        raise BadFault(f"{shown(text)} exceeds the limit of 50 years ({number(FARTHEST)}s)")
     return float(match[1])

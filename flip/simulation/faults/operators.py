@@ -1,4 +1,4 @@
-"""What operators say: that a node is to serve nothing, and that a server is off."""
+"""Operator commands (drain and confirm-down), and the loss of the witness."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ if TYPE_CHECKING:
     from flip.simulation.machine import Machine
     from flip.simulation.world import World
 
-PATIENCE = 0.5  # seconds until a command that no process takes is repeated
+PATIENCE = 0.5  # seconds between retries of an unacknowledged command
 
 
 @dataclass(frozen=True)
 class Drain(Scoped):
-    """``flip drain``, and ``flip undrain``."""
+    """``flip drain``, followed by ``flip undrain`` at the end time."""
 
     kind: ClassVar[str] = "drain"
     form: ClassVar[str] = "NODE[,NODE][/SYSTEM]@TIME[-TIME]"
     example: ClassVar[str] = "flip1/ip@20-40"
     meaning: ClassVar[str] = (
-        "the operator drains a node, and takes that back at the second time; repeated until a"
-        " process takes the command."
+        "the operator drains the node, and undrains it at the end time; each command is retried"
+        " until the node accepts it."
     )
     part: ClassVar[str] = "system"
-    lacking: ClassVar[str] = "lists no system"
+    lacking: ClassVar[str] = "has no systems"
 
     def parts(self, config: Config, node: str) -> Sequence[str]:
         return config.servers[node].systems
@@ -50,11 +50,11 @@ class Drain(Scoped):
 
 
 def _drain(machine: Machine, name: str, drained: bool) -> None:
-    """Give the command until it is done, or another one was given."""
+    """Retry a drain or undrain command until it is durable or superseded."""
     if machine.drained[name] is not drained or machine.told.get(name) is drained:
         return
     if machine.node is not None and machine.reactor is not None and not machine.reactor.frozen:
-        machine.told.pop(name, None)  # until it answers nobody knows what a restart makes of it
+        machine.told.pop(name, None)  # until the reply, the state after a restart is unknown
         machine.obeyed[name] = machine.world.now
         failback = machine.node.parts.reconciler.failback
         answer = (failback.drain if drained else failback.undrain)((name,))
@@ -70,18 +70,19 @@ def _done(machine: Machine, name: str, drained: bool, durable: bool) -> None:
 
 @dataclass(frozen=True)
 class ConfirmDown(NodeFault):
-    """``flip confirm-down``, at every node that runs."""
+    """``flip confirm-down``, run on every other running node."""
 
     kind: ClassVar[str] = "confirm-down"
     form: ClassVar[str] = "NODE[,NODE]@TIME"
     example: ClassVar[str] = "flip1@20"
     meaning: ClassVar[str] = (
-        "the operator tells all nodes that run that these servers are off; they had better be."
+        "the operator runs flip confirm-down for these nodes on every other running node; this is"
+        " safe only if they really are down."
     )
 
     def __post_init__(self) -> None:
         if self.span.end is not None:
-            raise BadFault("it happens once, and has no end")
+            raise BadFault("this fault is a single event and takes no end time")
 
     @property
     def lasts(self) -> bool:
@@ -89,7 +90,7 @@ class ConfirmDown(NodeFault):
 
     def problems(self, config: Config) -> Iterator[str]:
         if len(self.nodes) == len(config.servers):
-            yield "it names all servers: nobody is left to be told"
+            yield "all servers are listed, so no node is left to run the command"
 
     def impose(self, world: World) -> None:
         for machine in world.machines.values():
@@ -97,36 +98,36 @@ class ConfirmDown(NodeFault):
                 try:
                     machine.running_node.parts.membership.confirm_down(self.nodes)
                 except CannotConfirm as error:
-                    world.note(f"{machine.id} does not believe it: {error}")
+                    world.note(f"{machine.id} rejects confirm-down: {error}")
 
     def befall(self, machine: Machine) -> None:
-        raise AssertionError("it befalls the others")
+        raise AssertionError("this fault acts on the other nodes")
 
     def relieve(self, machine: Machine) -> None:
-        raise AssertionError("it has no end")
+        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)
 class NoWitness(NodeFault):
-    """The way to the gateway is cut."""
+    """A network partition between a node and its witnesses."""
 
     kind: ClassVar[str] = "no-witness"
     example: ClassVar[str] = "flip1@20-40"
-    meaning: ClassVar[str] = "the node reaches no witness."
+    meaning: ClassVar[str] = "the node cannot reach any witness."
 
     def problems(self, config: Config) -> Iterator[str]:
         if config.witness is None:
-            yield f"{shown(self.nodes[0])} has no witness to lose: none is configured"
+            yield f"{shown(self.nodes[0])} has no witness configured"
 
     def befall(self, machine: Machine) -> None:
-        for source, target in self._ways(machine):
+        for source, target in self._directions(machine):
             machine.world.network.cut(source, target)
 
     def relieve(self, machine: Machine) -> None:
-        for source, target in self._ways(machine):
+        for source, target in self._directions(machine):
             machine.world.network.heal(source, target)
 
-    def _ways(self, machine: Machine) -> Iterator[tuple[Sequence[str], Sequence[str]]]:
+    def _directions(self, machine: Machine) -> Iterator[tuple[Sequence[str], Sequence[str]]]:
         witness = machine.config.witness
         witnesses = witness.addresses if witness is not None else ()
         yield (machine.address,), witnesses

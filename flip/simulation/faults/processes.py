@@ -1,4 +1,4 @@
-"""What befalls processes and their machines: they are killed, leave, freeze, and start again."""
+"""Process and host faults: kills, power losses, graceful shutdowns, freezes and restarts."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class _Ending(NodeFault):
-    """Ends processes; at the end of the time they start again, unless they run already."""
+    """Base class for faults that stop daemons; any still stopped at the end time are restarted."""
 
     @property
     def lasts(self) -> bool:
         return False
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
-        for node in self.nodes:  # whatever else ended them: this is an event, and no state
+        for node in self.nodes:  # ignore `others`: a restart is an event, not a state
             self.relieve(world[node])
 
     def relieve(self, machine: Machine) -> None:
@@ -36,12 +36,12 @@ class _Ending(NodeFault):
 
 @dataclass(frozen=True)
 class Sigkill(_Ending):
-    """SIGKILL."""
+    """A daemon killed with SIGKILL."""
 
     kind: ClassVar[str] = "kill"
     example: ClassVar[str] = "flip1@5"
     meaning: ClassVar[str] = (
-        "SIGKILL; what the node holds stays live on its machine. A second time starts it again."
+        "SIGKILL; the node's resources stay active on its host. The node restarts at the end time."
     )
 
     def befall(self, machine: Machine) -> None:
@@ -51,13 +51,13 @@ class Sigkill(_Ending):
 
 @dataclass(frozen=True)
 class Reboot(_Ending):
-    """The machine loses its power."""
+    """A power loss on the machine."""
 
     kind: ClassVar[str] = "reboot"
     example: ClassVar[str] = "flip1@5-60"
     meaning: ClassVar[str] = (
-        "the machine loses its power, and with it all that was live there; the disk is kept."
-        " A second time starts the node again."
+        "the host loses power and all its active resources; its disk is kept."
+        " The node restarts at the end time."
     )
 
     def befall(self, machine: Machine) -> None:
@@ -66,40 +66,40 @@ class Reboot(_Ending):
 
 @dataclass(frozen=True)
 class Leave(_Ending):
-    """SIGTERM, and again."""
+    """A graceful shutdown on SIGTERM; a second SIGTERM kills the daemon."""
 
     kind: ClassVar[str] = "leave"
     example: ClassVar[str] = "flip1@5-60"
     meaning: ClassVar[str] = (
-        "SIGTERM: the node hands over what it holds and ends. A second time starts it again."
+        "SIGTERM; the node hands over its resources and exits. It restarts at the end time."
     )
 
     def befall(self, machine: Machine) -> None:
         if machine.reactor is None:
-            return  # it may have been killed while it was leaving
+            return  # the daemon may have been killed during its shutdown
         if machine.leaving:
             machine.kill()  # as a second signal does
         else:
-            # A frozen process hears of a signal when it thaws.
-            machine.reactor.deliver(partial(_hear_signal, machine))
+            # A frozen process handles the signal when it resumes.
+            machine.reactor.deliver(partial(_handle_sigterm, machine))
 
 
-def _hear_signal(machine: Machine) -> None:
-    machine.leave()  # a failure to do so is logged by Twisted, as any unhandled one
+def _handle_sigterm(machine: Machine) -> None:
+    machine.leave()  # Twisted logs any failure as an unhandled error
 
 
 @dataclass(frozen=True)
 class Restart(NodeFault):
-    """The node starts."""
+    """A start of the daemon, which is killed first if it is running."""
 
     kind: ClassVar[str] = "restart"
     form: ClassVar[str] = "NODE[,NODE]@TIME"
     example: ClassVar[str] = "flip1@20"
-    meaning: ClassVar[str] = "the node starts; one that runs is killed first."
+    meaning: ClassVar[str] = "the node starts; if it is running, it is killed first."
 
     def __post_init__(self) -> None:
         if self.span.end is not None:
-            raise BadFault("it happens once, and has no end")
+            raise BadFault("this fault is a single event and takes no end time")
 
     @property
     def lasts(self) -> bool:
@@ -111,15 +111,15 @@ class Restart(NodeFault):
         machine.start()
 
     def relieve(self, machine: Machine) -> None:
-        raise AssertionError("it has no end")
+        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)
 class RestartEmpty(Restart):
-    """The node starts without its disk."""
+    """A restart with an empty disk."""
 
     kind: ClassVar[str] = "restart-empty"
-    meaning: ClassVar[str] = "the same, but its state directory is lost."
+    meaning: ClassVar[str] = "like --restart, but the node's state directory is lost."
 
     def befall(self, machine: Machine) -> None:
         if machine.node is not None:
@@ -130,11 +130,11 @@ class RestartEmpty(Restart):
 
 @dataclass(frozen=True)
 class Freeze(NodeFault):
-    """SIGSTOP, and SIGCONT at the end."""
+    """A daemon paused with SIGSTOP, and resumed with SIGCONT at the end time."""
 
     kind: ClassVar[str] = "freeze"
     example: ClassVar[str] = "flip@50-58"
-    meaning: ClassVar[str] = "SIGSTOP, and SIGCONT at the second time; hooks go on."
+    meaning: ClassVar[str] = "SIGSTOP, then SIGCONT at the end time; running hooks continue."
 
     def befall(self, machine: Machine) -> None:
         if machine.reactor is not None and not machine.reactor.frozen:
@@ -147,16 +147,18 @@ class Freeze(NodeFault):
 
 @dataclass(frozen=True)
 class KillGuard(NodeFault):
-    """SIGKILL of the guard; its daemon starts another."""
+    """A guard killed with SIGKILL; the daemon starts a new one."""
 
     kind: ClassVar[str] = "kill-guard"
     form: ClassVar[str] = "NODE[,NODE]@TIME"
     example: ClassVar[str] = "flip1@5"
-    meaning: ClassVar[str] = "SIGKILL of the guard of exclusive systems; the node starts another."
+    meaning: ClassVar[str] = (
+        "SIGKILL to the lease watchdog of exclusive systems; the node starts a new one."
+    )
 
     def __post_init__(self) -> None:
         if self.span.end is not None:
-            raise BadFault("it happens once, and has no end")
+            raise BadFault("this fault is a single event and takes no end time")
 
     @property
     def lasts(self) -> bool:
@@ -169,16 +171,16 @@ class KillGuard(NodeFault):
         machine.kill_guard()
 
     def relieve(self, machine: Machine) -> None:
-        raise AssertionError("it has no end")
+        raise AssertionError("this fault has no end time")
 
 
 @dataclass(frozen=True)
 class FreezeGuard(NodeFault):
-    """SIGSTOP of the guard, and SIGCONT at the end."""
+    """A guard paused with SIGSTOP, and resumed with SIGCONT at the end time."""
 
     kind: ClassVar[str] = "freeze-guard"
     example: ClassVar[str] = "flip@50-58"
-    meaning: ClassVar[str] = "SIGSTOP of the guard of exclusive systems, and SIGCONT."
+    meaning: ClassVar[str] = "SIGSTOP to the lease watchdog, then SIGCONT at the end time."
 
     def problems(self, config: Config) -> Iterator[str]:
         return _unguarded(self, config)
@@ -192,13 +194,11 @@ class FreezeGuard(NodeFault):
 
 @dataclass(frozen=True)
 class SlowGuard(FreezeGuard):
-    """The guard gets no processor for a while."""
+    """CPU starvation of the guard and of any replacement."""
 
     kind: ClassVar[str] = "slow-guard"
     example: ClassVar[str] = "flip@50-58"
-    meaning: ClassVar[str] = (
-        "the guard of exclusive systems gets no processor, nor does another one that starts."
-    )
+    meaning: ClassVar[str] = "the lease watchdog, and any replacement for it, gets no CPU time."
 
     def befall(self, machine: Machine) -> None:
         machine.starve_guards()
@@ -210,4 +210,4 @@ class SlowGuard(FreezeGuard):
 def _unguarded(fault: NodeFault, config: Config) -> Iterator[str]:
     for node in fault.nodes:
         if not any(config.systems[name].exclusive for name in config.servers[node].systems):
-            yield f"{shown(node)} lists no exclusive system, and has no guard"
+            yield f"{shown(node)} has no exclusive system, so it runs no lease watchdog"

@@ -1,4 +1,4 @@
-"""Faults that befall a world, each at its time."""
+"""Scheduling of faults in a simulated world."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ if TYPE_CHECKING:
 
 
 def schedule_faults(world: World, faults: Iterable[Fault]) -> None:
-    """Let faults befall a world whose clock shows 0, or not yet the time of the first.
+    """Schedule the start and end of each fault; call this before the first one is due.
 
-    Where several overlap, the end of one does not end the others.
+    If faults overlap, the end of one does not clear the others.
     """
     in_force: list[Fault] = []
 

@@ -1,4 +1,4 @@
-"""What befalls a part of a node: one of its systems, its interfaces or its data points."""
+"""The base class for faults that target a node's systems, interfaces or data points."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Scoped(Fault):
-    """Befalls some parts of some nodes.
+    """A fault that affects one part, or all parts, of each named node.
 
-    :cvar part: what one of these parts is called.
-    :cvar lacking: what is wrong with a node that has none of them.
-    :ivar name: the part; None for all of a node's.
+    :cvar part: the term for such a part in error messages.
+    :cvar lacking: the error message, after the node's ID, for a node without such parts.
+    :ivar name: the affected part; None for all of a node's parts.
     """
 
     part: ClassVar[str]
@@ -58,30 +58,30 @@ class Scoped(Fault):
 
     def impose(self, world: World) -> None:
         for node in self.nodes:
-            for name in self._meant(world[node].config, node):
+            for name in self._targets(world[node].config, node):
                 self.befall(world[node], name)
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         known = [(node, one) for node in self.nodes for one in world.configurations]
         for node, config in known:
-            for name in self._meant(config, node):
+            for name in self._targets(config, node):
                 self.relieve(world[node], name)
         for other in others:
             if isinstance(other, type(self)):
                 other.impose(world)
 
-    def _meant(self, config: Config, node: str) -> list[str]:
+    def _targets(self, config: Config, node: str) -> list[str]:
         parts = self.parts(config, node) if node in config.servers else ()
         return [name for name in parts if self.name in (None, name)]
 
     @abstractmethod
     def parts(self, config: Config, node: str) -> Sequence[str]:
-        """What of a node it may befall."""
+        """Return the names of the node's parts that this fault can target."""
 
     @abstractmethod
     def befall(self, machine: Machine, name: str) -> None:
-        """Break one part; nothing happens to one that is broken in this way already."""
+        """Inject the fault into one part; do nothing if the part already has it."""
 
     @abstractmethod
     def relieve(self, machine: Machine, name: str) -> None:
-        """Make one part whole again."""
+        """Clear the fault from one part."""
