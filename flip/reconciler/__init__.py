@@ -1,1 +1,1 @@
-"""Who holds what: from what the cluster looks like to what this node does about it."""
+"""The reconciler: acquires and releases resources to match the placement of the cluster."""

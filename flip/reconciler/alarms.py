@@ -1,8 +1,4 @@
-"""What an operator has to hear of a whole system: servers that differ, or none that is fit.
-
-R7: members run different configurations. And no server of a system can serve, with what is done
-about it.
-"""
+"""Alarms for a configuration mismatch (R7) and for a system without a healthy node."""
 
 from __future__ import annotations
 
@@ -18,22 +14,22 @@ from flip.reconciler.cluster_view import Candidates, ClusterView, PlacementMode
 from flip.reconciler.system import SystemReconciler
 
 DONE = {
-    PlacementMode.STAY: "everything stays where it is",
-    PlacementMode.DIVIDE: "all of them try",
-    PlacementMode.RELEASE: "everything is released",
+    PlacementMode.STAY: "resources stay with their current owners",
+    PlacementMode.DIVIDE: "all of them remain candidates",
+    PlacementMode.RELEASE: "all resources are released",
 }
 
-ROLLOUT = 10.0  # seconds that a revision may take until all go by it
+ROLLOUT = 10.0  # seconds allowed for a revision to become active on all nodes
 
 _log = Logger()
 
 
 class ConfigMismatchAlarm:
-    """Compares the present members' configurations with this node's.
+    """An alarm that is raised while a present peer runs a different configuration.
 
-    :ivar alarm: what an operator has to know, empty while all run the same.
-    :ivar since: when that began, or this node went by its configuration first; infinite while
-        somebody differs.
+    :ivar alarm: the alarm message; empty while all nodes run the same configuration.
+    :ivar since: when the configurations last converged, or when this node activated its own if that
+        was later; infinite during a mismatch.
     """
 
     def __init__(
@@ -43,26 +39,26 @@ class ConfigMismatchAlarm:
         self.since = clock.seconds()
         self._digest = config.digest
         self._agreed = config.revision > 0
-        self._patience: IDelayedCall | None = None  # with those who do not go by a revision yet
+        self._grace_timer: IDelayedCall | None = None  # grace period for the rollout of a revision
         self._me = config.id
         self._clock = clock
         self._cluster_view = cluster_view
         self._journal = journal
 
     def switch(self, config: Config) -> None:
-        """This node goes by another configuration."""
+        """Apply a new configuration."""
         if config.digest != self._digest:
             self._digest, self.since = config.digest, self._clock.seconds()
         self._agreed = config.revision > 0
 
     def stop(self) -> None:
-        """Forget who differed."""
-        if self._patience is not None and self._patience.active():
-            self._patience.cancel()
-        self._patience = None
+        """Cancel the rollout grace period."""
+        if self._grace_timer is not None and self._grace_timer.active():
+            self._grace_timer.cancel()
+        self._grace_timer = None
 
     def update(self) -> None:
-        """Look again; tell of what changed."""
+        """Compare the configurations, and report any change of the alarm."""
         alarm = self._describe()
         if alarm:
             self.since = math.inf
@@ -71,10 +67,10 @@ class ConfigMismatchAlarm:
         if not alarm:
             self.stop()
         elif self._agreed and not self.alarm:
-            # All take the same revision, but not in the same moment.
-            if self._patience is None:
-                self._patience = self._clock.callLater(ROLLOUT, self.update)
-            if self._patience.active():
+            # Nodes activate a committed revision at slightly different times.
+            if self._grace_timer is None:
+                self._grace_timer = self._clock.callLater(ROLLOUT, self.update)
+            if self._grace_timer.active():
                 return
         if alarm == self.alarm:
             return
@@ -84,7 +80,7 @@ class ConfigMismatchAlarm:
             _log.error("{alarm}", alarm=alarm)
             self._journal.note_event("configuration", alarm)
         else:
-            _log.info("all members run the same configuration again")
+            _log.info("all nodes run the same configuration again")
 
     def _describe(self) -> str:
         differing = sorted(self._cluster_view.differing())
@@ -93,16 +89,17 @@ class ConfigMismatchAlarm:
         run = "runs" if len(differing) == 1 else "run"
         whose = "this node's" if self._cluster_view.planning() else "the other"
         return (
-            f"{', '.join(differing)} {run} another configuration than {self._me}: until all run the"
-            f" same, only nodes with {whose} configuration take over data (see config_version)"
+            f"configuration mismatch: {', '.join(differing)} {run} a different configuration than"
+            f" {self._me}; until all nodes match, only nodes with {whose} configuration acquire"
+            " resources (see config_version)"
         )
 
 
 class NoHealthyNodeAlarm:
-    """Looks for systems of this node that nobody can serve as it should be.
+    """An alarm for each of this node's systems that has no healthy node.
 
-    :param systems: this node's, by name.
-    :ivar alarms: what an operator has to know, by system.
+    :param systems: this node's systems, by name.
+    :ivar alarms: the alarm messages, by system.
     """
 
     def __init__(
@@ -114,7 +111,7 @@ class NoHealthyNodeAlarm:
         self._journal = journal
 
     def update(self) -> None:
-        """Look again; tell of what changed."""
+        """Check every system, and report the alarms that changed."""
         for name in self.alarms.keys() - self._systems.keys():
             del self.alarms[name]
         for name, system in self._systems.items():
@@ -127,7 +124,7 @@ class NoHealthyNodeAlarm:
                 self._journal.note_event("nobody-fit", alarm, EventDetails(name))
             else:
                 del self.alarms[name]
-                text = f"{name}: a server is fit again"
+                text = f"{name}: a healthy node is available again"
                 _log.info("{text}", text=text)
                 self._journal.note_event("fit", text, EventDetails(name))
 
@@ -136,4 +133,4 @@ class NoHealthyNodeAlarm:
             return ""
         servers = ", ".join(sorted(self._cluster_view.standings(name)))
         done = DONE[candidates.way]
-        return f"{name}: no server is fit ({servers}), so {done} (see 'flip status' on each)"
+        return f"{name}: no node is healthy ({servers}), so {done} (run 'flip status' on each node)"

@@ -1,4 +1,4 @@
-"""Runs the hooks of one system, and says what came of each."""
+"""Execution of one system's hooks, and classification of their results."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 
-VAIN = 5  # failures of `down`, in 7.5 s, after which nothing can be here that never was
-CLEANING_ATTEMPTS = 3  # of what was never claimed; a claim is never dropped by giving up
+VAIN = 5  # `down` failures (7.5 s) after which a resource that was never live counts as absent
+CLEANING_ATTEMPTS = 3  # for unclaimed resources only; retries under a claim are unlimited
 
-Job = tuple[str, str, Holding]  # an event, and a data point to run its hook for
+Job = tuple[str, str, Holding]  # a hook event, a data point and its local state
 
 _log = Logger()
 
 
 def attempt(runner: Runner, call: HookCall) -> Deferred[HookResult | HookFailed]:
-    """Run a hook; that it fails is a result, too.
+    """Run a hook, and return its failure as a result instead of raising it.
 
-    Anything but `HookFailed` is a bug, goes to the log as one, and nobody knows how far it came.
+    Any exception other than `HookFailed` is logged as a bug, and the hook's effect is unknown.
     """
     return maybeDeferred(runner.run, call).addErrback(_failed)
 
@@ -43,26 +43,26 @@ def attempt(runner: Runner, call: HookCall) -> Deferred[HookResult | HookFailed]
 def _failed(failure: Failure) -> HookFailed:
     if isinstance(failure.value, HookFailed):
         return failure.value
-    if not failure.check(CancelledError):  # whoever cancelled it knows
+    if not failure.check(CancelledError):  # a cancellation is deliberate
         _log.failure("a hook could not be run", failure)
     return HookFailed(failure.getErrorMessage())
 
 
 class AttemptResult(enum.Enum):
-    """What came of a hook."""
+    """The outcome of one hook run."""
 
     HELD = "held"
-    GONE = "gone"  # by all that is known: it is claimed no more
-    FAILED = "failed"  # it is tried again after a pause
+    GONE = "gone"  # considered released; the claim is dropped
+    FAILED = "failed"  # retried after a backoff
     UNDECIDED = "undecided"
 
 
 class Attempts:
-    """The attempts to make the data points of one system live, and to end them.
+    """Runs `alive` and `down` for the data points of one system.
 
     :param runner: runs the hooks.
-    :param hook_queue: where they waited.
-    :ivar durations: of the hooks, by event, and by whether they ended well.
+    :param hook_queue: the queue from which the hooks are started.
+    :ivar durations: hook durations, by event and success.
     """
 
     def __init__(
@@ -88,17 +88,17 @@ class Attempts:
         self._stopped = False
 
     def stop(self) -> None:
-        """Draw no conclusions from failures any more; hooks that run are left to end."""
+        """Stop acting on hook failures; running hooks are allowed to finish."""
         self._stopped = True
         self.hook_log.idle()
 
     @property
     def provided(self) -> bool:
-        """Whether the system's present hooks can be run `together`."""
+        """True if a built-in provider implements the hooks, so that `together` can be used."""
         return self._provider is not None and self._resource_table.hooks["down"].provided
 
     async def together(self, jobs: Sequence[Job]) -> list[AttemptResult]:
-        """`alive` and `down` for many, of which none is outdated or has failed before."""
+        """Run a batch of `alive` and `down` jobs, none of them outdated or previously failed."""
         assert self._provider is not None
         began, calls = self._clock.seconds(), []
         untouched = [(holding.started, holding.begun) for _, _, holding in jobs]
@@ -126,13 +126,14 @@ class Attempts:
         return self._after_alive(datum, holding, error, untouched)
 
     def _begin(self, datum: str, holding: Holding) -> HookCall:
-        """`alive` is next; what undoes it is told to whoever watches over the right to it."""
+        """Prepare an `alive` call, and register the matching `down` call with the permit."""
         holding.started, holding.begun, holding.again = True, True, False
         holding.cleaning = False
         call, down = self._resource_table.alive(datum), self._resource_table.down(datum, holding)
         self._permit.begin(datum, down)
         if holding.phase is Phase.TAKING and len(call.members) > 1:
-            # What is held stays, when to run `alive` once more fails for one member of a group.
+            # Roll back only a first acquisition: a held group stays up if a re-announcement fails
+            # for one member.
             call = call._replace(undo=down.hook)
         return call
 
@@ -144,12 +145,12 @@ class Attempts:
         if self._stopped:
             return AttemptResult.UNDECIDED
         if error.killed:
-            holding.fresh = False  # it may have come as far as that
+            holding.fresh = False  # the killed hook may have brought the resource up
         elif error.clean and holding.phase is Phase.TAKING:
             holding.started, holding.begun = untouched
         holding.again = holding.again or holding.phase is Phase.HELD
         tried_enough = holding.failures >= self._quarantine.attempts
-        # What lapsed was killed, and this node may be as good as any other.
+        # A hook that was killed because its lease expired is no evidence against this node.
         if tried_enough and not self._permit.lapsed(datum):
             self._quarantine.gave_up(datum, f"alive: {error.details}")
         return AttemptResult.FAILED
@@ -160,9 +161,14 @@ class Attempts:
         error = await self._run(call, holding)
         end = self._after_down(holding, error)
         never_live = end is AttemptResult.FAILED and holding.phase is not None and holding.fresh
-        # One of flip's own fails only for what is there.
-        if never_live and error is not None and self._is_vain(error) and not is_own(call.hook):
-            return await self._doubt(datum, holding)
+        # A built-in hook fails only if the resource is present.
+        if (
+            never_live
+            and error is not None
+            and self._suggests_absent(error)
+            and not is_own(call.hook)
+        ):
+            return await self._resolve_never_live(datum, holding)
         return end
 
     def _after_down(self, holding: Holding, error: HookFailed | None) -> AttemptResult:
@@ -176,7 +182,7 @@ class Attempts:
         return AttemptResult.FAILED
 
     async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
-        """Run a hook; returns why it failed."""
+        """Run a hook; return its failure, or None on success."""
         holding.running, holding.overtaken, began = call.event, False, self._clock.seconds()
         ended = await attempt(self._runner, call)
         return self._note(call, holding, ended, self._clock.seconds() - began)
@@ -184,10 +190,10 @@ class Attempts:
     def _note(
         self, call: HookCall, holding: Holding, ended: HookResult | HookFailed, seconds: float
     ) -> HookFailed | None:
-        """Write down how a hook ended; returns why it failed."""
+        """Record a hook's result; return its failure, or None on success."""
         holding.running = None
-        well = isinstance(ended, HookResult)
-        self.durations[call.event, well].add(seconds)
+        succeeded = isinstance(ended, HookResult)
+        self.durations[call.event, succeeded].add(seconds)
         due = self._hook_queue.outstanding
         if isinstance(ended, HookResult):
             holding.failures, holding.error = 0, None
@@ -196,23 +202,24 @@ class Attempts:
         holding.failures += 1
         holding.error = f"{call.event}: {ended.details}"
         listed = self.hook_log.failed(call.event, call.datum, holding.failures, ended.details, due)
-        if listed and holding.failures == 1:  # the next attempts say nothing new
+        if listed and holding.failures == 1:  # retries would only repeat the event
             text = f"{call.system}: {call.event} {call.datum} failed: {ended.details}"
             about = EventDetails(call.system, (call.datum,), reason=call.event)
             self._journal.note_event("failed", text, about)
         return ended
 
-    def _is_vain(self, error: HookFailed) -> bool:
-        """Whether `down` itself says that it cannot do anything about what was never live.
+    def _suggests_absent(self, error: HookFailed) -> bool:
+        """Return whether a hook's failure suggests that a never-live resource is absent.
 
-        Of an exclusive data point that is not enough.
+        A killed hook is no evidence, and no failure is sufficient in an exclusive system.
         """
         return not error.killed and not self._resource_table.system.exclusive
 
-    async def _doubt(self, datum: str, holding: Holding) -> AttemptResult:
-        """Do not keep others from what neither `alive` nor `down` can do anything about here.
+    async def _resolve_never_live(self, datum: str, holding: Holding) -> AttemptResult:
+        """Decide whether to drop the claim on a resource for which `alive` and `down` both fail.
 
-        Where a hook can look its word counts, else that of many failures.
+        Keeping the claim would block every other node. The `verify` hook decides if there is one;
+        otherwise the claim is dropped after `VAIN` failures.
         """
         if "verify" in self._resource_table.hooks:
             holding.running = "check"
@@ -221,17 +228,16 @@ class Attempts:
             if self._stopped:
                 return AttemptResult.UNDECIDED
             holding.fresh = isinstance(ended, HookFailed)
-            vain = isinstance(ended, HookFailed) and self._is_vain(ended)
+            absent = isinstance(ended, HookFailed) and self._suggests_absent(ended)
         else:
-            vain = holding.failures >= VAIN
-        if not vain:
+            absent = holding.failures >= VAIN
+        if not absent:
             return AttemptResult.FAILED
+        name = self._resource_table.system.name
         text = (
-            f"{self._resource_table.system.name}: {datum} was never live here, so others may take it although"
+            f"{name}: {datum} was never active on this node, so other nodes may acquire it although"
             f" its down hook fails ({holding.error})"
         )
         _log.warn("{text}", text=text)
-        self._journal.note_event(
-            "never-live", text, EventDetails(self._resource_table.system.name, (datum,))
-        )
+        self._journal.note_event("never-live", text, EventDetails(name, (datum,)))
         return AttemptResult.GONE

@@ -1,4 +1,4 @@
-"""When the others hear of this node's claims: at once, but of hundreds of hooks not one by one."""
+"""Batching of claim updates while many hooks are outstanding."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ PAUSE = 0.05  # seconds
 
 
 class ClaimBatcher:
-    """Gathers the news that nobody waits for: that what was being taken is held by now.
+    """Batches the one claim update that no peer waits for: from taking to held.
 
-    To tell it costs each node as much as a short hook does.
+    Publishing an update costs each node about as much as running a short hook.
     """
 
     def __init__(self, clock: IReactorTime, turn: PassScheduler) -> None:
@@ -24,9 +24,10 @@ class ClaimBatcher:
         self._pause: IDelayedCall | None = None
 
     def is_due(self, told: Claims, claims: Claims, crowded: Collection[str]) -> bool:
-        """Whether to tell of claims now; if not, there is a turn when it is time.
+        """Return whether to publish the claims now; if not, a later pass is already scheduled.
 
-        :param crowded: the systems of which many hooks have yet to end.
+        :param told: the claims that were last published.
+        :param crowded: the systems with many outstanding hooks.
         """
         if not crowded:
             return True
@@ -41,6 +42,6 @@ class ClaimBatcher:
         )
 
     def stop(self) -> None:
-        """There is no turn any more."""
+        """Cancel the scheduled reconciliation pass."""
         if self._pause is not None and self._pause.active():
             self._pause.cancel()

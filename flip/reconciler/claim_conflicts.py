@@ -1,9 +1,10 @@
-"""R2 between two that take the same at once: whoever might take it too is heard first.
+"""Detection of concurrent claims (R2): potential rivals are consulted before `alive` runs.
 
-Claims cross on the wire. Two nodes can want one data point only while they differ about who
-can serve, and that takes two changes: one that each knows, and the other does not yet. So who
-has seen no more than one change of late takes at once, as after a crash, and who has seen
-more asks. Of any two that could meet at least one asks then, and hears of the other.
+Claims can cross on the wire. Two nodes want the same data point only while they disagree about
+which nodes are eligible, and that requires two changes, each known to only one of them. A node that
+has seen at most one recent change, as after a crash, therefore acquires immediately; a node that
+has seen more consults its peers first. Of any two nodes that could conflict, at least one consults
+the other and learns of its claim.
 """
 
 from __future__ import annotations
@@ -17,44 +18,44 @@ from twisted.internet.interfaces import IReactorTime
 from flip.reconciler.cluster_view import ClusterView, Point
 from flip.reconciler.placement import SystemPlacement
 
-MANY = 8  # servers, of which all are asked; of more only those that a plan has named of late
-PLANS = 4  # that are remembered
+MANY = 8  # up to this many peers are all consulted; beyond it, only owners in recent placements
+PLANS = 4  # recent placements to remember
 
 
-Question = list[tuple[Point, set[str]]]  # claims, and who has still to say something to each
+Question = list[tuple[Point, set[str]]]  # claims, each with the peers that have yet to respond
 
 
 class ClaimConflictCheck:
-    """Who has still to say something to the claims of this node.
+    """Tracks which peers have yet to respond to this node's new claims.
 
-    :param lately: seconds after which everybody has heard of a change, and acted on it.
+    :param lately: seconds after which every node has received a change and acted on it.
     """
 
     def __init__(self, cluster_view: ClusterView, clock: IReactorTime, lately: float) -> None:
         self._cluster_view = cluster_view
         self._clock = clock
         self._lately = lately
-        self._changes: defaultdict[str, list[float]] = defaultdict(list)  # the last two
+        self._changes: defaultdict[str, list[float]] = defaultdict(list)  # times of the last two
         self._servers: dict[str, frozenset[str]] = {}
         self._plans: defaultdict[str, list[Mapping[str, str]]] = defaultdict(list)
-        self._silent: dict[Point, set[str]] = {}  # of each claim that is asked about
+        self._silent: dict[Point, set[str]] = {}  # per claim, the peers yet to respond
         self._new: dict[Point, None] = {}
-        self._contenders: dict[str, list[str]] = {}  # in this turn
+        self._contenders: dict[str, list[str]] = {}  # cached for one reconciliation pass
         self._switched = -math.inf
 
     def switch(self, lately: float) -> None:
-        """Go by another configuration.
+        """Apply a new configuration.
 
-        Others may do so at the same moment, or not yet: that is as good as two changes.
+        This counts as two changes, because peers may apply it at the same moment or later.
         """
         self._lately = lately
         self._switched = self._clock.seconds()
 
     def look(self, system: str, division: SystemPlacement) -> None:
-        """See whether other servers than before can be given data."""
+        """Record changes to a system's candidates and placement."""
         servers, before = division.candidates.servers, self._servers.get(system)
         if servers != before:
-            # A start is one change, too: to the others it is the return of one server.
+            # Startup counts as one change: peers see it as one node returning.
             changes = 1 if before is None else len(servers ^ before)
             self._servers[system] = servers
             now = self._clock.seconds()
@@ -64,12 +65,12 @@ class ClaimConflictCheck:
             self._plans[system] = [*plans, division.owners][-PLANS:]
 
     def over(self, system: str, datum: str) -> bool:
-        """Whether nobody who is heard can be taking a data point as well."""
+        """Return whether no reachable peer can be acquiring the data point concurrently."""
         silent = self._silent.get((system, datum))
         return not silent if silent is not None else not self._disputed(system)
 
     def open(self, system: str, datum: str) -> bool:
-        """Ask about a claim, unless that is done; returns whether there is anybody to ask."""
+        """Start the check for a claim if necessary; return whether any peer has yet to respond."""
         if (system, datum) not in self._silent:
             if system not in self._contenders:
                 self._contenders[system] = self._cluster_view.contenders(system)
@@ -81,12 +82,12 @@ class ClaimConflictCheck:
         return bool(self._silent[system, datum])
 
     def close(self, system: str, datum: str) -> None:
-        """It is claimed no more."""
+        """Discard the check for a claim that was dropped."""
         self._silent.pop((system, datum), None)
         self._new.pop((system, datum), None)
 
     def questions(self) -> dict[str, Question]:
-        """By member, what it has to be asked about, now that the new claims are published."""
+        """Return and clear the new claims to check, by peer; call after publishing them."""
         questions: defaultdict[str, Question] = defaultdict(list)
         for point in self._new:
             silent = self._silent[point]
@@ -97,11 +98,11 @@ class ClaimConflictCheck:
         return questions
 
     def answered(self, member: str, question: Question) -> list[Point]:
-        """A member has heard of these claims; returns those to which nobody else has to."""
+        """Record a peer's response; return the claims to which all peers have responded."""
         heard = []
         for point, silent in question:
             silent.discard(member)
-            if not silent and self._silent.get(point) is silent:  # and not of a later claim
+            if not silent and self._silent.get(point) is silent:  # not superseded by a later claim
                 heard.append(point)
         return heard
 

@@ -1,7 +1,7 @@
-"""What this node's view of the cluster means for its systems.
+"""This node's view of the cluster, per system: eligibility, claims and configuration rank.
 
-Who is eligible, who claims what, and whose configuration plans: read from the
-roster and kept as indexes, so that one changed record costs what changed in it.
+The view is derived from the roster and indexed, so that the cost of an update is proportional to
+what changed in the record.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from flip.wire.messages import Record, Status
 Point = tuple[str, str]  # system, datum
 SERVING = (Phase.TAKING, Phase.HELD)
 Obstacle = Callable[[str, str], str | None]
-STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # the last is in the way most
+STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least blocking first
 
 
 def rank(record: Record) -> tuple[int, bytes]:
-    """Which configuration plans: the higher version, and of equal ones the greater digest."""
+    """Return a configuration's precedence: the higher version wins, then the greater digest."""
     return record.config_version, record.config_digest
 
 
 class RivalClaims(NamedTuple):
-    """What the claims of other members mean for a data point; see `decision.Situation`."""
+    """A summary of the peers' claims on one data point; see `decision.Situation`."""
 
     contested: bool
     blocked: bool
@@ -46,10 +46,10 @@ HINDERED = RivalClaims(True, True, False, False, outranking=False, first=True, v
 
 
 class ClusterView:
-    """The roster, as the keeper needs to see it.
+    """The roster, indexed for the reconciler.
 
-    :param reachable: by member, whether it answered this node's last probe of it.
-    :ivar divided: whether members differ for longer than a change takes that all agree on.
+    :param reachable: by peer, whether it answered this node's last probe.
+    :ivar divided: whether a configuration mismatch has outlasted the rollout of a revision.
     """
 
     def __init__(self, config: Config, roster: Roster, reachable: Mapping[str, bool]) -> None:
@@ -57,17 +57,17 @@ class ClusterView:
         self._roster = roster
         self._reachable = reachable
         self._claimants: defaultdict[Point, dict[str, Phase]] = defaultdict(dict)
-        # A member not yet heard of in this life may hold anything (R2).
+        # A peer whose claims have not been received in this run may hold anything (R2).
         self._unknown = set(roster.others)
-        self._newcomers: set[str] = set()  # but of these, which a change has added, it is known
+        self._newcomers: set[str] = set()  # just added to the configuration: they hold nothing
         self._obstacles: list[tuple[Obstacle, Callable[[str], bool], bool]] = []
-        self._go_by(config)
+        self._configure(config)
 
-    def _go_by(self, config: Config) -> None:
+    def _configure(self, config: Config) -> None:
         self.own_rank = config.config_version, config.digest
         self._config = config
         self._servers = {name: config.servers_of(name) for name in config.systems}
-        # Others may run a configuration in which a member of a group stands alone.
+        # A peer's configuration may list a group member as a separate data point.
         self._members = {
             (name, point.id): [member for member in point.members if member != point.id]
             for name, system in config.systems.items()
@@ -79,28 +79,28 @@ class ClusterView:
             for member in rest
         }
         self._grouped = {name for name, _ in self._group}
-        self._standings: dict[str, Mapping[str, EligibilityState]] = {}  # until one of them changes
-        self._candidates: dict[str, Candidates] = {}  # of the same standings
-        self._followers: dict[str, frozenset[str]] = {}  # until a member's configuration changes
-        self._wildcards: dict[str, dict[str, Phase | None]] = {}  # until any member changes
-        # None: to be computed. They are asked for each data point, or each turn.
+        self._standings: dict[str, Mapping[str, EligibilityState]] = {}  # cached until one changes
+        self._candidates: dict[str, Candidates] = {}  # cached together with `_standings`
+        self._followers: dict[str, frozenset[str]] = {}  # cached until a peer's rank changes
+        self._wildcards: dict[str, dict[str, Phase | None]] = {}  # cached until any node changes
+        # Cached because they are read for every data point or pass; None means not computed.
         self._planning: bool | None = None
         self._differing: list[str] | None = None
 
     def switch(self, config: Config) -> list[Point]:
-        """Go by another configuration, as the roster does.
+        """Apply the new configuration, which the roster already uses.
 
-        A server that it adds holds nothing, and is given nothing before it is heard of.
+        An added node holds nothing, and is assigned nothing until its record arrives.
 
-        :returns: what servers claimed that are none any more: they cannot say that they let go.
+        :returns: the data points claimed by removed nodes, which cannot report a release.
         """
         listed = config.servers.keys()
-        strangers = self._newcomers | (listed - self._config.servers.keys())
-        self._newcomers = {id for id in strangers & listed if self._roster[id].record is None}
+        added = self._newcomers | (listed - self._config.servers.keys())
+        self._newcomers = {id for id in added & listed if self._roster[id].record is None}
         self._unknown &= listed
         gone = self._config.servers.keys() - listed
         left = self._forget(gone) if gone else []
-        self._go_by(config)
+        self._configure(config)
         return left
 
     def _forget(self, gone: Set[str]) -> list[Point]:
@@ -117,21 +117,20 @@ class ClusterView:
     def hinder(
         self, obstacle: Obstacle, concerns: Callable[[str], bool], *, always: bool = False
     ) -> None:
-        """Ask `obstacle`, too, why a data point, given its system, must not be taken yet.
+        """Register a callback that returns why a data point must not be acquired yet, or None.
 
-        :param concerns: whether it may have anything to say of a system just now.
-        :param always: also where every server has every data point, so that what others have
-            is in nobody's way.
+        :param concerns: returns whether `obstacle` may currently apply to a system.
+        :param always: also apply it to replicated systems, where peers' claims never conflict.
         """
         self._obstacles.append((obstacle, concerns, always))
 
     def uniform(self, system: str) -> bool:
-        """Whether its data points have the same `rivals` where they have the same `claimants`."""
+        """Return whether the system's data points with equal `claimants` have equal `rivals`."""
         hindered = any(concerns(system) for _, concerns, _ in self._obstacles)
         return not hindered and system not in self._grouped
 
     def obstacle(self, system: str, datum: str) -> str | None:
-        """Why a data point that no present member claims must not be taken yet."""
+        """Return why a data point must not be acquired yet even if unclaimed, or None."""
         for obstacle, _, always in self._obstacles:
             if always or self._config.systems[system].type in ONE_OWNER:
                 why = obstacle(system, datum)
@@ -140,7 +139,7 @@ class ClusterView:
         return None
 
     def learn(self, change: Change) -> list[Point]:
-        """Take in a change; returns the data points whose claims it touched."""
+        """Apply a membership change; return the data points whose claims changed."""
         self._planning = self._differing = None
         self._wildcards.clear()
         if _eligibility(change.record) != _eligibility(change.record_before) or (
@@ -173,7 +172,7 @@ class ClusterView:
         return [self._group.get(point, point) for point in touched]
 
     def standings(self, system: str) -> Mapping[str, EligibilityState]:
-        """What the system's servers that are here to stay say of themselves."""
+        """Return the eligibility state of each node of a system that is present and staying."""
         found = self._standings.get(system)
         if found is None:
             found = self._standings[system] = {
@@ -184,7 +183,7 @@ class ClusterView:
         return found
 
     def candidates(self, system: str) -> Candidates:
-        """Who may be given data of a system."""
+        """Return the nodes that may be assigned a system's data points."""
         found = self._candidates.get(system)
         if found is None:
             all_unfit = self._config.systems[system].all_unfit
@@ -192,38 +191,38 @@ class ClusterView:
         return found
 
     def alone(self, system: str) -> bool:
-        """Whether no other member could take this system's data."""
+        """Return whether no peer could take over the system's data points."""
         return not any(
-            word < EligibilityState.FAILING
-            for id, word in self.standings(system).items()
+            state < EligibilityState.FAILING
+            for id, state in self.standings(system).items()
             if id != self._roster.me
         )
 
     def serving(self, system: str) -> frozenset[str]:
-        """The other fit servers that serve anything of a system."""
+        """Return the healthy peers that hold or are acquiring any data point of a system."""
         points = (claims for (name, _), claims in self._claimants.items() if name == system)
         serve = {id for claims in points for id, phase in claims.items() if phase in SERVING}
         return frozenset(serve & self.fit(system))
 
     def fit(self, system: str) -> frozenset[str]:
-        """The other servers that say that they are fit, or of whom nothing else is known."""
+        """Return the peers that report being healthy or have not reported otherwise."""
         return frozenset(
             id
-            for id, word in self.standings(system).items()
-            if word is EligibilityState.FIT and id != self._roster.me
+            for id, state in self.standings(system).items()
+            if state is EligibilityState.FIT and id != self._roster.me
         )
 
     def spare(self, system: str) -> frozenset[str]:
-        """The servers that could serve, were there not better ones."""
+        """Return the nodes that are able to serve, including drained and returned ones."""
         standings = self.standings(system).items()
-        return frozenset(id for id, word in standings if word < EligibilityState.FAILING)
+        return frozenset(id for id, state in standings if state < EligibilityState.FAILING)
 
     def claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
-        """Who else claims a data point, whatever became of them."""
+        """Return the claims of all peers on a data point, including peers that are absent."""
         return self._claimants.get((system, datum), {})
 
     def claims(self, system: str, datum: str) -> dict[str, Phase | None]:
-        """Which present others claim a data point; None is a member that may claim anything."""
+        """Return present peers' claims on a data point; None marks a peer with unknown claims."""
         claimants, absent = self._claimants.get((system, datum), {}), self._roster.absent
         found: dict[str, Phase | None] = dict(claimants)
         if not claimants.keys().isdisjoint(absent):
@@ -235,7 +234,7 @@ class ClusterView:
         return found | self._silent(system) if self._unknown else found
 
     def _silent(self, system: str) -> dict[str, Phase | None]:
-        """The present servers of a system that may claim anything."""
+        """Return the present peers of a system whose claims are unknown."""
         found = self._wildcards.get(system)
         if found is None:
             unknown = self._unknown - self._roster.absent
@@ -245,16 +244,16 @@ class ClusterView:
         return found
 
     def rivals(self, system: str, datum: str) -> RivalClaims:
-        """What `claims` means, by phases and by whose configuration plans."""
+        """Summarize the peers' claims on a data point by phase and configuration rank."""
         claims = self.claims(system, datum)
         if not claims:
             return self.hindrance(system, datum)
         hindered = self.obstacle(system, datum) is not None
         phases, mine = set(claims.values()), self.own_rank
-        # What may be there, or is on its way out, is nothing to make room for.
+        # Unsure and releasing claims are no reason to yield.
         served = not phases.isdisjoint(SERVING)
         serving = [id for id, phase in claims.items() if phase in SERVING] if served else []
-        # Who does not know what it has lets go of it for whoever wants it (R4).
+        # A non-candidate with an unsure claim releases it for any node that wants it (R4).
         unsure = {id for id, phase in claims.items() if phase is Phase.UNSURE}
         lasting = claims.keys() - (unsure - self.candidates(system).servers)
         return RivalClaims(
@@ -268,7 +267,7 @@ class ClusterView:
         )
 
     def _later(self, system: str) -> frozenset[str]:
-        """The others before whom this node goes, should both take the same at once."""
+        """Return the peers over which this node wins when both claim a data point at once."""
         found = self._followers.get(system)
         if found is None:
             places, me = self._servers[system], self._roster.me
@@ -282,7 +281,7 @@ class ClusterView:
         return found
 
     def contenders(self, system: str) -> list[str]:
-        """The other servers of a system that are there and reached, and do not leave."""
+        """Return the peers of a system that are present, reachable and not leaving."""
         return [
             id
             for id in self._servers[system]
@@ -293,37 +292,37 @@ class ClusterView:
         ]
 
     def hindrance(self, system: str, datum: str) -> RivalClaims:
-        """What is in the way of a data point that nobody else's claims concern."""
+        """Return the `rivals` of a data point considering only obstacles, not peers' claims."""
         return NO_RIVALS if self.obstacle(system, datum) is None else HINDERED
 
     def ready(self, id: str, system: str, datum: str) -> bool:
-        """Whether a member can take a data point over now, or has it already.
+        """Return whether a peer can take over a data point now, or already holds it.
 
-        What its record says is not enough: a late datagram may bring back the
-        word of a member that has died since (M6).
+        The peer's record is not sufficient, because a delayed datagram can deliver the record of a
+        peer that has since died (M6).
         """
         record = self._roster[id].record
         if record is None or not self._reachable.get(id):
             return False
         holds = self._claimants.get((system, datum), {}).get(id) is Phase.HELD
         if rank(record) < self.own_rank:
-            return holds  # until it is restarted with this configuration it takes nothing (R7)
-        word = standing(record, system)
-        if word is EligibilityState.UNKNOWN:
-            return holds  # until its health check has ended it takes nothing
+            return holds  # it acquires nothing until it runs this configuration (R7)
+        state = standing(record, system)
+        if state is EligibilityState.UNKNOWN:
+            return holds  # it acquires nothing until its first health check completes
         if (
-            EligibilityState.FIT < word < EligibilityState.FAILING
+            EligibilityState.FIT < state < EligibilityState.FAILING
             and id not in self.candidates(system).servers
         ):
-            return holds  # it is drained, or waits, and a plan that names it is about to change
+            return holds  # drained or returned: a placement that names it is about to change
         return record.status == Status.ACTIVE or holds
 
     def rank_of(self, id: str) -> tuple[int, bytes] | None:
-        """The rank of a member's configuration, None while it is unknown."""
+        """Return the rank of a node's configuration, or None if it is unknown."""
         return _rank(self._roster[id].record)
 
     def differing(self) -> list[str]:
-        """The present members that run another configuration."""
+        """Return the present nodes that run a different configuration."""
         if self._differing is None:
             self._differing = [
                 member.id
@@ -335,9 +334,9 @@ class ClusterView:
         return self._differing
 
     def behind(self) -> frozenset[str]:
-        """The present members whose configuration comes after this node's (R7).
+        """Return the present peers whose configuration ranks below this node's (R7).
 
-        Those that take a revision a moment later than this one are none of them.
+        Peers that are merely slightly later in activating a revision are not included.
         """
         if self._config.revision and not self.divided:
             return frozenset()
@@ -345,7 +344,7 @@ class ClusterView:
         return frozenset(id for id, rank in ranks.items() if rank and rank < self.own_rank)
 
     def planning(self) -> bool:
-        """Whether no present member's configuration goes before this node's (R7)."""
+        """Return whether no present peer's configuration outranks this node's (R7)."""
         if self._planning is None:
             ranks = [self.rank_of(id) or self.own_rank for id in self.differing()]
             self._planning = max(ranks, default=self.own_rank) <= self.own_rank
@@ -361,12 +360,12 @@ def _rank(record: Record | None) -> tuple[int, bytes] | None:
 
 
 def _eligibility(record: Record | None) -> object:
-    """What of a member's record `standings` depends on."""
+    """Return the fields of a record on which `standings` depends."""
     return (record.status, record.ineligible, record.standings) if record is not None else None
 
 
 def _differing(before: Claims, after: Claims) -> Iterator[tuple[Point, Phase | None]]:
-    """The data points whose phase changed, with the new one; None where it is claimed no more."""
+    """Yield each data point whose claim changed, with its new phase or None if dropped."""
     for system in {**before, **after}:
         old, new = before.get(system, {}), after.get(system, {})
         for datum in differing(old, new):
@@ -374,18 +373,18 @@ def _differing(before: Claims, after: Claims) -> Iterator[tuple[Point, Phase | N
 
 
 class PlacementMode(enum.Enum):
-    """What becomes of a system's data."""
+    """The policy for placing a system's data points, given the health of its nodes."""
 
     DIVIDE = "divide"
-    STAY = "stay"  # with whoever has it; what nobody has is divided
+    STAY = "stay"  # owners keep their data points; unowned ones are distributed
     RELEASE = "release"
 
 
 class Candidates(NamedTuple):
-    """The outcome.
+    """The nodes that are selected for placement, and the placement mode.
 
-    :ivar servers: who may be given data; while there is nobody, what is held stays held.
-    :ivar nobody_fit: whether all of them have said that they cannot serve.
+    :ivar servers: the nodes that may be assigned data points; if empty, owners keep theirs.
+    :ivar nobody_fit: whether every node has reported that it cannot serve.
     """
 
     servers: frozenset[str]
@@ -394,42 +393,42 @@ class Candidates(NamedTuple):
 
 
 def candidates(standings: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
-    """Choose among the servers that are present and do not leave.
+    """Select the placement candidates among the nodes that are present and not leaving.
 
-    The fit ones; else those that would be, if they had not been away or drained. A broken
-    node must not be a black hole, and a cluster of broken nodes must not stop trying: when
-    all have failed, all may try again. When health checks or links are the reason, moving
-    the data helps nobody, and `all_unfit` says what is done.
+    Healthy nodes are preferred, then returned ones, then drained ones. A broken node must not
+    become a black hole, but a cluster of broken nodes must keep trying, so all nodes are candidates
+    when all have failed. If health checks or links are the cause, moving resources does not help,
+    and `all_unfit` selects the behaviour.
     """
     for best in (EligibilityState.FIT, EligibilityState.RETURNED, EligibilityState.DRAINED):
-        servers = frozenset(id for id, word in standings.items() if word is best)
+        servers = frozenset(id for id, state in standings.items() if state is best)
         if servers:
             return Candidates(servers)
     if not standings or EligibilityState.UNKNOWN in standings.values():
-        return Candidates(frozenset())  # it will be known as soon as a check can end
-    everybody = frozenset(standings)
+        return Candidates(frozenset())  # wait for the first health check result
+    all_nodes = frozenset(standings)
     if EligibilityState.UNFIT not in standings.values():
-        return Candidates(everybody, nobody_fit=True)
+        return Candidates(all_nodes, nobody_fit=True)
     if all_unfit == "release":
         return Candidates(frozenset(), PlacementMode.RELEASE, nobody_fit=True)
-    return Candidates(everybody, PlacementMode(all_unfit), nobody_fit=True)
+    return Candidates(all_nodes, PlacementMode(all_unfit), nobody_fit=True)
 
 
 def stays_with(
     claims: Mapping[str, Phase], standings: Mapping[str, EligibilityState], servers: Sequence[str]
 ) -> str | None:
-    """Who goes on with a data point while no server is fit; None: nobody has it.
+    """Return the node that keeps a data point while no node is healthy; None if unclaimed.
 
-    A function of what is gossiped, so that all nodes agree as soon as they have heard the
-    same; until then break before make (R2) keeps two that do not from serving the same.
-    Who serves it comes first, then who is taking it, then who had it. Of one whose
-    `alive` fails only what it serves counts: it must not keep the others from trying.
+    The result depends only on gossiped state, so nodes agree as soon as their views converge; until
+    then, break before make (R2) prevents two owners. A holder is preferred, then a node that is
+    acquiring the data point, then a previous holder. A node whose `alive` hook is failing counts
+    only as a holder, so that it does not keep other nodes from trying.
 
-    :param claims: of whoever claims it, by server.
-    :param servers: the system's, in order.
+    :param claims: the claims on the data point, by node.
+    :param servers: the system's nodes, in order.
     """
     found = [
-        (_NEARNESS[claims[id]], place)
+        (_RETENTION_ORDER[claims[id]], place)
         for place, id in enumerate(servers)
         if id in claims
         and id in standings
@@ -438,4 +437,4 @@ def stays_with(
     return servers[min(found)[1]] if found else None
 
 
-_NEARNESS = {Phase.HELD: 0, Phase.TAKING: 1, Phase.RELEASING: 2, Phase.UNSURE: 3}
+_RETENTION_ORDER = {Phase.HELD: 0, Phase.TAKING: 1, Phase.RELEASING: 2, Phase.UNSURE: 3}

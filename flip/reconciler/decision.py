@@ -1,6 +1,6 @@
-"""What to do about one data point: the rules R1 to R4 and R7 as one pure function.
+"""The decision for one data point: rules R1 to R4 and R7 as a pure function.
 
-docs/internals/design.md gives the rules their names and says which faults made them.
+docs/internals/design.md defines the rules and the faults that they prevent.
 """
 
 from __future__ import annotations
@@ -13,43 +13,43 @@ from flip.wire.claims import Phase
 
 
 class Step(enum.Enum):
-    """What the keeper does next about a data point."""
+    """The reconciler's next action for a data point."""
 
     REST = "rest"
-    CLAIM = "claim"  # say that this node wants it, and wait
-    ASK = "ask"  # claim it, and ask the voters for it, or whoever may be taking it, too
-    TAKE = "take"  # claim it and run `alive`
+    CLAIM = "claim"  # publish a claim, and wait
+    ASK = "ask"  # claim, and request a lease or consult potential rivals
+    TAKE = "take"  # claim, and run `alive`
     RELEASE = "release"  # run `down`, then drop the claim
     WITHDRAW = "withdraw"  # drop the claim: `alive` was never started
 
 
 class Situation(msgspec.Struct, frozen=True, gc=False):
-    """Everything that the step depends on.
+    """All inputs to the decision for one data point.
 
-    :param phase: this node's claim, None without one.
-    :param started: a hook was started under this claim, or something may be there from before.
+    :param phase: the phase of this node's claim, or None without a claim.
+    :param started: a hook was started under this claim, or the resource may predate the claim.
     :param begun: `alive` was started under this claim.
-    :param failed: the last hook under this claim did not end well.
-    :param outdated: what is there was made with another hook configuration, so that
-        only the hook of that time can let go of it.
-    :param wanted: the topology names this node.
-    :param acting: in touch and settled (R1).
-    :param planning: no present member runs a configuration that goes before this one (R7).
-    :param ending: this node lets go of everything: it leaves, or has been isolated for
-        too long in a system that releases then.
-    :param contested: another present member claims it, in whatever phase, or may do so.
-    :param blocked: one of those claims is more than an intention to take it; or it may be
-        more, and neither has this node begun, nor do voters decide.
-    :param served_elsewhere: another present member holds it or is taking it.
-    :param outranked: one of those that hold or take it has a configuration that goes before
-        this one (R7); or all only take it, as this node does that has not begun, and one of
-        them goes first (R2).
-    :param outranking: all that contest it yield to a claim: they run a configuration that comes
-        after this one (R7), or do not know that they have it and serve nothing (R4).
-    :param permitted: a quorum of voters has granted it; or nobody has to, and whoever may
-        be taking it, too, knows that this node claims it.
-    :param heir_ready: the topology names another member, and that one can take over now
-        or holds it already; or nobody has to, because each server stands alone.
+    :param failed: the last hook under this claim failed.
+    :param outdated: the resource was acquired with a different hook configuration, so only the
+        recorded hook can release it.
+    :param wanted: the placement assigns the data point to this node.
+    :param acting: this node has quorum and is ready (R1).
+    :param planning: no present peer runs a configuration that outranks this node's (R7).
+    :param ending: this node is releasing everything, because it is leaving or has been isolated for
+        too long in a system that releases on isolation.
+    :param contested: a present peer claims the data point in any phase, or may claim it.
+    :param blocked: a peer's claim is more than an intention to acquire; or it may be, while this
+        node has not started and no lease decides.
+    :param served_elsewhere: a present peer holds the data point or is acquiring it.
+    :param outranked: a peer that holds or is acquiring it has a higher-ranked configuration (R7);
+        or all claimants are only acquiring it, this node has not started, and a peer wins the tie
+        (R2).
+    :param outranking: every rival yields to a claim, because it has a lower-ranked configuration
+        (R7) or is a non-candidate with an unsure claim (R4).
+    :param permitted: a quorum of lease voters has granted the data point; or no lease is required,
+        and every potential rival knows of this node's claim.
+    :param heir_ready: the next owner can take over now or already holds the data point; or the
+        system is replicated and has no next owner.
     """
 
     phase: Phase | None
@@ -71,18 +71,18 @@ class Situation(msgspec.Struct, frozen=True, gc=False):
 
 
 def decide(now: Situation) -> Step:
-    """The next step for a data point whose hooks do not run at this moment."""
+    """Return the next step for a data point that has no hook running."""
     if now.phase is None:
         return _without_claim(now)
     idle_claim = now.phase is Phase.TAKING and not now.started
     if not (now.permitted or idle_claim):
-        # Whatever else there is to say (E5): others may be granted it from now on. This
-        # is also how what an earlier life left behind goes: that has no grants any more.
+        # This overrides everything else (E5): the lease may now be granted to a peer. It also
+        # releases resources left by a previous run, which have no lease.
         return Step.RELEASE
     if now.ending:
         return Step.WITHDRAW if idle_claim else Step.RELEASE
     if not now.acting:
-        return _cut_off(now, idle_claim)
+        return _while_not_acting(now, idle_claim)
     if now.outdated:
         return Step.RELEASE
     if now.outranked and now.phase in (Phase.TAKING, Phase.HELD):
@@ -90,12 +90,12 @@ def decide(now: Situation) -> Step:
     return _BY_PHASE[now.phase](now)
 
 
-def _cut_off(now: Situation, idle_claim: bool) -> Step:
+def _while_not_acting(now: Situation, idle_claim: bool) -> Step:
     if idle_claim:
-        # An intention is no holding: what never started need not be kept.
+        # No hook has run under this claim, so there is nothing to keep.
         return Step.WITHDRAW
     if now.failed and now.phase in _INTENDED:
-        return _INTENDED[now.phase]  # a hook that was begun is retried
+        return _INTENDED[now.phase]  # a failed hook is retried even without quorum
     return Step.REST
 
 
@@ -112,7 +112,7 @@ def _taking(now: Situation) -> Step:
         return Step.TAKE
     if not now.wanted or not (now.planning or now.started):
         return Step.RELEASE if now.started else Step.WITHDRAW
-    # Of two that have begun the one that the topology names goes on; a holder is waited for.
+    # If two nodes have both started, the assigned owner continues; it waits for a holder.
     return Step.REST if now.blocked else _take(now)
 
 
@@ -127,7 +127,7 @@ def _held(now: Situation) -> Step:
 
 
 def _releasing(now: Situation) -> Step:
-    # The last wish wins, unless somebody else has begun to count on the first.
+    # The latest placement wins, unless a peer has already claimed the data point.
     if now.wanted and now.planning and not now.contested:
         return Step.TAKE
     return Step.RELEASE
@@ -140,7 +140,7 @@ def _unsure(now: Situation) -> Step:
         return Step.RELEASE if now.heir_ready else Step.REST
     if now.contested:
         return Step.CLAIM if now.outranking else Step.REST
-    # Kept means that `alive` is run again: after a reboot nothing is there.
+    # Keeping the resource requires running `alive` again, because a reboot removes it.
     return Step.TAKE
 
 

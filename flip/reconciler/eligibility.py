@@ -1,9 +1,9 @@
-"""For which systems this node declares itself ineligible, why, and until when.
+"""This node's eligibility per system: the causes of ineligibility and their expiry.
 
-Causes are added and taken away by whoever finds them: the keeper (`alive` kept failing,
-the node cannot settle), health checks, links, operators, and R8 below: a node that is voted
-down again and again stays out for a growing time. Of several the worst standing is what others
-hear of.
+Each cause is added and removed by the component that detects it: the reconciler (`alive` keeps
+failing, or the node does not become ready), health checks, link monitoring, operator commands, and
+flap damping (R8, below), which excludes a repeatedly voted-down node for increasing periods. Peers
+see the worst state among a system's causes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from flip.membership.service import Membership
 from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState, UnhealthyReason, encode_standings
 
-FLAPPING = "it was voted down repeatedly"
+FLAPPING = "flapping: voted down repeatedly"
 FLAPPING_WINDOW = 600.0  # seconds in which being voted down twice counts as flapping
 LONGEST_PENALTY = 60.0  # seconds
 
@@ -34,12 +34,13 @@ class _Exclusion(NamedTuple):
 
 
 class Eligibility:
-    """This node's own word on where it must not be given anything.
+    """The systems for which this node declares itself ineligible, and the causes.
 
-    What is worse than before is declared at once. What is better waits for the keeper's next
-    turn: something else may keep this node out then.
+    A cause is a message for operators and also the key by which `admit` removes it. A worse state
+    is published immediately. A better state waits for the next reconciliation pass, which may find
+    a different cause.
 
-    :param systems: all systems that this server lists.
+    :param systems: all systems configured for this node.
     """
 
     def __init__(
@@ -56,7 +57,7 @@ class Eligibility:
         self._causes: dict[tuple[str, str], _Exclusion] = {}
 
     def switch(self, systems: Iterable[str]) -> None:
-        """Go by another configuration: of what this server lists no more nothing is said."""
+        """Apply a new configuration, dropping the causes of systems that were removed."""
         before, self._systems = self._systems, tuple(systems)
         for system in before:
             if system not in self._systems:
@@ -64,30 +65,30 @@ class Eligibility:
 
     @property
     def ineligible(self) -> tuple[str, ...]:
-        """The systems, sorted."""
+        """The sorted names of the systems for which this node is ineligible."""
         return tuple(sorted({system for system, _ in self._causes}))
 
     @property
     def standings(self) -> list[EligibilityState]:
-        """Of the systems of `ineligible`, in their order."""
+        """The eligibility state for each system in `ineligible`, in the same order."""
         return [self.standing(system) for system in self.ineligible]
 
     def standing(self, system: str) -> EligibilityState:
-        """The worst of what keeps this node from a system."""
+        """Return the worst eligibility state among a system's causes."""
         found = (one.standing for (name, _), one in self._causes.items() if name == system)
         return max(found, default=EligibilityState.FIT)
 
     def ailment(self, system: str) -> UnhealthyReason:
-        """What makes this node unfit for a system, as others hear it."""
+        """Return the reason that peers are given for this node being unhealthy for a system."""
         found = (one.ailment for (name, _), one in self._causes.items() if name == system)
         return max(found, default=UnhealthyReason.UNTOLD)
 
     def reasons(self, system: str) -> str | None:
-        """Why this node is ineligible for a system, None when it is not."""
+        """Return why this node is ineligible for a system, or None if it is eligible."""
         return "; ".join(cause for name, cause in self._causes if name == system) or None
 
     def unfit(self, system: str) -> set[str]:
-        """What makes this node `EligibilityState.UNFIT` for a system: health checks, links."""
+        """Return the causes, such as health checks and links, that make this node unhealthy."""
         causes = self._causes.items()
         return {
             why
@@ -96,7 +97,7 @@ class Eligibility:
         }
 
     def excluded(self, cause: str, system: str) -> bool:
-        """Whether this node is ineligible for a system for this cause."""
+        """Return whether the given cause currently excludes this node from a system."""
         return (system, cause) in self._causes
 
     def exclude(
@@ -107,7 +108,7 @@ class Eligibility:
         standing: EligibilityState = EligibilityState.UNFIT,
         ailment: UnhealthyReason = UnhealthyReason.UNTOLD,
     ) -> None:
-        """Become ineligible for `systems` (all when empty), for a time or until `admit`."""
+        """Become ineligible for `systems` (all if empty), for `seconds` or until `admit`."""
         for system in tuple(systems) or self._systems:
             self._forget(system, cause)
             end = None
@@ -118,14 +119,14 @@ class Eligibility:
         self._turn.ask()
 
     def admit(self, cause: str | None = None, system: str | None = None) -> None:
-        """Take back what was declared for a cause and a system (any, when None)."""
+        """Remove the exclusions that match a cause and a system; None matches any."""
         for name, why in list(self._causes):
             if (system is None or name == system) and (cause is None or why == cause):
                 self._forget(name, why)
         self._turn.ask()
 
     def declare(self) -> None:
-        """Write it into this node's record."""
+        """Publish the eligibility states in this node's record."""
         ineligible = self.ineligible
         standings = encode_standings(self.standings, map(self.ailment, ineligible))
         self._membership.amend(ineligible=ineligible, standings=standings)
@@ -142,34 +143,34 @@ class Eligibility:
 
     def _expire(self, system: str, cause: str) -> None:
         self._forget(system, cause)
-        _log.info("eligible for {system} again ({cause})", system=system, cause=cause)
+        _log.info("eligible for {system} again (expired: {cause})", system=system, cause=cause)
         self._turn.ask()
 
 
 def penalty(downs: int) -> float:
-    """Seconds out of service after the n-th time down within the window: 0, 1, 2, 4 ... 60."""
+    """Return the flap penalty in seconds for `downs` failures in the window: 0, 1, 2, 4 ... 60."""
     return 0.0 if downs < 2 else min(LONGEST_PENALTY, 2.0 ** min(downs - 2, 6))
 
 
 def count_down(roster: Roster, journal: Journal, eligibility: Eligibility, *, acting: bool) -> bool:
-    """Count that this node was voted down, and draw the conclusion.
+    """Record that this node was voted down, and apply the flap penalty.
 
-    Late news, of an incarnation that it has refuted and acted since, counts for the next
-    time: to go away again now would be one more outage, not one less.
+    Late votes, against an incarnation that this node has refuted and resumed acting since, count
+    only towards the next penalty: withdrawing now would cause an additional outage.
 
-    :param acting: whether this node takes and lets go.
-    :returns: whether that is news, and no late one.
+    :param acting: whether this node may currently acquire and release resources.
+    :returns: whether the failure is new and was not reported late.
     """
-    news = journal.note_down(roster.buried)
+    is_new = journal.note_down(roster.buried)
     late = acting and roster.buried < roster[roster.me].incarnation
     downs = journal.downs_since(FLAPPING_WINDOW)
     seconds = penalty(downs)
-    if seconds and news and not late:
+    if seconds and is_new and not late:
         text = (
             f"this node was voted down {downs} times in {FLAPPING_WINDOW / 60:.0f} minutes:"
-            f" it is given no data for {seconds:.0f} s"
+            f" it is flapping, and ineligible for {seconds:.0f} s"
         )
         _log.warn("{text}", text=text)
         journal.note_event("flapping", text)
         eligibility.exclude(FLAPPING, seconds, standing=EligibilityState.FAILING)
-    return news and not late
+    return is_new and not late

@@ -1,13 +1,13 @@
-"""Who comes back, and who is drained: what keeps a server that could serve from serving.
+"""Failback and drain: the states that keep a healthy node from owning resources.
 
-With `failback` other than "auto" a server that was down or unfit does not take back what
-others serve by now: it says that it has returned, and is only a last resort. It comes in
-again when all whom it found serving are gone, after a time, or when an operator says so.
-When a whole cluster starts, nobody finds anybody serving, and nobody is kept out.
-A node that stood still knows only who served before that: it waits until it has heard
-everybody out, and finds then who serves.
+Unless `failback` is "auto", a node that was down or unhealthy does not take back resources that its
+peers now serve. It declares itself returned and is used only as a last resort. It becomes eligible
+again when all peers that it found serving are gone, after the configured time, or on `flip
+undrain`. When a whole cluster starts, no node finds a peer serving, so none is excluded. After a
+stall, a node's view is stale, so it completes the initial sync before determining which peers are
+serving.
 
-An operator's drain lasts until it is taken back, over restarts too.
+An operator's drain persists across restarts until `flip undrain`.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from flip.reconciler.eligibility import Eligibility
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 
-DRAINED = "it is drained, until 'flip undrain'"
-RETURNED = "it was away, and others serve its data now, until 'flip undrain' (failback)"
+DRAINED = "drained until 'flip undrain'"
+RETURNED = "failback is deferred; run 'flip undrain' to fail back now"
 
 _log = Logger()
 
 
 class Failback:
-    """Drains this node for systems that it lists.
+    """Applies operator drains and the failback policy to this node's systems.
 
-    :param systems: all systems that this server lists.
-    :param eligibility: where that is declared.
+    :param systems: all systems configured for this node.
+    :param eligibility: receives the resulting exclusions.
     """
 
     def __init__(
@@ -55,24 +55,24 @@ class Failback:
         self._cluster_view = cluster_view
         self._journal = journal
         self._membership = membership
-        self._undecided = set(self._systems)  # since this node started
+        self._undecided = set(self._systems)  # no failback decision since startup
         self._settled = False
-        self._veterans: set[str] = set()  # who acted before this node came
-        self._reconcilers: dict[str, frozenset[str]] = {}
-        self._returning: set[str] = set()  # until it is known who keeps this node out
-        self._standings = dict.fromkeys(self._systems, EligibilityState.FIT)  # at the last turn
+        self._active_before_join: set[str] = set()  # peers that were active before this node joined
+        self._incumbents: dict[str, frozenset[str]] = {}
+        self._returning: set[str] = set()  # excluded until the serving peers are known
+        self._standings = dict.fromkeys(self._systems, EligibilityState.FIT)  # as of the last pass
 
     def start(self) -> None:
-        """Declare what an operator said in an earlier life of this node."""
+        """Restore the drains that were persisted by a previous run."""
         drained = [name for name in self._systems if name in self._journal.drained]
         if drained:
             self._eligibility.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
 
     def switch(self, config: Config, systems: Iterable[str]) -> None:
-        """Go by another configuration.
+        """Apply a new configuration.
 
-        A system that is new here is like one of a node that was away: if others serve it, this
-        one waits.
+        An added system is treated as if this node had just returned: if peers already serve it, the
+        failback policy applies.
         """
         before = self._systems
         self._systems = {name: config.systems[name] for name in systems}
@@ -81,8 +81,8 @@ class Failback:
             name: self._standings.get(name, EligibilityState.FIT) for name in self._systems
         }
         self._returning &= self._systems.keys()
-        for name in self._reconcilers.keys() - self._systems.keys():
-            del self._reconcilers[name]
+        for name in self._incumbents.keys() - self._systems.keys():
+            del self._incumbents[name]
         drained = [name for name in added if name in self._journal.drained]
         if drained:
             self._eligibility.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
@@ -90,58 +90,57 @@ class Failback:
             self._return(name)
 
     def heed(self, change: Change) -> None:
-        """Another member changed."""
+        """Record whether a newly seen peer was active before this node joined."""
         if change.record_before is not None or change.record is None:
             return
-        # A cluster that starts is unsure of what it holds: who is sure acted before, and is
-        # only out of touch now, perhaps until this node came.
+        # Nodes of a starting cluster have only unsure claims. A peer with firm claims was active
+        # earlier, even if it has since lost quorum, perhaps until this node joined.
         claims = (change.claims or {}).values()
         serves = any(phase in SERVING for phases in claims for phase in phases.values())
         if change.record.status == Status.ACTIVE or serves:
-            self._veterans.add(change.member)
+            self._active_before_join.add(change.member)
 
     def away(self) -> None:
-        """This node was voted down, and comes back."""
+        """Apply the failback policy after this node was voted down."""
         if self._settled:
             self._undecided.clear()
             for system in self._systems:
                 self._return(system)
 
     def update(self) -> None:
-        """Look for what can be served again, and at who serves; to be called in each turn."""
+        """Detect recovered systems, and end deferrals whose peers are gone; call once per pass."""
         settled = self._membership.settled
         for system in self._systems:
             before, now = self._standings[system], self._eligibility.standing(system)
             self._standings[system] = now
             if not self._settled:
-                # This node has heard everybody out, and is about to act; or is the first to start.
+                # Startup: the initial sync has just finished, and this node is about to act.
                 recovered = settled and now < EligibilityState.FAILING
             else:
                 recovered = before >= EligibilityState.FAILING > now
                 if recovered and before is EligibilityState.UNFIT:
-                    self._undecided.discard(system)  # it was away, whoever came when
+                    self._undecided.discard(system)  # a real absence, regardless of start order
             if recovered:
                 self._return(system)
         if not settled:
-            return  # what is heard first after a stall is old
+            return  # the first updates after a stall are stale
         self._settled = True
         for system in sorted(self._returning):
             self._return(system)
-        for system, reconcilers in list(self._reconcilers.items()):
+        for system, incumbents in list(self._incumbents.items()):
             if not self._eligibility.excluded(RETURNED, system):
-                del self._reconcilers[system]
-            elif not reconcilers & self._cluster_view.fit(system):
-                del self._reconcilers[system]
-                gone = ", ".join(sorted(reconcilers))
-                self._note(
-                    system, "undrained", f"{system}: {gone} gone, so {self._me} serves again"
-                )
+                del self._incumbents[system]
+            elif not incumbents & self._cluster_view.fit(system):
+                del self._incumbents[system]
+                gone = ", ".join(sorted(incumbents))
+                text = f"{system}: failback to {self._me}, because {gone} can no longer serve"
+                self._note(system, "undrained", text)
                 self._eligibility.admit(RETURNED, system)
 
     def drain(self, systems: Iterable[str]) -> Deferred[bool]:
-        """Serve these systems only as a last resort, until `undrain`.
+        """Make this node a last resort for these systems until `undrain`.
 
-        :returns: whether that would survive a power cut: an operator says it once.
+        :returns: fires with whether the drain would survive a power failure.
         """
         for system in systems:
             if system not in self._journal.drained:
@@ -151,13 +150,13 @@ class Failback:
         return self._journal.durable()
 
     def undrain(self, systems: Iterable[str]) -> Deferred[bool]:
-        """Let this node serve again, whatever drained it; returns what `drain` does."""
+        """End any drain or deferred failback; the result is the same as for `drain`."""
         for system in systems:
-            waits = system in self._reconcilers or system in self._returning
+            waits = system in self._incumbents or system in self._returning
             if self._eligibility.excluded(DRAINED, system) or waits:
-                self._note(system, "undrained", f"{system}: {self._me} is drained no more")
+                self._note(system, "undrained", f"{system}: {self._me} is no longer drained")
             self._journal.undrain(system)
-            self._reconcilers.pop(system, None)
+            self._incumbents.pop(system, None)
             self._returning.discard(system)
             self._eligibility.admit(DRAINED, system)
             self._eligibility.admit(RETURNED, system)
@@ -165,24 +164,24 @@ class Failback:
         return self._journal.durable()
 
     def _return(self, system: str) -> None:
-        """This node can serve a system: wait, if others do, or until it is known whether."""
+        """Defer failback if peers serve the system, or until it is known whether they do."""
         seconds = self._systems[system].failback
         if not seconds:
             return
         if not self._membership.settled:
-            self._reconcilers.pop(system, None)
+            self._incumbents.pop(system, None)
             self._returning.add(system)
             self._keep_out(system, math.inf)
             return
-        reconcilers = self._cluster_view.serving(system)
+        incumbents = self._cluster_view.serving(system)
         if system in self._undecided:
-            reconcilers &= self._veterans
+            incumbents &= self._active_before_join
         self._undecided.discard(system)
-        if reconcilers:
-            self._reconcilers[system] = reconcilers
+        if incumbents:
+            self._incumbents[system] = incumbents
             ends = "until 'flip undrain'" if math.isinf(seconds) else f"for {seconds:g} s"
-            names = ", ".join(sorted(reconcilers))
-            text = f"{system}: {self._me} was away; {ends} its data stays with {names}"
+            names = ", ".join(sorted(incumbents))
+            text = f"{system}: {self._me} has returned; resources stay on {names} {ends}"
             self._note(system, "returned", text)
             self._keep_out(system, seconds)
         elif system in self._returning:

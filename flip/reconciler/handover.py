@@ -1,7 +1,7 @@
-"""Few data points at a time are on their way to their heirs, so that none is without an owner long.
+"""Flow control for handovers, so that no data point is left without an owner for long.
 
-To let go takes less than to take over. Who lets go of a thousand as fast as it can has most of them
-wait for their heir, while it could serve them still.
+Releasing is faster than acquiring. A node that released a thousand data points at full speed would
+leave most of them waiting for their next owner while it could still serve them.
 """
 
 from __future__ import annotations
@@ -13,17 +13,18 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.reconciler.hook_queue import PassScheduler
 
-FEWEST, MOST = 50, 100  # data points on their way at a time
-ROUNDS = 20  # within which all move, as far as that allows
-PATIENCE = 0.1  # seconds for an heir to take what was let go of; nobody waits for it any longer
-SLOW = 1.0  # seconds instead, while heirs that were given up on turn out to be slow only
-LINGER = 3.0  # seconds for which a node that stops waits for heirs at all: its time is limited
+FEWEST, MOST = 50, 100  # bounds on the number of data points in flight
+ROUNDS = 20  # target number of batches for a whole system, within those bounds
+PATIENCE = 0.1  # seconds to wait for the next owner to acquire a released data point
+SLOW = 1.0  # seconds to wait instead, while next owners are acquiring late
+# seconds after which a stopping node no longer waits, because shutdown is time-limited
+LINGER = 3.0
 
 
 class Handover:
-    """What this node has let go of, and its heirs have not taken yet.
+    """The data points that this node has released and their next owners have not yet acquired.
 
-    :param taken: whether somebody else has a data point by now.
+    :param taken: returns whether a peer holds a data point.
     """
 
     def __init__(
@@ -32,7 +33,7 @@ class Handover:
         self._clock = clock
         self._turn = turn
         self._taken = taken
-        self._waiting: dict[str, float] = {}  # and since when, oldest first
+        self._waiting: dict[str, float] = {}  # release times, oldest first
         self._overdue: set[str] = set()
         self._slow_until = -math.inf
         self._call: IDelayedCall | None = None
@@ -42,21 +43,21 @@ class Handover:
         return len(self._waiting)
 
     def room(self, count: int) -> int:
-        """How many more of a system with so many data points may be let go of now."""
+        """Return how many more data points may be released now, in a system of `count`."""
         return min(MOST, max(FEWEST, count // ROUNDS)) - len(self)
 
     def begin(self, data: Collection[str]) -> None:
-        """These were let go of for their heirs."""
+        """Start waiting for the next owners of these released data points."""
         if self._clock.seconds() >= self._until:
             return
         for datum in self._waiting.keys() & data:
             del self._waiting[datum]
         self._waiting.update(dict.fromkeys(data, self._clock.seconds()))
         if data and self._call is None:
-            self._call = self._clock.callLater(PATIENCE, self._look)
+            self._call = self._clock.callLater(PATIENCE, self._expire)
 
     def heed(self, data: Collection[str]) -> None:
-        """What others claim of these has changed."""
+        """Handle a change in the peers' claims on these data points."""
         if late := list(filter(self._taken, self._overdue.intersection(data))):
             self._overdue.difference_update(late)
             self._slow_until = self._clock.seconds() + SLOW
@@ -67,17 +68,17 @@ class Handover:
             self._turn.ask()
 
     def hurry(self) -> None:
-        """This node stops."""
+        """Limit further waiting to `LINGER`, because this node is stopping."""
         self._until = min(self._until, self._clock.seconds() + LINGER)
 
     def stop(self) -> None:
-        """Wait for nobody."""
+        """Stop waiting for next owners."""
         self._waiting.clear()
         if self._call is not None:
             self._call.cancel()
             self._call = None
 
-    def _look(self) -> None:
+    def _expire(self) -> None:
         self._call = None
         now = self._clock.seconds()
         patience = SLOW if now < min(self._slow_until, self._until) else PATIENCE
@@ -86,5 +87,5 @@ class Handover:
             self._overdue.add(datum)
         if self._waiting:
             left = next(iter(self._waiting.values())) + patience - now
-            self._call = self._clock.callLater(min(left, PATIENCE), self._look)
+            self._call = self._clock.callLater(min(left, PATIENCE), self._expire)
         self._turn.ask()

@@ -1,4 +1,4 @@
-"""What the log says of hooks: a line for each of few, and one for all of many."""
+"""Logging of hook results: individually for a few hooks, summarized for many."""
 
 from __future__ import annotations
 
@@ -8,32 +8,32 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.log import LISTED, Logger, debugging
 
-GAP = 1.0  # seconds without a hook after which the rest of a move is not waited for
+GAP = 1.0  # seconds without a hook after which a handover is considered complete
 
 _log = Logger()
 
 
 class HookLog:
-    """Reports the results of one system's hooks.
+    """Logs the results of one system's hooks.
 
-    When more than `LISTED` hooks are due at once, one line follows when all of
-    them have ended. A failure is worth a line of its own up to the same number.
+    When more than `LISTED` hooks are outstanding at once, a single summary is logged after the last
+    one finishes. Up to `LISTED` failures are still logged individually.
     """
 
     def __init__(self, system: str, clock: IReactorTime) -> None:
         self._system = system
         self._clock = clock
-        self._began: float | None = None  # set while results are gathered
+        self._began: float | None = None  # set while results are being summarized
         self._done: Counter[str] = Counter()
         self._failed: Counter[str] = Counter()
         self._longest = self._ended = 0.0
         self._gap: IDelayedCall | None = None
 
     def done(self, event: str, datum: str, duration: float, due: int) -> None:
-        """A hook ended well.
+        """Log a successful hook.
 
-        :param duration: seconds.
-        :param due: how many hooks run or wait, this one included.
+        :param duration: in seconds.
+        :param due: the number of running and queued hooks, including this one.
         """
         self._gather(due, duration)
         self._done[event] += 1
@@ -49,9 +49,9 @@ class HookLog:
         )
 
     def failed(self, event: str, datum: str, times: int, reason: str, due: int) -> bool:
-        """A hook failed, for the `times`-th time in a row.
+        """Log a hook's `times`-th consecutive failure.
 
-        :returns: whether it is one of few.
+        :returns: whether the failure was logged individually at error level.
         """
         self._gather(due, 0.0)
         self._failed[event] += 1
@@ -68,9 +68,9 @@ class HookLog:
         return listed
 
     def idle(self, *, more: bool = False) -> None:
-        """No hook runs or waits any more.
+        """Log the summary, if any, because no hook is running or queued.
 
-        :param more: others may follow in a moment, as data points are handed over in steps.
+        :param more: further hooks may follow shortly, because handovers proceed in batches.
         """
         if more and self._began is not None and not self._failed:
             self._gap = self._gap or self._clock.callLater(GAP, self.idle)

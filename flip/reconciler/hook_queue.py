@@ -1,4 +1,4 @@
-"""What waits: for the keeper's next turn, to be decided about, to be run."""
+"""Scheduling for the reconciler: passes, pending decisions and pending hooks."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import System
 
-SHARE = 150  # a turn that decides about so many takes about 5 ms of CPU
-TURN = 0.02  # seconds after which the node has other things to do, too
-STUCK = 5.0  # seconds, beyond twice its time limit, after which a hook cannot be ended
+SHARE = 150  # decisions per pass and system; about 5 ms of CPU
+TURN = 0.02  # seconds of starting hooks before yielding to the event loop
+STUCK = 5.0  # seconds, beyond twice its timeout, after which a hook is considered unkillable
 
 
 class PassScheduler:
-    """The keeper's next turn: whoever has found something to do asks for it.
+    """Schedules reconciliation passes, coalescing concurrent requests.
 
-    :param take: takes the turn.
+    :param take: runs one pass.
     """
 
     def __init__(self, clock: IReactorTime, take: Callable[[], None]) -> None:
@@ -31,12 +31,12 @@ class PassScheduler:
         self._stopped = False
 
     def ask(self) -> None:
-        """Have one soon, however many ask."""
+        """Schedule a pass for the next event-loop iteration, unless one is pending."""
         if self._call is None and not self._stopped:
             self._call = self._clock.callLater(0, self._begin)
 
     def stop(self) -> None:
-        """There is none any more."""
+        """Cancel the pending pass, and ignore further requests."""
         self._stopped = True
         if self._call is not None:
             self._call.cancel()
@@ -48,28 +48,28 @@ class PassScheduler:
 
 
 class UniqueQueue:
-    """A queue in which each data point stands once.
+    """A FIFO queue of data points that await a decision, without duplicates.
 
-    What happens to a server can concern thousands of data points. Deciding about all of
-    them in one turn would keep the node from answering probes meanwhile.
+    One node's failure can affect thousands of data points. Deciding on all of them in a single pass
+    would keep this node from answering probes.
     """
 
     def __init__(self, turn: PassScheduler) -> None:
         self._turn = turn
-        self._waiting: dict[str, None] = {}  # in order: equal histories run equal hooks
+        self._waiting: dict[str, None] = {}  # ordered, so that hook order is deterministic
 
     def __len__(self) -> int:
         return len(self._waiting)
 
     def mark(self, data: Iterable[str]) -> None:
-        """Something about these may have changed."""
+        """Queue data points whose situation may have changed."""
         before = len(self._waiting)
         self._waiting.update(dict.fromkeys(data))
         if len(self._waiting) > before:
             self._turn.ask()
 
     def take(self) -> list[str]:
-        """The next ones, at most `SHARE`; what is left has the next turn."""
+        """Remove and return up to `SHARE` data points; schedule a pass for the rest."""
         share = list(islice(self._waiting, SHARE))
         for datum in share:
             del self._waiting[datum]
@@ -79,9 +79,9 @@ class UniqueQueue:
 
 
 class HookPriority(enum.IntEnum):
-    """The order of hooks: what serves, then what others wait for, then what tidies up.
+    """The order of hooks: acquisitions, then releases that peers wait for, then cleanup.
 
-    What has LAPSED waits for nothing: others may be granted it from a certain moment on.
+    A LAPSED release bypasses all limits, because the lease is about to be granted to a peer.
     """
 
     LAPSED = 0
@@ -91,14 +91,14 @@ class HookPriority(enum.IntEnum):
 
 
 class HookQueue:
-    """Which hook may begin now: a priority queue with a limit on how many run at once.
+    """A priority queue of hooks with a concurrency limit.
 
-    To start a process takes a millisecond, and a hundred times as long on a crowded host. So
-    what fits begins over several turns where it has to.
+    Spawning a process takes a millisecond, and a hundred times as long on an overloaded host, so
+    hooks are started over several passes if necessary.
 
-    :param limit: how many run at once, lapsed ones aside.
-    :param patience: seconds after which a hook will not end any more: its slot is given to
-        others; None: each ends.
+    :param limit: the maximum number of concurrent hooks, not applied to lapsed releases.
+    :param patience: seconds after which a hook is considered stuck and its slot is reused; None if
+        hooks always finish.
     """
 
     def __init__(
@@ -112,27 +112,27 @@ class HookQueue:
         self._turn = turn
         self._limit = limit
         self._patience = patience
-        self._taken: dict[int, IDelayedCall | None] = {}  # by slot, when it is given to others
+        self._taken: dict[int, IDelayedCall | None] = {}  # by slot, the timer that frees it
         self._count = self._running = 0
         self._heap: list[tuple[HookPriority, int, str]] = []
         self._queued: dict[str, HookPriority] = {}
 
     def switch(self, limit: int, patience: float | None) -> None:
-        """Go by other limits from the next hook on."""
+        """Apply new limits, starting with the next hook."""
         self._limit, self._patience = limit, patience
 
     @property
     def outstanding(self) -> int:
-        """How many run or wait."""
+        """The number of running and queued hooks."""
         return self._running + len(self._queued)
 
     @property
     def full(self) -> bool:
-        """Whether no other can begin; there is a turn when that is over."""
+        """True if all slots are in use; a pass is scheduled when one is freed."""
         return self._running >= self._limit
 
     def add(self, datum: str, urgency: HookPriority) -> None:
-        """Queue a data point; one that is queued already only becomes more urgent."""
+        """Queue a data point, or raise its priority if it is already queued."""
         if datum in self._queued and self._queued[datum] <= urgency:
             return
         self._queued[datum] = urgency
@@ -140,10 +140,10 @@ class HookQueue:
         heapq.heappush(self._heap, (urgency, self._count, datum))
 
     def ready(self, gathered: Sized = (), downs: float = math.inf) -> Iterator[str]:
-        """What may begin now, one after the other: say `begun` before the next, if it does.
+        """Yield the data points whose hooks may start; call `begun` for each one that does.
 
-        :param gathered: where those are put instead that begin together afterwards.
-        :param downs: a lower limit for what lets go.
+        :param gathered: the caller's batch of hooks to start together; it counts towards the limit.
+        :param downs: a stricter concurrency limit for releases.
         """
         since = self._clock.seconds()
         while self._heap:
@@ -155,12 +155,12 @@ class HookQueue:
                 self._turn.ask()
                 return
             urgency, _, datum = heapq.heappop(self._heap)
-            if self._queued.get(datum) == urgency:  # else it was queued again, more urgently
+            if self._queued.get(datum) == urgency:  # otherwise requeued at a higher priority
                 del self._queued[datum]
                 yield datum
 
     def begun(self, ended: Deferred[None], count: int = 1) -> None:
-        """So many hooks take their slots until this fires, which must not fail."""
+        """Occupy `count` slots until `ended` fires; it must not fail."""
         self._running += count
         self._count += 1
         slot, limit = self._count, None
@@ -170,7 +170,7 @@ class HookQueue:
         ended.addCallback(lambda _: self._free(slot, count))
 
     def clear(self) -> None:
-        """Nothing of what waits begins; what runs goes on."""
+        """Discard all queued hooks; running hooks continue."""
         self._heap.clear()
         self._queued.clear()
         for slot, limit in self._taken.items():
@@ -179,7 +179,7 @@ class HookQueue:
                 self._taken[slot] = None
 
     def _free(self, slot: int, count: int) -> None:
-        if slot in self._taken:  # else it was stuck, and has ended after all
+        if slot in self._taken:  # otherwise a stuck hook has finished after losing its slot
             self._running -= count
             limit = self._taken.pop(slot)
             if limit is not None and limit.active():
@@ -188,17 +188,17 @@ class HookQueue:
 
 
 def limit(system: System) -> int:
-    """How many hooks of a system run at once.
+    """Return the maximum number of concurrent hooks for a system.
 
-    What flip provides itself costs no process for each data point, but a thousand at once would
-    be ready at the same moment, the last one.
+    A built-in provider needs no process per data point, but is still limited: in one batch of a
+    thousand, no data point would be ready before the last.
     """
     return system.hook_concurrency if system.provider is None else SHARE
 
 
 def patience(system: System) -> float | None:
-    """Seconds after which a hook of a system hangs in the kernel; None: it has no processes.
+    """Return the seconds after which a hook is considered stuck; None for a built-in provider.
 
-    What a group's `alive` has done is undone when it fails, in as much time again.
+    The timeout counts twice, because a group's failed `alive` is rolled back under the same limit.
     """
     return None if system.provider is not None else 2 * system.hook_timeout + STUCK

@@ -23,7 +23,7 @@ class LocalOwnership:
     def subscribe(self, observer: OwnershipObserver) -> None:
         """Call `observer` with a system and the members that were acquired, announced or lost.
 
-        It runs in the middle of a takeover, so it must defer any real work.
+        The observer runs in the middle of a failover, so it must defer any real work.
         """
         self._observers.append(observer)
 

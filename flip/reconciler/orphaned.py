@@ -1,13 +1,12 @@
-"""What the journal names and this node's configuration does not, or in another way.
+"""Release of resources that are in the journal but were removed or regrouped since.
 
-Nobody here knows the hooks of what is gone from the configuration any more, so the journal's
-are used; until `down` has ended well it stays claimed, by name, because members that still run
-the older configuration may want it (R4, R7).
+The configuration no longer has the hooks of a removed data point, so the hooks recorded in the
+journal are used. The data point stays claimed by name until `down` succeeds, because peers that
+still run the older configuration may want it (R4, R7).
 
-A text may also have been a data point of its own and be a member of a group now, or the other
-way round, or belong to another system with the same hooks. What the journal names is let go of
-with the members of its time; until then nothing that has one of those members may be taken, or
-that `down` would take it away again.
+A resource may also have moved into or out of a group, or to a different system with the same hooks.
+The recorded data point is released with its recorded members. Until then, no data point that shares
+one of those members may be acquired, because that `down` would remove it again.
 """
 
 from __future__ import annotations
@@ -28,16 +27,16 @@ from flip.reconciler.hook_queue import SHARE, PassScheduler
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
 
-TIMEOUT = 10.0  # seconds; the configuration that said otherwise is gone
+TIMEOUT = 10.0  # seconds; the configured timeout was removed with the configuration
 Point = tuple[str, str]  # system, datum
 
 _log = Logger()
 
 
 class OrphanedResources:
-    """Runs the recorded `down` hooks, until each has ended well.
+    """Runs the recorded `down` hooks of unconfigured data points until each succeeds.
 
-    :ivar errors: why the last try failed, for what it failed for.
+    :ivar errors: the last error of each data point whose release is failing.
     """
 
     def __init__(
@@ -63,7 +62,7 @@ class OrphanedResources:
         return point in self._left
 
     def remember(self, recorded: Iterable[Held]) -> None:
-        """What the journal names."""
+        """Set the orphaned data points from their journal records."""
         self._left = {(held.system, held.datum): held for held in recorded}
         for held in list(self._left.values())[:LISTED]:
             _log.warn(
@@ -73,56 +72,56 @@ class OrphanedResources:
             )
         if len(self._left) > LISTED:
             _log.warn(
-                "{count} data points in all are left from an older configuration",
+                "{count} data points in total are left from an older configuration",
                 count=len(self._left),
             )
 
     @property
     def busy(self) -> bool:
-        """Whether a hook runs, or waits for another try."""
+        """True while a hook is running or waiting for a retry."""
         return self._running or self._retry is not None
 
     def left(self) -> Iterable[Held]:
-        """All of it."""
+        """Return the records of the data points that remain to be released."""
         return self._left.values()
 
     def claims(self) -> dict[str, dict[str, Phase]]:
-        """All that is left, as claims."""
+        """Return an unsure claim for each data point that remains to be released."""
         claims: dict[str, dict[str, Phase]] = {}
         for system, datum in self._left:
             claims.setdefault(system, {})[datum] = Phase.UNSURE
         return claims
 
     def act(self) -> None:
-        """This node may let go of things now."""
+        """Start releasing, unless a round is already running or scheduled."""
         if self._left and not self._running and self._retry is None and not self._stopped:
             Deferred.fromCoroutine(self._release_all()).addErrback(
-                lambda failure: _log.failure("cannot release leftovers", failure)
+                lambda failure: _log.failure("cannot release orphaned resources", failure)
             )
 
     def retry(self) -> None:
-        """Do not wait for the next round."""
+        """Reset the backoff, and retry immediately."""
         self._rounds = 0
         if self._retry is not None:
             self._retry.cancel()
             self._try_again()
 
     def forsake(self, point: Point) -> None:
-        """Drop the claim although `down` has not ended well; an operator says so."""
+        """Drop a claim, either after `down` succeeded or by operator request."""
         del self._left[point]
         self.errors.pop(point, None)
         self._journal.forget(*point)
         self._turn.ask()
 
     def stop(self) -> None:
-        """Try no more."""
+        """Stop retrying."""
         self._stopped = True
         if self._retry is not None:
             self._retry.cancel()
             self._retry = None
 
     async def _release_all(self) -> None:
-        """Try all of it once, and what is left then after a pause."""
+        """Try to release each data point once, and schedule a retry for those that remain."""
         self._running = True
         self._rounds += 1
         for step in _steps(list(reversed(self._left.values()))):
@@ -141,7 +140,7 @@ class OrphanedResources:
         )
         ended = await attempt(self._runner, call)
         if point not in self._left:
-            return  # forsaken meanwhile
+            return  # force-released in the meantime
         if isinstance(ended, HookResult):
             self.forsake(point)
             return
@@ -160,17 +159,17 @@ class OrphanedResources:
 
 
 def _steps(left: Iterable[Held]) -> Iterator[list[Held]]:
-    """What is let go of at once: programs run one after the other, addresses go by the many."""
+    """Yield release batches: one data point for an external hook, many for a built-in provider."""
     for provided, alike in groupby(left, lambda held: Hook.of_record(held.down).provided):
         while step := list(islice(alike, SHARE if provided else 1)):
             yield step
 
 
 class Overlap:
-    """Which data points of the present configuration wait for which of an earlier one.
+    """Blocks data points that overlap unreleased ones from an earlier configuration.
 
-    :param systems: the keepers, by system.
-    :param hooks: per system, its hooks by event.
+    :param systems: the reconcilers, by system.
+    :param hooks: the hooks, by system and event.
     """
 
     def __init__(
@@ -185,9 +184,9 @@ class Overlap:
         self._waiting: dict[Point, list[Point]] = {}
 
     def remember(self, held: Iterable[Held]) -> dict[str, list[Held]]:
-        """What the journal names.
+        """Register the journal's records; those that are no longer configured become orphans.
 
-        :returns: by system, what the keepers know; the rest is left over.
+        :returns: the records that are still configured, by system.
         """
         known: dict[str, list[Held]] = {name: [] for name in self._systems}
         left = []
@@ -203,9 +202,9 @@ class Overlap:
 
     def _remember(self, recorded: Iterable[Held]) -> None:
         owners = {name: _owners(reconciler.system) for name, reconciler in self._systems.items()}
-        alike: dict[tuple[str, ...], list[str]] = {}  # by what `down` is, which systems have it
+        alike: dict[tuple[str, ...], list[str]] = {}  # systems, by their `down` command
         for name, hooks in self._hooks.items():
-            if not hooks["down"].provided:  # flip itself knows what is whose
+            if not hooks["down"].provided:  # a built-in provider tracks ownership itself
                 alike.setdefault(hooks["down"].recorded, []).append(name)
         for held in recorded:
             for name in dict.fromkeys((held.system, *alike.get(held.down, ()))):
@@ -218,7 +217,7 @@ class Overlap:
                         self._waiting.setdefault(point, []).append(former)
 
     def switch(self, hooks: Mapping[str, Mapping[str, Hook]]) -> None:
-        """Go by another configuration, as the keepers do: see what waits for what is left."""
+        """Recompute the overlaps after the reconcilers have applied a new configuration."""
         self._hooks = hooks
         self._waiting.clear()
         outdated = (
@@ -229,18 +228,18 @@ class Overlap:
         self._remember([*self._orphaned.left(), *(one for one in outdated if one is not None)])
 
     def concerns(self, system: str) -> bool:
-        """Whether any data point of a system may have to wait."""
+        """Return whether any data point of a system may be blocked."""
         return any(name == system for name, _ in self._waiting)
 
     def obstacle(self, system: str, datum: str) -> str | None:
-        """What a data point waits for, in words; None when it need not wait."""
+        """Return why a data point is blocked, or None if it is not."""
         for former in self._waiting.get((system, datum), ()):
             if self._is_left(former):
-                return f"this node has yet to let go of {former[1]} of an earlier configuration"
+                return f"this node must first release {former[1]} from an earlier configuration"
         return None
 
     def mark(self) -> None:
-        """Have the keepers decide about what need not wait any more."""
+        """Queue the data points that are no longer blocked for a decision."""
         for system, datum in list(self._waiting):
             if self.obstacle(system, datum) is None:
                 del self._waiting[system, datum]
@@ -255,7 +254,7 @@ class Overlap:
 
 
 def _owners(system: System) -> dict[str, str]:
-    """The data point that each member belongs to, where that goes by another name."""
+    """Map each member to the ID of its data point, where the two differ."""
     return {
         member: point.id
         for point in system.special.values()

@@ -1,4 +1,4 @@
-"""One system's division of its data, renewed as servers come and go."""
+"""The placement of one system's data points, recomputed as nodes come and go."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.resource_table import ResourceTable
 from flip.wire.eligibility import EligibilityState
 
-NOBODY = "nobody"
+NOBODY = "no node"
 
 _log = Logger()
 
 
 class SystemPlacement:
-    """Who should hold what of one system, by this node's view.
+    """The intended owner of each data point of one system, in this node's view.
 
-    :param resource_table: what this node claims of the system.
-    :ivar owners: by data point; empty where each server stands alone.
-    :ivar wanted: what this node should hold.
-    :ivar deputed: what it serves as well, as long as nobody does.
-    :ivar candidates: among whom the data is divided now.
+    :param resource_table: this node's claims in the system.
+    :ivar owners: the intended owners, by data point; empty for a replicated system.
+    :ivar wanted: the data points that this node should hold.
+    :ivar deputed: further data points that this node serves while no other node does (R7).
+    :ivar candidates: the nodes that may currently be assigned data points.
     """
 
     def __init__(
@@ -49,23 +49,23 @@ class SystemPlacement:
         self._turn = turn
         self._cluster_view = cluster_view
         self._eligible: frozenset[str] | None = None
-        self._stayed = False  # the last plan was no division among these
+        self._stayed = False  # the last placement was made in STAY mode
         self._late: IDelayedCall | None = None
-        self._due = False  # its `delay` is over
-        self._able: frozenset[str] | None = None  # to take something, when that was last looked at
-        self._go_by(config)
+        self._due = False  # `delay` has elapsed
+        self._able: frozenset[str] | None = None  # nodes able to acquire, as of the last update
+        self._configure(config)
 
-    def _go_by(self, config: Config) -> None:
+    def _configure(self, config: Config) -> None:
         self._system = self._resource_table.system
         self._servers = config.servers_of(self._system.name)
         self._topology = TOPOLOGIES[self._system.type]
-        self._wishes = wishes(config, self._system.name)
+        self._preferences = wishes(config, self._system.name)
 
     def switch(self, config: Config) -> None:
-        """Go by another configuration, which the book does already: divide anew by it, at once."""
-        before = self._system.type, self._system.data, self._servers, self._wishes
-        self._go_by(config)
-        if (self._system.type, self._system.data, self._servers, self._wishes) != before:
+        """Apply the resource table's new configuration; the next `update` skips `delay`."""
+        before = self._system.type, self._system.data, self._servers, self._preferences
+        self._configure(config)
+        if (self._system.type, self._system.data, self._servers, self._preferences) != before:
             self.stop()
             self._eligible = self._able = None
             if not self._topology.single_owner:
@@ -73,26 +73,26 @@ class SystemPlacement:
 
     @property
     def waiting(self) -> bool:
-        """Whether a newer division waits for its `delay`."""
+        """True while a new placement is waiting for `delay`."""
         return self._late is not None
 
     @property
     def without_me(self) -> bool:
-        """Whether this node may be given data, and the next division will be the first to do so."""
+        """True if this node is a candidate but the current placement does not include it yet."""
         before = self._eligible
         return before is not None and self._me in self.candidates.servers - before
 
     def update(self) -> list[str]:
-        """Divide anew where that is needed; returns the data points that this concerns."""
+        """Recompute the placement if necessary; return the affected data points."""
         owners, wanted, deputed = self.owners, self.wanted, self.deputed
         self.candidates = self._cluster_view.candidates(self._system.name)
         if not self._topology.single_owner:
-            self._divide_by_itself()
+            self._place_replicated()
         elif self.candidates.way is PlacementMode.STAY:
             self._stay()
         else:
             self._follow(self.candidates.servers)
-        self._stand_in(anew=self.owners is not owners)
+        self._stand_in(replaced=self.owners is not owners)
         if self.owners is owners and self.wanted is wanted and self.deputed is deputed:
             return []
         mine = (self.wanted ^ wanted) | (self.deputed ^ deputed)
@@ -100,7 +100,7 @@ class SystemPlacement:
         return [one for one in self._system.data if one in mine or now(one) != then(one)]
 
     def inherited(self, member: str) -> list[str]:
-        """What this node would get if a member that has it now were down."""
+        """Return the data points that would fail over from `member` to this node."""
         if not self._topology.single_owner or member not in self.candidates.servers:
             return []
         dealt = self.deal(self.candidates.servers - {member})
@@ -111,18 +111,18 @@ class SystemPlacement:
         ]
 
     def stop(self) -> None:
-        """Forget a division that is due later."""
+        """Cancel a delayed placement."""
         if self._late is not None:
             self._late.cancel()
         self._late, self._due = None, False
 
     def _follow(self, eligible: frozenset[str]) -> None:
-        """Divide among these: at once when a server is gone, after `delay` when one came back.
+        """Follow the eligible nodes: immediately after a loss, after `delay` on a return.
 
-        Several that come back within `delay` are one plan; what is gone leaves
-        data without an owner, and that does not wait. Who came back a moment ago
-        is left out of that plan: others may not know of it yet, and two plans
-        name two owners. Who has to make room for a better one is not gone.
+        Nodes that return within `delay` cause a single placement. A loss leaves data points without
+        an owner, so it does not wait. That immediate placement omits nodes that have only just
+        returned: peers may not know of them yet, and would compute different owners. A node that is
+        merely displaced by a better candidate does not count as lost.
         """
         if self._eligible is None or self._due:
             self._divide(eligible)
@@ -145,18 +145,20 @@ class SystemPlacement:
         self._assign(self.deal(eligible))
 
     def deal(self, eligible: frozenset[str]) -> dict[str, str]:
-        """Who would own what among these servers."""
-        division = self._topology.divide(self._system.data, self._servers, eligible, self._wishes)
+        """Return the owner of each data point if exactly these nodes were eligible."""
+        division = self._topology.divide(
+            self._system.data, self._servers, eligible, self._preferences
+        )
         return {datum: server for server, data in division.items() for datum in data}
 
     def _stay(self) -> None:
-        """No server is fit: everything stays with whoever has it."""
+        """Keep each data point with its current owner, because no node is healthy."""
         self.stop()
         self._eligible, self._stayed = self.candidates.servers, True
         name, mine = self._system.name, self._resource_table.claims()
         standings = self._cluster_view.standings(name)
         dealt = self.deal(
-            frozenset(id for id, word in standings.items() if word is EligibilityState.UNFIT)
+            frozenset(id for id, state in standings.items() if state is EligibilityState.UNFIT)
         )
         owners = {}
         for datum in self._system.data:
@@ -169,15 +171,15 @@ class SystemPlacement:
         if owners != self.owners:
             self._assign(owners)
 
-    def _divide_by_itself(self) -> None:
-        """Each server stands alone: it has everything, unless it must have nothing.
+    def _place_replicated(self) -> None:
+        """Place a replicated system: this node wants every data point unless it is excluded.
 
-        That its hooks failed, or that it flaps, is no reason for others to take what they
-        have themselves.
+        Failing hooks and flapping do not exclude it, because its peers already hold everything and
+        there is nothing to fail over.
         """
         name, data = self._system.name, frozenset(self._system.data)
-        word = self._cluster_view.standings(name).get(self._me, EligibilityState.FIT)
-        if word in (EligibilityState.FIT, EligibilityState.FAILING):
+        state = self._cluster_view.standings(name).get(self._me, EligibilityState.FIT)
+        if state in (EligibilityState.FIT, EligibilityState.FAILING):
             own = data
         elif self.candidates.way is PlacementMode.STAY:
             mine = self._resource_table.claims()
@@ -196,15 +198,15 @@ class SystemPlacement:
         self._report(before)
         self.wanted = frozenset(datum for datum, owner in owners.items() if owner == self._me)
 
-    def _stand_in(self, *, anew: bool) -> None:
-        """R7: serve in the meantime what is due to members with an earlier configuration.
+    def _stand_in(self, *, replaced: bool) -> None:
+        """Stand in for intended owners that run a lower-ranked configuration (R7).
 
-        Such a member takes nothing until it is restarted. While somebody has the data point
-        that is no matter: it is kept for the heir. Where nobody has it, the members that plan
-        divide it among themselves, and hand it over when the heir can take it.
+        Such a peer acquires nothing until it runs this configuration. A data point that has a
+        holder stays there until then. The others are distributed among the nodes with the
+        prevailing configuration, which hand them over when the intended owner is ready.
         """
         able = self.candidates.servers - self._cluster_view.behind()
-        if able == self._able and not anew:
+        if able == self._able and not replaced:
             return
         self._able = able
         waiting = {datum for datum, owner in self.owners.items() if owner not in able}
@@ -230,7 +232,7 @@ class SystemPlacement:
             return
         for datum in moving:
             _log.info(
-                "{system}: {datum} belongs to {target} now (before: {source})",
+                "{system}: {datum} is assigned to {target} (previously {source})",
                 system=self._system.name,
                 datum=datum,
                 target=now(datum) or NOBODY,

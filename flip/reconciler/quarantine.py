@@ -1,20 +1,20 @@
-"""R3: who could not hold what it was given stays out until something shows that it can.
+"""Quarantine (R3): a node that failed to hold a resource is ineligible until it shows recovery.
 
-To try again costs those whom others serve well: each try is a handoff to a server that fails,
-and one back. So time alone lets nobody in where others serve. What does:
+Each retry disrupts clients that a healthy peer is serving: it is a handover to a failing node and
+another one back. While peers serve, time alone therefore never ends a quarantine. These do:
 
-- it held data of the system well for `CALM` before: that earns one more try, of one `alive`,
-  after `retry_after`;
-- nobody else serves what it failed at, after `retry_after`. Where others serve the rest, which
-  a division without this node would move, that time doubles with each failure;
-- what the system's provider can try without anybody's noticing fails no more;
-- a health check passes again, or a link is back: once each, for what comes and goes says nothing
-  about a hook that fails;
-- a new start, unless the last ones ended the same way: the journal knows, and who is restarted
-  every minute would silence others every minute;
-- the hook's program or the configuration is not the one that failed;
-- an operator's `flip retry`;
-- `alive` ended well after all: when all servers have failed, all are tried (`eligibility`).
+- The node had held the system's resources for `CALM` without failure. That earns one retry, with a
+  single `alive` attempt, after `retry_after`.
+- After `retry_after`, no peer serves the data points that failed. If peers serve other data points,
+  which a new placement would move, this time doubles with each failure.
+- The provider's dry run, which is invisible to clients, stops failing.
+- A health check or link recovers. Each counts only once, because a flapping check says nothing
+  about a failing hook.
+- The node restarts, unless the previous runs ended in quarantine too. The journal records this,
+  because a node in a restart loop would otherwise cause an outage on every start.
+- The hook program or its configuration changes.
+- An operator runs `flip retry`.
+- `alive` succeeds after all, because all nodes are candidates when all have failed.
 """
 
 from __future__ import annotations
@@ -40,24 +40,24 @@ from flip.reconciler.resource_table import ResourceTable
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
-FAILING = "its alive hook kept failing"
-VANISHING = "what it held kept vanishing"
-CALM = 60.0  # seconds for which data has to be held well for that to count
-LOSSES = 3  # times that a data point vanishes, each within `CALM` of the last, until it goes
-BRIEF = 1.5  # seconds in which several are one: somebody restarts the host's network
-SOONEST = 1.0  # seconds, at least, between two looks at what others serve
-LONGEST = 64  # times `retry_after` that are waited at most
-PROVEN, DISTRUSTED = 1, -2  # of what the journal remembers; a start is no reason below the latter
+FAILING = "the alive hook failed repeatedly"
+VANISHING = "resources disappeared repeatedly"
+CALM = 60.0  # seconds of holding resources without failure that count as stable
+LOSSES = 3  # disappearances of a data point, each within `CALM` of the last, before quarantine
+BRIEF = 1.5  # seconds within which disappearances count as one, as in a network restart
+SOONEST = 1.0  # minimum seconds between reviews of a quarantine
+LONGEST = 64  # maximum backoff, in multiples of `retry_after`
+PROVEN, DISTRUSTED = 1, -2  # trust levels; at or below DISTRUSTED, quarantine survives a restart
 
-Trial = Callable[[str], Deferred[None]]  # of what would be needed for a data point
+Trial = Callable[[str], Deferred[None]]  # a dry run of acquiring a data point
 
 _log = Logger()
 
 
 class Quarantine:
-    """Keeps this node out of one system.
+    """This node's quarantine state for one system.
 
-    :ivar given_up: what it failed to bring up and let go of, and why.
+    :ivar given_up: the data points that this node gave up on, each with its error.
     """
 
     def __init__(
@@ -75,58 +75,60 @@ class Quarantine:
         self._cluster_view = cluster_view
         self._journal = journal
         self._cause: str | None = None
-        self._earned = False  # one more try
-        self._trying = False  # that is under way
+        self._earned = False  # entitled to one retry
+        self._trying = False  # that retry is in progress
         self._failed: set[str] = set()
-        self._nothing_held = False  # when it gave up: whatever comes up now is a change
-        self._looks = 0  # since then, or since it let go
-        self._in_the_way = False  # it has not yet
-        self._unfit: set[str] = set()  # what else kept it out at the last turn
-        self._mended: set[str] = set()  # what of that let it in since it last held data well
-        self._losses: dict[str, tuple[int, float]] = {}  # how often in a row, the last time
+        self._nothing_held = False  # at the start of the quarantine, so any hold is a recovery
+        self._reviews = 0  # reviews since the quarantine began or the failed claims were dropped
+        self._still_claimed = False  # a failed data point is still claimed
+        self._unfit: set[str] = set()  # health check and link causes as of the last pass
+        self._recovered_causes: set[str] = set()  # causes that ended a quarantine since last stable
+        self._losses: dict[str, tuple[int, float]] = {}  # consecutive count, latest time
         self._trial: Trial | None = None
-        self._refused: bool | None = None  # whether a trial has failed since it gave up
+        self._dry_run_failed: bool | None = (
+            None  # whether the dry run failed; None before the first
+        )
         self._stopped = False
-        self._look: IDelayedCall | None = None
-        self._calm: IDelayedCall | None = None
+        self._review_timer: IDelayedCall | None = None
+        self._stability_timer: IDelayedCall | None = None
 
     def try_with(self, trial: Trial) -> None:
-        """Find out by this whether data could be held: it fails with `HookFailed` if not."""
+        """Set the dry run, which fails with `HookFailed` if a data point could not be held."""
         self._trial = trial
 
     def start(self, recorded: Iterable[Held]) -> None:
-        """Stay out where the last lives ended so.
+        """Restore the quarantine if the previous runs ended in it.
 
-        :param recorded: what the last one held of this system, by its journal.
+        :param recorded: the journal's records for this system from the previous run.
         """
         if self._trust == 0 and any(held.phase is Phase.HELD for held in recorded):
             self._trust = PROVEN
         elif self._trust <= DISTRUSTED:
-            self._keep_out(FAILING, "alive kept failing after the last starts")
+            self._begin_quarantine(FAILING, "the alive hook failed repeatedly in previous runs")
 
     def switch(self) -> None:
-        """Go by another configuration, as the book does: what is another one now did not fail."""
+        """Apply the resource table's new configuration; changed hooks end the quarantine."""
         configured = self._system.points
         self.given_up = {one: why for one, why in self.given_up.items() if one in configured}
         self._failed = {one for one in self._failed if one in configured}
         before = self.__dict__.pop("_version", None)
         if self._cause is not None and before is not None and self._version != before:
-            self._let_in("its hook is another one now")
+            self._end_quarantine("the hook or its configuration changed")
 
     def retire(self) -> None:
-        """Leave its system to another keeper, for which that is a new start.
+        """End the quarantine because a new reconciler is replacing this system's.
 
-        What this one said nobody else would take back.
+        The new reconciler would never remove an exclusion that this one added.
         """
-        self._let_in("the system is run in another way now")
+        self._end_quarantine("the system was reconfigured")
 
     def stop(self) -> None:
         """Cancel all timers."""
         self._stopped = True
-        for call in (self._look, self._calm):
+        for call in (self._review_timer, self._stability_timer):
             if call is not None:
                 call.cancel()
-        self._look = self._calm = None
+        self._review_timer = self._stability_timer = None
 
     @property
     def _system(self) -> System:
@@ -134,35 +136,35 @@ class Quarantine:
 
     @property
     def alarm(self) -> str:
-        """What an operator has to know, empty while this node is not kept out."""
+        """The alarm message; empty unless this node is quarantined."""
         if self._cause is None:
             return ""
-        return f"{self._system.name}: {self._cause}, so others serve its data; {self._prospect()}"
+        return f"{self._system.name}: {self._cause}, so other nodes take over; {self._outlook()}"
 
     @property
     def lasts(self) -> bool:
-        """Whether this node is kept out, and not let in while others serve and nothing changes."""
+        """True if this node is quarantined and no automatic retry is pending."""
         return self._cause is not None and not self._earned
 
     @property
     def attempts(self) -> int:
-        """How often `alive` may fail in a row before others take over."""
+        """The number of consecutive `alive` failures after which peers take over."""
         return 1 if self._trying else self._system.alive_attempts
 
     def gave_up(self, datum: str, error: str) -> None:
-        """`alive` failed too often: others take over, if there are any."""
+        """Enter quarantine after too many `alive` failures, if a peer can take over."""
         if not self._can_yield():
             return
         if self._cause is None:
             self._distrust()
-            self._keep_out(FAILING, "alive kept failing here")
+            self._begin_quarantine(FAILING, "the alive hook failed repeatedly")
         self.given_up[datum] = error
 
     def lost(self, datum: str) -> None:
-        """What was held was not here any more, and is put back.
+        """Record that a held resource disappeared and is being restored.
 
-        Who cannot keep it yields, if there is anybody to yield to. When all are equally bad the
-        last one keeps it.
+        After repeated losses this node yields, if a peer can take over. When all nodes are equally
+        affected, the last one keeps the resource.
         """
         now = self._clock.seconds()
         times, last = self._losses.get(datum, (0, -math.inf))
@@ -170,60 +172,60 @@ class Quarantine:
             return
         times = times + 1 if now - last < CALM else 1
         self._losses[datum] = times, now
-        self._stir()
+        self._reset_stability()
         if times >= LOSSES and self._cause is None and self._can_yield():
             self._distrust()
-            self.given_up[datum] = f"it vanished {times} times"
-            self._keep_out(VANISHING, f"{datum} vanished {times} times here")
+            self.given_up[datum] = f"disappeared {times} times"
+            self._begin_quarantine(VANISHING, f"{datum} disappeared {times} times")
 
     def _can_yield(self) -> bool:
-        """Whether others can take what this node does not hold."""
+        """Return whether a peer could take over this node's data points."""
         return self._system.type in ONE_OWNER and not self._cluster_view.alone(self._system.name)
 
     def forgive(self) -> None:
-        """An operator says that it can serve."""
+        """End the quarantine and clear the failure history, at an operator's request."""
         self._trust = 0
-        self._mended.clear()
+        self._recovered_causes.clear()
         self._losses.clear()
-        self._let_in("'flip retry'")
+        self._end_quarantine("'flip retry'")
 
     def update(self) -> None:
-        """Look at what is held here, and what is mended; to be called in each turn."""
+        """Check for stability and for evidence of recovery; call once per pass."""
         before, self._unfit = self._unfit, self._eligibility.unfit(self._system.name)
-        for what in sorted(before - self._unfit - self._mended):
-            # It may have been the cause of the failures as well.
+        for what in sorted(before - self._unfit - self._recovered_causes):
+            # The same fault may also have caused the hook failures.
             if self._cause is not None:
-                self._mended.add(what)
-                self._let_in(f"not so any more: {what}")
+                self._recovered_causes.add(what)
+                self._end_quarantine(f"resolved: {what}")
         holds = Phase.HELD in self._resource_table.claims().values()
         if self._cause is None:
             if not holds:
-                self._stir()
-            elif self._calm is None and (self._trust < PROVEN or self._trying):
-                self._calm = self._clock.callLater(CALM, self._prove)
+                self._reset_stability()
+            elif self._stability_timer is None and (self._trust < PROVEN or self._trying):
+                self._stability_timer = self._clock.callLater(CALM, self._mark_stable)
         elif self._cause == FAILING:
             up = (self._holds(datum) for datum in self._failed if datum not in self.given_up)
             if any(up) or (self._nothing_held and holds):
-                self._let_in("alive ended well")
+                self._end_quarantine("the alive hook succeeded")
             else:
                 self._failed.update(self.given_up)
-                if self._trial is not None and self._refused is None:
+                if self._trial is not None and self._dry_run_failed is None:
                     self._try(self._trial)
-                self._make_way()
+                self._restart_review_once_released()
 
-    def _make_way(self) -> None:
-        """The others' time to take what failed begins when this node has let go of it."""
-        before, self._in_the_way = self._in_the_way, any(map(self._claims, self._failed))
-        if before and not self._in_the_way and self._look is not None:
-            self._look.cancel()
-            self._look, self._looks = None, 0
-            self._look_later()
+    def _restart_review_once_released(self) -> None:
+        """Restart the review timer once the failed data points are free for peers to acquire."""
+        before, self._still_claimed = self._still_claimed, any(map(self._claims, self._failed))
+        if before and not self._still_claimed and self._review_timer is not None:
+            self._review_timer.cancel()
+            self._review_timer, self._reviews = None, 0
+            self._schedule_review()
 
     @property
     def _trust(self) -> int:
-        """`PROVEN` after it held data well, one less for each time that it gave up since."""
+        """The trust level: `PROVEN` after a stable period, minus one per quarantine since."""
         known = self._journal.trust(self._system.name)
-        # What other hooks did, or these with another configuration, says nothing of these.
+        # Failures of other hooks, or under a different configuration, do not count.
         return known.level if known.level >= 0 or known.version == self._version else 0
 
     @_trust.setter
@@ -234,7 +236,7 @@ class Quarantine:
 
     @cached_property
     def _version(self) -> int:
-        """Another number when a hook's program or its configuration is another one."""
+        """A checksum that changes with the hook programs and their configuration."""
         system, version = self._system, 0
         configs = (system.config, *(point.config for point in system.special.values()))
         programs = (path for hook in self._resource_table.hooks.values() for path in hook.argv)
@@ -246,111 +248,111 @@ class Quarantine:
         self._earned = self._trust >= PROVEN
         self._trust -= 1
 
-    def _prove(self) -> None:
-        self._calm = None
+    def _mark_stable(self) -> None:
+        self._stability_timer = None
         self._trust = PROVEN
         self._trying = False
-        self._mended.clear()
+        self._recovered_causes.clear()
 
-    def _stir(self) -> None:
-        """What is held now is not held well, or no more."""
-        if self._calm is not None:
-            self._calm.cancel()
-            self._calm = None
+    def _reset_stability(self) -> None:
+        """Cancel the stability timer, because a resource was lost or none is held."""
+        if self._stability_timer is not None:
+            self._stability_timer.cancel()
+            self._stability_timer = None
 
-    def _keep_out(self, cause: str, what: str) -> None:
-        self._stir()
-        self._cause, self._trying, self._in_the_way = cause, False, False
-        self._looks, self._refused = 0, None
+    def _begin_quarantine(self, cause: str, what: str) -> None:
+        self._reset_stability()
+        self._cause, self._trying, self._still_claimed = cause, False, False
+        self._reviews, self._dry_run_failed = 0, None
         self._failed = set(self.given_up)
         self._nothing_held = not any(map(self._holds, self._resource_table.holdings))
         text = (
-            f"{self._system.name}: {what}, so others take over; {self._prospect()}"
-            " ('flip retry' gives it data at once)"
+            f"{self._system.name}: {what}, so other nodes take over; {self._outlook()}"
+            " (run 'flip retry' to make it eligible now)"
         )
         _log.error("{text}", text=text)
         self._journal.note_event("gave-up", text, EventDetails(self._system.name))
         self._eligibility.exclude(cause, None, (self._system.name,), EligibilityState.FAILING)
-        self._look_later()
+        self._schedule_review()
 
-    def _prospect(self) -> str:
+    def _outlook(self) -> str:
         if self._earned:
-            return f"this node tries once more after {self._system.retry_after:g} s"
-        return "this node is given none before something shows that it can hold it"
+            return f"this node retries once after {self._system.retry_after:g} s"
+        return "this node is quarantined until there is evidence of recovery"
 
-    def _let_in(self, why: str) -> None:
+    def _end_quarantine(self, why: str) -> None:
         if self._cause is None:
             return
         cause, self._cause, self._earned = self._cause, None, False
-        if self._look is not None:
-            self._look.cancel()
-            self._look = None
+        if self._review_timer is not None:
+            self._review_timer.cancel()
+            self._review_timer = None
         self.given_up.clear()
-        text = f"{self._system.name}: this node may be given data again ({why})"
+        text = f"{self._system.name}: quarantine ended ({why})"
         _log.info("{text}", text=text)
         self._journal.note_event("let-in", text, EventDetails(self._system.name))
         self._eligibility.admit(cause, self._system.name)
 
-    def _look_later(self) -> None:
-        if self._stopped or self._look is not None:
+    def _schedule_review(self) -> None:
+        if self._stopped or self._review_timer is not None:
             return
         pause = max(SOONEST, self._system.retry_after)
-        self._look = self._clock.callLater(pause, self._look_again)
+        self._review_timer = self._clock.callLater(pause, self._review)
 
-    def _look_again(self) -> None:
-        self._look = None
-        self._looks += 1
+    def _review(self) -> None:
+        self._review_timer = None
+        self._reviews += 1
         before = self._version
-        del self._version  # to be found out anew
+        del self._version  # invalidate the cached value
         if self._version != before:
-            self._let_in("its hook is another one now")
-        elif self._trial is not None and self._refused:
+            self._end_quarantine("the hook or its configuration changed")
+        elif self._trial is not None and self._dry_run_failed:
             self._try(self._trial)
         elif self._earned:
             self._trying = True
-            self._let_in("it held its data well before")
+            self._end_quarantine("retrying once because this node was stable before")
         elif self._is_steady():
-            self._let_in("what it holds stays")
+            self._end_quarantine("resources no longer disappear")
         elif self._is_needed():
-            self._let_in("nobody else serves what it failed at")
+            self._end_quarantine("no other node serves the failed resources")
         else:
-            self._look_later()
+            self._schedule_review()
 
     def _try(self, trial: Trial) -> None:
-        """See whether what failed would do so without any data, and once it did: still?"""
-        before, self._refused = self._refused, False
+        """Start a dry run; a success ends the quarantine only if the previous dry run failed."""
+        before, self._dry_run_failed = self._dry_run_failed, False
 
         def passed(_: None) -> None:
             if before:
-                self._let_in("what it needs for that works again")
+                self._end_quarantine("a dry run succeeded")
 
         def failed(failure: Failure) -> None:
             failure.trap(HookFailed)
-            self._refused = True
+            self._dry_run_failed = True
             if before and self._cause is not None:
-                self._look_later()
+                self._schedule_review()
 
         trial(min(self._failed or self._system.data)).addCallbacks(passed, failed).addErrback(
-            lambda failure: _log.failure("a trial could not be carried out", failure)
+            lambda failure: _log.failure("unexpected error in a dry run", failure)
         )
 
     def _is_steady(self) -> bool:
-        """Whether what vanished has not done so for long, though nobody better took it."""
+        """Return whether the resources that disappeared are still held and stable for `CALM`."""
         now = self._clock.seconds()
         return self._cause == VANISHING and all(
             self._holds(datum) and now - self._losses[datum][1] >= CALM for datum in self._failed
         )
 
     def _is_needed(self) -> bool:
-        """Whether others have had the time to take what failed here, and have not."""
-        if self._in_the_way or any(map(self._served, self._failed or self._system.data)):
+        """Return whether peers have had time to acquire the failed data points, and have not."""
+        if self._still_claimed or any(map(self._served, self._failed or self._system.data)):
             return False
         disturbs = any(map(self._served, self._system.data))
         doublings = max(0, -self._trust - 1) if disturbs else 0
-        return self._looks >= min(1 << doublings, LONGEST)
+        return self._reviews >= min(1 << doublings, LONGEST)
 
     def _served(self, datum: str) -> bool:
-        """Whether another member holds a data point, and is not known to serve it badly."""
+        """Return whether a peer that is not known to be unhealthy holds a data point."""
         name = self._system.name
         standings = self._cluster_view.standings(name)
         holders = (

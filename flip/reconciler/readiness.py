@@ -1,4 +1,4 @@
-"""When this node may take and let go (R1), and what it says of itself meanwhile."""
+"""The gate for acquiring and releasing resources (R1), and the status that peers see."""
 
 from __future__ import annotations
 
@@ -13,24 +13,25 @@ from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 
-CANNOT_SETTLE = "it has not caught up with a quorum"
-INDULGENCE = 6  # times as long a slow node of a large cluster may take
+CANNOT_SETTLE = "not ready: the initial sync with a quorum has not finished"
+INDULGENCE = 6  # timeout multiplier for a slow node in a large cluster
 
 
 class Readiness:
-    """Follows membership's `in_touch` and `settled`.
+    """Tracks whether this node may act, from the membership's `in_touch` and `settled`.
 
-    :param delay: seconds between settling and acting, so that what several nodes
-        learn at a start becomes one plan.
-    :param timeout: seconds out of touch after which a node counts as isolated.
-    :param patience: seconds that a node in touch may take to settle before it says so.
-    :param large: whether this is one of many. A move that is soon taken back costs all of them
-        more than its data is worth: sixty nodes that start on one host would not come to rest.
-    :param new: whether this node may be new: it has no memory of an earlier life.
-    :param eligibility: where a node says that it cannot settle.
-    :ivar open: whether this node may take and let go.
-    :ivar isolated: whether it has been out of touch for long.
-    :ivar leaving: whether it stops, and lets go of everything.
+    :param delay: seconds between becoming ready and acting, so that nodes that start together cause
+        a single placement.
+    :param timeout: seconds without quorum after which this node is isolated.
+    :param patience: seconds that a node with quorum may take to become ready before it declares
+        itself ineligible.
+    :param large: whether the cluster is large. There, a move that is soon reverted costs more than
+        it gains: sixty nodes that start on one host would never converge.
+    :param new: whether this node may be new, because it has no state from a previous run.
+    :param eligibility: receives the exclusion when this node does not become ready.
+    :ivar open: whether this node may acquire and release resources.
+    :ivar isolated: whether this node has been without quorum for `timeout`.
+    :ivar leaving: whether this node is stopping and releasing everything.
     """
 
     def __init__(
@@ -58,7 +59,7 @@ class Readiness:
         self._timers: dict[str, IDelayedCall] = {}
 
     def switch(self, *, delay: float, timeout: float, patience: float, large: bool) -> None:
-        """Go by other times; what waits already waits as it did."""
+        """Apply new timeouts; running timers are not affected."""
         self._delay = delay
         self._timeout = timeout
         self._patience = patience
@@ -66,11 +67,11 @@ class Readiness:
 
     @property
     def in_touch(self) -> bool:
-        """Whether this node reaches a quorum."""
+        """True while this node has quorum."""
         return self._membership.in_touch
 
     def update(self) -> None:
-        """Look at membership again."""
+        """Re-evaluate the quorum and readiness state."""
         if self._membership.in_touch:
             self._cancel("strangeness")
             self._cancel("isolation")
@@ -88,26 +89,26 @@ class Readiness:
             if self._membership.in_touch:
                 self._wait("patience", self._patience)
             else:
-                # Out of touch it cannot be helped: the others decide by their votes. But nobody
-                # votes about a newcomer whom most files do not list yet.
+                # Without quorum, the peers' failure votes decide. A new node is the exception,
+                # because peers whose configuration does not list it yet cannot vote on it.
                 self._cancel("patience")
                 if self._new:
                     self._wait("strangeness", self._timeout)
-            self._say(Status.JOINING)
+            self._publish_status(Status.JOINING)
             self._set(open=False)
 
     def enter(self) -> None:
-        """Act from now on, and say so: not sooner, for on this word others let go."""
-        self._say(Status.ACTIVE)
+        """Start acting and publish the active status, on which peers release to this node."""
+        self._publish_status(Status.ACTIVE)
         self._set(open=True)
 
     def leave(self) -> None:
-        """From now on the status is for the departure to say."""
+        """Begin leaving; from here on, the shutdown procedure sets the status."""
         self.leaving = True
         self._turn.ask()
 
     def stay(self) -> None:
-        """It does not stop after all."""
+        """Cancel `leave`."""
         self.leaving = False
         self.update()
         self._turn.ask()
@@ -117,7 +118,7 @@ class Readiness:
         for name in list(self._timers):
             self._cancel(name)
 
-    def _say(self, status: Status) -> None:
+    def _publish_status(self, status: Status) -> None:
         if not self.leaving:
             self._membership.amend(status=status)
 
@@ -129,7 +130,7 @@ class Readiness:
             self._turn.ask()
 
     def _wait(self, name: str, seconds: float, times: int = 1) -> None:
-        """Say that this node has not settled, if it does not within so many seconds."""
+        """Declare this node ineligible unless it becomes ready within `seconds`."""
         self._after(name, seconds, partial(self._waited, name, seconds, times))
 
     def _waited(self, name: str, seconds: float, times: int) -> None:
@@ -140,7 +141,7 @@ class Readiness:
             self._eligibility.exclude(CANNOT_SETTLE, None, standing=EligibilityState.FAILING)
 
     def _after(self, name: str, seconds: float, call: Callable[[], None]) -> None:
-        """Call once, unless that is pending or has happened since the last `_cancel`."""
+        """Schedule a call, unless the named timer is pending or has fired since `_cancel`."""
         if name not in self._timers:
             self._timers[name] = self._clock.callLater(seconds, call)
 

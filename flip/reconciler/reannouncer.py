@@ -1,4 +1,4 @@
-"""R6: who keeps a data point that another node held, too, has the last word to the neighbours."""
+"""Re-announcement (R6): after a split brain, the remaining owner updates its neighbours."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from flip.wire.claims import Phase
 
 
 class Reannouncer:
-    """Has `alive` run again for what this node keeps, when somebody else held it or may have.
+    """Runs `alive` again for data points that this node keeps and a peer held or may have held.
 
     :param systems: this node's systems, by name.
-    :param answered: when the last ping that a member answered had been sent.
+    :param answered: by peer, the send time of the last ping that it answered.
     """
 
     def __init__(
@@ -34,14 +34,14 @@ class Reannouncer:
         self._cluster_view = cluster_view
         self._clock = clock
         self._answered = answered
-        # In order, like all that starts hooks; and whether the other one may have let go already.
+        # Ordered, so that hook order is deterministic. True: the peer may already have released.
         self._conflicts: dict[Point, bool] = {}
         self.switch(config)
 
     def switch(self, config: Config) -> None:
-        """Go by another configuration."""
-        # Where both sides of a partition take over, who comes back may have served anything, even
-        # if it claims nothing any more.
+        """Apply a new configuration."""
+        # If both sides of a partition can take over, a returning peer may have served anything,
+        # even if it no longer claims it.
         self._two_sided = config.two_sided
         self._rotation = rotation(config)
         self._conflicts = {
@@ -51,52 +51,53 @@ class Reannouncer:
         }
 
     def heed(self, change: Change, touched: Iterable[Point]) -> None:
-        """Another member changed.
+        """Handle a change in a peer's record or state.
 
-        :param touched: the data points whose claims by it changed.
+        :param touched: the data points on which the peer's claims changed.
         """
         back = change.state.present and not change.state_before.present
         if back and self._two_sided:
             self.repeat()
         elif _has_gap(change):
-            self._doubt(change.member, back=back)
+            self._suspect_conflicts(change.member, back=back)
         claims = change.claims
         if claims is None:
             return
         points = dict.fromkeys(touched)
         if back:
-            # It is back: what it claims it may have held all the time.
+            # A returning peer may have held its claimed data points throughout its absence.
             points |= {(name, datum): None for name in claims for datum in claims[name]}
         for name, datum in points:
             reconciler = self._systems.get(name)
             if reconciler is None or not reconciler.single_owner:
                 continue
             phase = claims.get(name, {}).get(datum)
-            if phase is None:  # it let go
+            if phase is None:  # the peer released it
                 reconciler.announce((datum,))
             elif phase is Phase.HELD:
                 self._conflicts.setdefault((name, datum), False)
 
-    def _doubt(self, member: str, *, back: bool) -> None:
-        """A member that was not heard may have taken what this node has taken meanwhile.
+    def _suspect_conflicts(self, member: str, *, back: bool) -> None:
+        """Suspect a conflict on every data point acquired since a peer last answered.
 
-        And it may have let go of it, when it heard of this node's claim or knew that it was alone:
-        so it does not claim it any more now. What was claimed here when it last answered it knew.
+        The peer may have acquired the same data points and released them again, on seeing this
+        node's claim or on losing quorum, so its current claims prove nothing. It already knew of
+        the claims made before its last answer.
         """
         answered = self._answered.get(member, math.inf)
         if not back and self._clock.seconds() - answered <= self._rotation:
-            return  # it answers in its turn: a packet has overtaken others
+            return  # the peer answers its regular probes, so packets were only reordered
         for name, reconciler in self._systems.items():
             if reconciler.single_owner:
                 taken = [one for one, held in reconciler.holdings.items() if held.taken > answered]
                 self._conflicts |= {(name, datum): True for datum in taken}
-                reconciler.mark(taken)  # so that there is a turn to speak in
+                reconciler.mark(taken)  # schedules the pass that calls `speak`
 
     def speak(self) -> None:
-        """Announce what others hold too and this node keeps, once a plan with them is made.
+        """Re-announce the conflicting data points that this node keeps, once placement is final.
 
-        By the plan that still waits for its `delay` the loser would keep it: its
-        announcement would draw the neighbours away from the winner.
+        While a new placement waits for `delay`, the loser still appears to keep the data point, and
+        its announcement would draw traffic away from the winner.
         """
         for (name, datum), unheard in list(self._conflicts.items()):
             system = self._systems[name]
@@ -108,17 +109,17 @@ class Reannouncer:
                         system.announce((datum,))
 
     def repeat(self) -> None:
-        """Announce all that is held again, as soon as this node is in touch and keeps it."""
+        """Re-announce every held data point, as soon as this node has quorum and keeps it."""
         for reconciler in self._systems.values():
             if reconciler.single_owner:
                 reconciler.announce(reconciler.claims())
 
 
 def _has_gap(change: Change) -> bool:
-    """Whether a member may have taken something, and let go of it, in what was not heard of it.
+    """Return whether a peer could have acquired and released a data point in missed records.
 
-    Each of these is told: that it takes it, that it lets go, and that it is gone. A new life claims
-    whatever an earlier one may have had.
+    That takes three record versions: taking, releasing and dropped. A restart is not a gap, because
+    the new run claims everything that the previous one may have held.
     """
     record, before = change.record, change.record_before
     if record is None or before is None or record.boot != before.boot:

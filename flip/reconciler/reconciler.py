@@ -1,8 +1,8 @@
-"""The keeper: all systems of this node, moved by what membership learns.
+"""The reconciler for all of this node's systems, driven by membership changes.
 
-Rules R1 to R8 of docs/internals/design.md. Every trigger only marks what is due and asks
-for a turn; a turn divides anew where it must, decides, publishes the claims, and
-only then starts hooks: a claim is known before its hook runs.
+It implements rules R1 to R8 of docs/internals/design.md. A trigger only marks data points and
+schedules a reconciliation pass. A pass updates the placement, decides, publishes the claims and
+only then starts hooks, so a claim is always published before its hook runs.
 """
 
 from __future__ import annotations
@@ -48,11 +48,11 @@ _log = Logger()
 
 
 class Reconciler:
-    """Turns wanted into held.
+    """Acquires and releases resources until this node holds what the placement assigns to it.
 
-    :param runner: runs the hooks of ordinary systems; the guard runs the others.
-    :param hooks: per system of this server, its `alive` and `down` hooks.
-    :param grants: the rights of exclusive systems.
+    :param runner: runs the hooks of non-exclusive systems; the guard runs the others.
+    :param hooks: the `alive` and `down` hooks of each of this node's systems.
+    :param grants: the lease client for exclusive systems.
     """
 
     def __init__(
@@ -93,26 +93,28 @@ class Reconciler:
             config, hooks, self.eligibility, self.cluster_view, journal, membership
         )
         self._conflict_check = ClaimConflictCheck(self.cluster_view, clock, _lately(config, listed))
-        self.systems = {system.name: self._keep(system, hooks[system.name]) for system in listed}
+        self.systems = {
+            system.name: self._create_system(system, hooks[system.name]) for system in listed
+        }
         self.orphaned = OrphanedResources(config.id, clock, self._turn, journal, runner)
         self._overlap = Overlap(self.systems, self.orphaned, hooks)
         self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
         self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
-        self._last_word = Reannouncer(
+        self._reannouncer = Reannouncer(
             self.systems, self.cluster_view, clock, membership.quorum_tracker.last_ack, config
         )
-        self._ending: frozenset[str] = frozenset()  # systems that `prepare` found something of
+        self._ending: frozenset[str] = frozenset()  # systems that `prepare` found not yet empty
         self._vacated: Callable[[], None] = _nothing
 
-    def _keep(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
-        """All that belongs to one system."""
+    def _create_system(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
+        """Create the reconciler for one system."""
         clock, turn, cluster_view, journal = (
             self._clock, self._turn, self.cluster_view, self._journal
         )  # fmt: skip
         resource_table = ResourceTable(self._config.id, system, hooks, journal, self.ownership)
-        right = self._grants.rights.get(system.name)
+        permit = self._grants.rights.get(system.name)
         return SystemReconciler(
             resource_table,
             clock,
@@ -122,15 +124,15 @@ class Reconciler:
             SystemPlacement(self._config, resource_table, clock, turn, cluster_view),
             Quarantine(resource_table, clock, self.eligibility, cluster_view, journal),
             self._conflict_check,
-            UnrestrictedPermit() if right is None else right,
-            self._runner if right is None else right.guard,
+            UnrestrictedPermit() if permit is None else permit,
+            self._runner if permit is None else permit.guard,
             self._runner,
         )
 
     def prepare(self, config: Config, hooks: Hooks) -> tuple[Config, Hooks]:
-        """What this node goes by until nothing is left of earlier configurations.
+        """Return the configuration and hooks to use until outgoing systems are empty.
 
-        Of systems that end now nothing is here any more; `switch` has to follow.
+        Outgoing systems that are already empty are removed here. `switch` must be called next.
         """
         ending = [one for one in self.systems.values() if not outlives(one, config)]
         for system in ending:
@@ -145,11 +147,10 @@ class Reconciler:
         return interim(config, hooks, left)
 
     def switch(self, config: Config, hooks: Hooks, vacated: Callable[[], None]) -> None:
-        """Go by another configuration; what it leaves as it is sees no hook.
+        """Apply a new configuration; no hook runs for unaffected data points.
 
-        :param config: from `prepare`, as `hooks`.
-        :param vacated: called when nothing is left of a system that has to end: it is time to
-            `prepare` anew.
+        :param config: the result of `prepare`, as is `hooks`.
+        :param vacated: called when an outgoing system is empty and `prepare` must be called again.
         """
         self._config, self._vacated = config, vacated
         listed = [config.systems[name] for name in hooks]
@@ -163,14 +164,14 @@ class Reconciler:
                 if name in self.systems:
                     self.systems[name].switch(config, hooks[name])
                 else:
-                    self.systems[name] = self._keep(system, hooks[name])
+                    self.systems[name] = self._create_system(system, hooks[name])
                     self.systems[name].remember((), complete=True)
                     self.systems[name].quarantine.start(())
         for name in sorted(self.systems):
             self.systems[name] = self.systems.pop(name)
         self.failback.switch(config, hooks)
         self._overlap.switch(hooks)
-        self._last_word.switch(config)
+        self._reannouncer.switch(config)
         for name, datum in left:
             if name in self.systems and self.systems[name].single_owner:
                 self.systems[name].announce((datum,))
@@ -178,7 +179,7 @@ class Reconciler:
         self._turn.ask()
 
     def start(self) -> None:
-        """Claim what an earlier life may have left, and listen."""
+        """Claim the resources that a previous run may have left, and subscribe to changes."""
         recorded = self._overlap.remember(self._journal.held())
         with self._journal.batch():
             for name, system in self.systems.items():
@@ -188,14 +189,14 @@ class Reconciler:
             system.quarantine.start(recorded[name])
         self._membership.amend(claims=self.claims())
         self._membership.roster.subscribe(self._member_changed)
-        self._membership.on_touch(self._touch_changed)
+        self._membership.on_touch(self._quorum_changed)
         self._membership.on_found_down(self._found_down)
         self._membership.quorum_tracker.on_reached(self._reached)
-        self._grants.on_changed(self._right_changed)
+        self._grants.on_changed(self._lease_changed)
         self.readiness.update()
 
     def stop(self) -> None:
-        """Cancel all timers and heed nothing more; hooks that run are left to end."""
+        """Cancel all timers and ignore further changes; running hooks are allowed to finish."""
         self._stopped = True
         self._turn.stop()
         self._claim_batcher.stop()
@@ -207,7 +208,7 @@ class Reconciler:
             system.stop()
 
     def claims(self) -> dict[str, Mapping[str, Phase]]:
-        """Everything that this node claims."""
+        """Return all of this node's claims, by system and data point."""
         claims = {name: reconciler.claims() for name, reconciler in self.systems.items()}
         for name, phases in self.orphaned.claims().items():
             claims[name] = {**claims.get(name, {}), **phases}
@@ -218,11 +219,11 @@ class Reconciler:
 
     def _fence(self, name: str, datum: str) -> str | None:
         fenced = datum in self._fenced(name)
-        return "a lease under an earlier configuration may not have ended" if fenced else None
+        return "a lease from an earlier configuration may not have expired yet" if fenced else None
 
     @property
     def holds_outdated(self) -> bool:
-        """Whether anything acquired under an earlier configuration remains to be released."""
+        """True while a resource acquired under an earlier configuration awaits release."""
         holdings = (
             one for reconciler in self.systems.values() for one in reconciler.holdings.values()
         )
@@ -230,7 +231,7 @@ class Reconciler:
 
     def reannounce(self) -> None:
         """Announce everything that this node holds again, as after a split brain."""
-        self._last_word.repeat()
+        self._reannouncer.repeat()
 
     def retry(self, system: str | None = None) -> None:
         """Try failed hooks again now and declare this node eligible again."""
@@ -240,14 +241,14 @@ class Reconciler:
         self.orphaned.retry()
 
     def retry_if_here(self, system: str) -> None:
-        """The same for a system that may have ended, or not have begun anew yet."""
+        """Retry a system's failed hooks, unless the system is not currently running here."""
         if system in self.systems:
             self.systems[system].retry()
 
     def forsake(self, system: str, datum: str) -> None:
-        """Drop the claim of a data point whose `down` does not end well.
+        """Force-release a data point: drop its claim although `down` has not succeeded.
 
-        :raises CannotRelease: this node does not claim it, or serves it.
+        :raises CannotRelease: this node does not claim the data point, or is serving it.
         """
         name = f"{system}: {datum}"
         reconciler = self.systems.get(system)
@@ -258,24 +259,24 @@ class Reconciler:
             raise CannotRelease(f"{name} is not claimed by {self._config.id}.")
         elif phase in SERVING:
             raise CannotRelease(
-                f"{name} is {phase.name.lower()} by {self._config.id}, not being released."
-                " To move it away, say 'flip drain', or stop this node."
+                f"{name} is in state '{phase.name.lower()}' on {self._config.id}, not being"
+                " released. To move it, run 'flip drain' or stop this node."
             )
         else:
             reconciler.forsake(datum)
-        text = f"{name}: the claim was dropped by force, its down hook has not ended well"
+        text = f"{name}: the claim was dropped by force although the down hook has not succeeded"
         _log.warn("{text}", text=text)
         self._journal.note_event("forsaken", text, EventDetails(system, (datum,)))
         self._turn.ask()
 
     def lose(self, points: Iterable[tuple[str, str]]) -> None:
-        """These ran out by themselves while this node stood still; others may hold them by now."""
+        """Mark data points that expired during a stall as unsure; peers may hold them by now."""
         for name, datum in points:
             if name in self.systems:
                 self.systems[name].lose((datum,))
 
     def release_all(self) -> Deferred[None]:
-        """Let go of everything, whatever the plan says; fires when nothing is claimed."""
+        """Release everything regardless of placement; the result fires when no claim is left."""
         self.readiness.leave()
         emptied: Deferred[None] = Deferred()
         self._emptied.append(emptied)
@@ -286,18 +287,18 @@ class Reconciler:
             return
         touched = self.cluster_view.learn(change)
         if touched:
-            self._heed(touched)
+            self._claims_changed(touched)
         if change.member != self._config.id:
-            self._last_word.heed(change, touched)
+            self._reannouncer.heed(change, touched)
             self.failback.heed(change)
-            self._pass_on(change, touched)
+            self._forward_releases(change, touched)
         if _standing(change.record) != _standing(change.record_before) or (
             change.state is not change.state_before
             or (change.claims is None) != (change.claims_before is None)
         ):
             self._mark_all()
 
-    def _heed(self, touched: Iterable[Point]) -> None:
+    def _claims_changed(self, touched: Iterable[Point]) -> None:
         data = defaultdict[str, list[str]](list)
         for name, datum in touched:
             data[name].append(datum)
@@ -306,57 +307,57 @@ class Reconciler:
                 self.systems[name].heed(points)
         self._turn.ask()
 
-    def _pass_on(self, change: Change, touched: Iterable[Point]) -> None:
-        """Tell the heirs what a member let go of whose file may not list them yet (R7)."""
+    def _forward_releases(self, change: Change, touched: Iterable[Point]) -> None:
+        """Forward a peer's releases to next owners that its configuration may not list (R7)."""
         if change.record is not None and rank(change.record) < self.cluster_view.own_rank:
             claims = change.claims or {}
-            heirs = {
+            next_owners = {
                 self.systems[name].owners.get(datum)
                 for name, datum in touched
                 if name in self.systems and datum not in claims.get(name, {})
             }
-            others = frozenset(id for id in heirs if id not in (None, self._config.id))
+            others = frozenset(id for id in next_owners if id not in (None, self._config.id))
             if others:
                 self._membership.tell(others)
 
-    def _touch_changed(self) -> None:
+    def _quorum_changed(self) -> None:
         if self._stopped:
             return
         if self._membership.in_touch != self._in_touch:
-            # Out of touch it cannot know who else announces from now on.
+            # Without quorum, this node cannot see which peers announce the same resources.
             self._in_touch = self._membership.in_touch
-            self._last_word.repeat()
+            self._reannouncer.repeat()
         self.readiness.update()
 
     def _reached(self, member: str) -> None:
-        # What is held here for an heir that did not answer can go to it now.
+        # A handover that was waiting for an unreachable next owner can proceed.
         for reconciler in self.systems.values():
             reconciler.mark(tuple(reconciler.holdings))
 
-    def _right_changed(self, system: str, data: Iterable[str]) -> None:
+    def _lease_changed(self, system: str, data: Iterable[str]) -> None:
         if not self._stopped and system in self.systems:
             self.systems[system].mark(data)
 
     def _found_down(self) -> None:
-        """This node was voted down: what follows has to be in its refutation already."""
+        """Handle being voted down, before the refutation is sent, so that it carries the result."""
         if self._stopped:
             return
-        self._membership.check_pulse()  # or it may seem ready as it was before a stall
+        self._membership.check_pulse()  # detect a stall first, or this node may seem ready
         if count_down(
             self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
         ):
             self.failback.away()
-        self._last_word.repeat()
+        self._reannouncer.repeat()
 
     def _mark_all(self) -> None:
-        # In the next turn: a hundred members may change in one moment.
+        # Deferred to the next pass, because a hundred peers may change at once.
         self._all_due = True
         self._turn.ask()
 
     def _take_turn(self) -> None:
-        # After a stall this turn may come before anything else notices it.
+        # This pass may be the first code to run after a stall.
         self._membership.check_pulse()
-        self._judge_itself()
+        self._update_eligibility()
         self._divide()
         self.difference.update()
         self.no_healthy_node.update()
@@ -380,22 +381,22 @@ class Reconciler:
             for waiting in emptied:
                 waiting.callback(None)
 
-    def _judge_itself(self) -> None:
-        """Find out what this node can serve, and say so."""
+    def _update_eligibility(self) -> None:
+        """Update and publish this node's eligibility."""
         for system in self.systems.values():
             system.quarantine.update()
         self.failback.update()
         self.eligibility.declare()
 
     def _divide(self) -> None:
-        """See who should hold what."""
+        """Update the placement of every system."""
         for name, system in self.systems.items():
             system.look(self.readiness, self.eligibility.standing(name))
-        self._last_word.speak()
+        self._reannouncer.speak()
         self._overlap.mark()
 
     def _publish(self) -> None:
-        """Tell what this node claims, first those who wait for what it let go of; and ask."""
+        """Publish claims, to waiting next owners first; then request leases and check conflicts."""
         concerned = {
             owner
             for system in self.systems.values()
@@ -413,15 +414,15 @@ class Reconciler:
 
     def _answered(self, verdict: object, member: str, question: Question) -> None:
         if heard := self._conflict_check.answered(member, question):
-            self._heed(heard)
+            self._claims_changed(heard)
 
 
 def _nothing() -> None:
-    """There is nothing to prepare for."""
+    """Do nothing; the default for the `vacated` callback."""
 
 
 def _times(config: Config, systems: Iterable[System]) -> dict[str, Any]:
-    """What `Readiness` goes by."""
+    """Return the timing arguments for `Readiness`."""
     return {
         "delay": _delay(systems),
         "timeout": config.ping_timeout,
@@ -431,7 +432,7 @@ def _times(config: Config, systems: Iterable[System]) -> dict[str, Any]:
 
 
 def _lately(config: Config, systems: Iterable[System]) -> float:
-    """Seconds after which all have heard of a change, and acted on it."""
+    """Return the seconds after which every node has received a change and acted on it."""
     return 2 * config.gossip_interval + _delay(systems)
 
 
@@ -440,6 +441,6 @@ def _delay(systems: Iterable[System]) -> float:
 
 
 def _standing(record: Record | None) -> object:
-    """What of a member's record changes what may be done about many data points."""
+    """Return the fields of a record that affect the decisions for many data points."""
     eligibility = record and (record.status, record.ineligible, record.standings)
     return record and (eligibility, rank(record))

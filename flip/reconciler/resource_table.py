@@ -1,4 +1,4 @@
-"""What a node holds of a system, in memory and in the journal, and what it does about it."""
+"""The local state of a system's data points, in memory and in the journal."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from flip.programs.call import Hook, HookCall
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.wire.claims import Phase, Phases
 
-CREDIBLE = 3  # failures of `down` in a row that are no accident
-PLACE = frozenset(setting.name for setting in OWN)  # what says where an address belongs
+CREDIBLE = 3  # consecutive `down` failures that are not considered transient
+PLACE = frozenset(setting.name for setting in OWN)  # settings that locate an address
 
 
 class ResourceTable:
-    """The holdings of one system, by data point, and the hooks that make and end them.
+    """The holdings of one system, by data point, and the hook calls that act on them.
 
-    :param me: this node.
-    :param hooks: the system's, by event: "alive" and "down", and maybe "verify".
+    :param me: this node's ID.
+    :param hooks: the system's hooks, by event: "alive", "down" and optionally "verify".
     """
 
     def __init__(
@@ -42,39 +42,39 @@ class ResourceTable:
         self.hooks = hooks
         self.holdings: dict[str, Holding] = {}
         self._me = me
-        self._config = _as_json(system.config)  # of all data points that have no other
+        self._config = _as_json(system.config)  # the default for data points without their own
         self._journal = journal
         self._down = hooks["down"].recorded
         self._claims = Phases(system.data)
-        self._changed: dict[str, Phase | None] = {}  # since those were asked for
+        self._changed: dict[str, Phase | None] = {}  # since the last call of `claims`
 
     def claims(self) -> Phases:
-        """What this node claims."""
+        """Return this node's claims."""
         if self._changed:
             self._claims, self._changed = self._claims.amended(self._changed), {}
         return self._claims
 
     @property
     def held(self) -> int:
-        """How many of the configured data points it holds."""
+        """The number of configured data points that this node holds."""
         return self.claims().bits.get(Phase.HELD, 0).bit_count()
 
     def remember(self, recorded: Iterable[Held], *, complete: bool) -> None:
-        """Claim as unsure what may be left of an earlier life (R4).
+        """Claim as unsure the resources that a previous run may have left (R4).
 
-        :param recorded: what the journal names.
-        :param complete: whether the journal is sure to name everything.
+        :param recorded: the journal's records.
+        :param complete: whether the journal is known to list every claim.
         """
         named: dict[str, Phase] = {}
         for held in recorded:
-            # Another hook that replaced the old one is trusted to know its work;
-            # another interface in its configuration is another place to look at.
-            # Other members are other places as well.
+            # A replacement hook is trusted to handle the resources of its predecessor. A different
+            # config (such as the interface) or different members mean that the resource is in a
+            # different place.
             as_now = self._is_alike(held.datum, held.down, held.members, held.config)
             outdated = None if as_now else held
             self.holdings[held.datum] = Holding(
                 Phase.UNSURE,
-                # What is named as unsure was so when that life began, and nobody knows better.
+                # An unsure record was inherited by the previous run and never confirmed.
                 recorded=held.phase is not Phase.UNSURE,
                 outdated=outdated,
                 vague=held.phase is Phase.TAKING,
@@ -86,7 +86,7 @@ class ResourceTable:
                 self._record(datum, named.get(datum, Phase.UNSURE))
 
     def doubt(self, data: Iterable[str]) -> None:
-        """Claim as unsure those of `data` that this node has not dealt with yet."""
+        """Claim as unsure the given data points that have neither a claim nor a running hook."""
         for datum in data:
             holding = self.holdings.get(datum)
             if holding is None or (holding.phase is None and holding.running is None):
@@ -94,7 +94,7 @@ class ResourceTable:
                 self._record(datum, Phase.UNSURE)
 
     def _suspect(self, data: Iterable[str], *, complete: bool) -> None:
-        """An earlier life may have left these here, though no record names them."""
+        """Handle data points that a previous run may have left without a record."""
         for datum in data:
             if datum in self.holdings:
                 continue
@@ -104,17 +104,17 @@ class ResourceTable:
                 self.holdings[datum] = Holding(cleaning=True)
 
     def switch(self, system: System, hooks: Mapping[str, Hook]) -> None:
-        """Go by another configuration.
+        """Apply a new configuration.
 
-        What was made with other members or another config, or is configured no more, is let go
-        of by what made it. Where only a program is another one, `alive` runs once more, as after
-        a restart. The rest stays as it is.
+        A resource that was removed, or whose members or config changed, is released with the hook
+        that acquired it. If only a program changed, `alive` runs again, as after a restart. Other
+        resources are not affected.
         """
         made = {datum: self.present(datum) for datum in self.holdings}
         before, down = self.system, self._down
         alike = self.hooks == hooks and _lease(before) == _lease(system)
-        # What flip has put somewhere it looks after, until it is told to take it away.
-        forsakes = self.hooks["down"].provided and not hooks["down"].provided
+        # The built-in provider maintains its resources until their `down` runs.
+        leaves_provider = self.hooks["down"].provided and not hooks["down"].provided
         self.system, self.hooks, self._config = system, hooks, _as_json(system.config)
         self._down, self._claims = hooks["down"].recorded, Phases(system.data).amended(self._claims)
         known, configured = frozenset(before.data), frozenset(system.data)
@@ -126,36 +126,36 @@ class ResourceTable:
                     holding.stop_waiting()
                     del self.holdings[datum]
             elif holding.outdated is not None:
-                if stays and self._is_present(holding.outdated) and not forsakes:
-                    holding.outdated = None  # the change was taken back
+                if stays and self._is_present(holding.outdated) and not leaves_provider:
+                    holding.outdated = None  # the change was reverted
             elif holding.phase is Phase.TAKING and not holding.started:
-                pass  # nothing was made yet
-            elif not stays or forsakes or not self._is_alike(datum, down, *made[datum]):
+                pass  # no hook has run yet
+            elif not stays or leaves_provider or not self._is_alike(datum, down, *made[datum]):
                 members, config = made[datum]
                 holding.outdated = Held(system.name, datum, holding.phase, down, config, members)
             elif not alike:
                 holding.again = holding.again or holding.begun or holding.phase is Phase.HELD
                 self._record(datum, holding.phase)
             elif made[datum] != self.present(datum):
-                self._record(datum, holding.phase)  # after a crash its routes are looked for
+                self._record(datum, holding.phase)  # so that its routes are found after a crash
         added = [datum for datum in system.data if datum not in known]
-        # Of an exclusive system everything is let go of first, as at a start.
+        # In an exclusive system, added data points are released first, as at startup.
         self._suspect(added, complete=not system.exclusive)
         for datum in added:
             if self.holdings.get(datum, Holding()).phase is Phase.UNSURE:
                 self._record(datum, Phase.UNSURE)
 
     def _is_present(self, held: Held) -> bool:
-        """Whether something was made as it would be made now."""
+        """Return whether a record matches the active configuration, including the hook."""
         alike = self._is_alike(held.datum, held.down, held.members, held.config)
         return alike and held.down in ((), self._down)
 
     def _is_alike(
         self, datum: str, down: tuple[str, ...], members: tuple[str, ...], config: str
     ) -> bool:
-        """Whether what goes by `down` was made for what the file has now.
+        """Return whether recorded members and config match the active configuration.
 
-        How an address is kept and announced says nothing about where it is.
+        For built-in addresses only the location counts, not how they are renewed or announced.
         """
         now = self.present(datum)
         if self.hooks["down"].provided and Hook.of_record(down).provided:
@@ -163,12 +163,12 @@ class ResourceTable:
         return (members, config) == now
 
     def claim(self, datum: str, holding: Holding, phase: Phase) -> None:
-        """Begin a new claim, or turn one into another; nothing has failed under it yet."""
+        """Create a claim or change its phase, and reset its failure count."""
         self.holdings[datum] = holding
         if holding.phase in (None, Phase.UNSURE) and (holding.vague or not holding.recorded):
-            holding.fresh = True  # nobody knows of anything here
-        # What was claimed before may be there already: only a new claim can be
-        # withdrawn without running `down`.
+            holding.fresh = True  # no evidence that it was ever live here
+        # The resource of an existing claim may be live, so only a new claim can be withdrawn
+        # without running `down`.
         holding.started, holding.begun = holding.phase is not None, False
         unsure = holding.recorded and holding.phase is Phase.UNSURE
         holding.kept = unsure and phase is Phase.TAKING
@@ -183,7 +183,7 @@ class ResourceTable:
             self._ownership.lost(self.system.name, datum, self._members(datum))
 
     def hold(self, datum: str) -> None:
-        """`alive` ended well for what was being taken."""
+        """Mark a data point as held after `alive` succeeded."""
         holding = self.holdings[datum]
         holding.phase, holding.fresh, holding.vague = Phase.HELD, False, False
         self._record(datum, Phase.HELD)
@@ -198,40 +198,41 @@ class ResourceTable:
         return self._journal.members(self.system.name, datum)
 
     def drop(self, datum: str) -> None:
-        """Nothing of it is here, or nothing was done about it: then it is as it was before."""
+        """Remove a released or withdrawn data point; a pending cleanup is preserved."""
         holding = self.holdings.pop(datum)
         if holding.phase is not None and holding.cleaning:
             self.holdings[datum] = Holding(cleaning=True)
         self.forget(datum)
 
     def forget(self, datum: str) -> None:
-        """It is claimed no more."""
+        """Drop the claim on a data point, and delete its journal record."""
         self._changed[datum] = None
         self._ownership.lost(self.system.name, datum, self._members(datum))
         self._journal.forget(self.system.name, datum)
 
     def present(self, datum: str) -> tuple[tuple[str, ...], str]:
-        """A data point's members and the hooks' configuration as JSON, as the file has it now."""
+        """Return a data point's currently configured members, and its hook config as JSON."""
         point = self.system.special.get(datum)
         if point is None:
             return (datum,), self._config
         return point.members, _as_json(point.config)
 
     def alive(self, datum: str) -> HookCall:
-        """What makes a data point live."""
+        """Return the hook call that acquires a data point."""
         return self._call("alive", datum, self.hooks["alive"], *self.present(datum))
 
     def look(self, datum: str) -> HookCall:
-        """What finds out whether it is."""
+        """Return the hook call that verifies that a data point is live."""
         return self._call("check", datum, self.hooks["verify"], *self.present(datum))
 
     def down(self, datum: str, holding: Holding) -> HookCall:
-        """What lets go of it: the hook, the members and the configuration that made it live."""
+        """Return the call that releases a data point, using the settings that acquired it."""
         hook, (members, config), old = self.hooks["down"], self.present(datum), holding.outdated
         if old is not None:
             hopeless = holding.vague and holding.failures >= CREDIBLE and holding.failures % 2
             members = old.members
-            # Unless it seems that nothing can be done with it, neither up nor down.
+            # If both `alive` and `down` seem to fail with the recorded config, alternate with the
+            # current one.
             if old.down and not (old.down == hook.recorded and hopeless):
                 hook, config = Hook.of_record(old.down), old.config
         return self._call("down", datum, hook, members, config)
@@ -250,14 +251,14 @@ class ResourceTable:
             call = self.down(datum, holding)
             down, members, config = call.hook.recorded, call.members, call.config
         if holding.fresh or holding.vague:
-            phase = Phase.TAKING  # whatever is done about it now, it was never seen live
+            phase = Phase.TAKING  # never seen live, regardless of the current phase
         elif phase is Phase.TAKING and holding.started:
-            phase = Phase.UNSURE  # it is here from before
+            phase = Phase.UNSURE  # the resource may predate this claim
         self._journal.hold(Held(self.system.name, datum, phase, down, config, members))
 
 
 def _lease(system: System) -> int:
-    """For how long the kernel keeps what it was given; 0: for ever, or nothing was."""
+    """Return the kernel lifetime of a system's addresses; 0 if unlimited or not applicable."""
     return system.addressing.kernel_lease if system.addressing is not None else 0
 
 
@@ -272,25 +273,24 @@ def _as_json(config: Mapping[str, Any]) -> str:
 
 @dataclass(slots=True)
 class Holding:
-    """One data point on this node.
+    """The local state of one data point.
 
-    :ivar phase: of the claim, None without one.
-    :ivar started: a hook was started under this claim, or something may be there
-        from before it.
+    :ivar phase: the phase of the claim, or None without a claim.
+    :ivar started: a hook was started under this claim, or the resource may predate the claim.
     :ivar begun: `alive` was started under this claim.
-    :ivar taken: when this node claimed that it takes it; NaN: it has not.
-    :ivar again: `alive` has to be run once more although the point is held (R6).
-    :ivar recorded: the journal named it, and not only as unsure: this node did hold it.
-    :ivar outdated: what the journal says of it, when it was made with another hook
-        configuration than the present one.
-    :ivar kept: an earlier life did hold it, and it is to stay.
-    :ivar fresh: it was never live here, by all that this node has heard or written down.
-    :ivar vague: the journal names it as being taken: whether it ever was live is not known.
-    :ivar cleaning: nobody claims it here, but `down` has to be run once (R4).
-    :ivar running: the event whose hook runs now.
-    :ivar overtaken: something may have changed since that hook began.
-    :ivar failures: of `alive` or `down` in a row.
-    :ivar error: how the last hook under this claim failed, None if it did not.
+    :ivar taken: when the claim entered the taking phase; NaN if it has not.
+    :ivar again: `alive` must run again although the data point is held (R6).
+    :ivar recorded: the journal has or had a claim on it that was more than unsure.
+    :ivar outdated: the journal record, if the resource was acquired with a different hook
+        configuration than the active one.
+    :ivar kept: a previous run held the resource, and this run is keeping it.
+    :ivar fresh: as far as this node knows, the resource was never live here.
+    :ivar vague: the journal recorded it as being acquired, so it may or may not have been live.
+    :ivar cleaning: it is unclaimed, but `down` must run once as a cleanup (R4).
+    :ivar running: the event of the hook that is running, if any.
+    :ivar overtaken: the situation may have changed since that hook started.
+    :ivar failures: the number of consecutive `alive` or `down` failures.
+    :ivar error: the error of the last hook under this claim, or None if it succeeded.
     """
 
     phase: Phase | None = None
@@ -311,7 +311,7 @@ class Holding:
     retry: IDelayedCall | None = None
 
     def stop_waiting(self) -> None:
-        """Cancel the timer of the next try, if there is one."""
+        """Cancel the retry timer, if any."""
         if self.retry is not None:
             self.retry.cancel()
             self.retry = None

@@ -1,4 +1,4 @@
-"""A clean stop: let go of everything, see it taken over, say good-bye (R5)."""
+"""Graceful shutdown (R5): release everything, wait for the handover, then leave the cluster."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from flip.wire.claims import Phase
 from flip.wire.messages import Status
 
 RELEASE_LIMIT = 8.0  # seconds for all `down` hooks
-HANDOVER_LIMIT = 1.0  # seconds for others to take over
-GOOD_BYES = 3  # because one may be lost
-STEP = 0.02  # seconds between two looks
+HANDOVER_LIMIT = 1.0  # seconds for peers to take over
+GOOD_BYES = 3  # transmissions of the leave message, in case one is lost
+STEP = 0.02  # seconds between polls, and between leave messages
 
 _log = Logger()
 
 
 async def leave(clock: IReactorTime, membership: Membership, reconciler: Reconciler) -> bool:
-    """Leave the cluster; returns whether nothing is held any more.
+    """Leave the cluster; return whether all resources were released.
 
-    A node that could not let go of everything never says that it left: the
-    others vote it down, and its journal remembers what to clean up.
+    A node that could not release everything never reports that it has left. Its peers vote it down
+    instead, and its journal records what the next run must clean up.
     """
     held = reconciler.claims()
     emptied = reconciler.release_all()
@@ -39,8 +39,7 @@ async def leave(clock: IReactorTime, membership: Membership, reconciler: Reconci
         ]
         _log.error(
             "stopping although {count} data points could not be released within {limit:.0f} s:"
-            " {left}; the others wait until they have voted this node down, and its next start"
-            " cleans up",
+            " {left}; peers take over after voting this node down, and its next start cleans up",
             count=len(left),
             limit=RELEASE_LIMIT,
             left=few(left),
@@ -57,7 +56,7 @@ async def leave(clock: IReactorTime, membership: Membership, reconciler: Reconci
 
 
 def _handed_over(reconciler: Reconciler, held: Mapping[str, Mapping[str, Phase]]) -> bool:
-    """Whether everything that can be held by another member is."""
+    """Return whether peers hold every data point that they can take over."""
     return all(
         Phase.HELD in reconciler.cluster_view.claims(system, datum).values()
         for system, data in held.items()

@@ -1,4 +1,4 @@
-"""The situations of a system's data points at one moment: those that are alike get one decision."""
+"""Decision inputs for a system's data points, with one cached decision per distinct situation."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from flip.wire.claims import Phase
 
 @dataclass
 class Situations:
-    """Good for as long as nothing is heard of other members: not beyond a turn.
+    """A decision cache that is valid until the cluster view changes, at most for one pass.
 
-    :param acting: whether this node may take and let go (R1).
-    :param ending: whether it lets go of everything.
+    :param acting: whether this node may acquire and release resources (R1).
+    :param ending: whether this node is releasing everything.
     """
 
     system: System
@@ -35,12 +35,12 @@ class Situations:
     _steps: dict[Hashable, Step] = field(default_factory=dict)
 
     def step(self, datum: str, holding: Holding) -> Step:
-        """What to do next about a data point."""
+        """Return the next step for a data point."""
         name, division = self.system.name, self.division
         permitted, heard = self.permit.permitted(datum), self.conflict_check.over(name, datum)
         if not self._uniform:
             return decide(self._situation(datum, holding, permitted, heard))
-        likeness = (  # all that `_situation` asks about one data point
+        likeness = (  # every per-data-point input of `_situation`
             holding.phase,
             holding.started,
             holding.begun,
@@ -91,13 +91,13 @@ class Situations:
         )
 
     def _unfounded(self, holding: Holding) -> bool:
-        """Whether nothing but the lack of a journal speaks for what this node may have.
+        """Return whether a claim exists only because the journal was missing or incomplete.
 
-        That goes to whoever wants it, also where nobody listens to this node (R4).
+        Such a claim yields to any peer that wants the data point, even without quorum (R4).
         """
         return holding.phase in (Phase.UNSURE, Phase.RELEASING) and not holding.recorded
 
 
 def checks_conflicts(system: System) -> bool:
-    """Where voters decide, or everybody has everything, there is nothing to say to a claim."""
+    """Return whether a system needs claim conflict checks: single-owner, and without leases."""
     return system.type in ONE_OWNER and not system.exclusive

@@ -1,7 +1,7 @@
 """Runs `on_acquire` and `on_release` until the last call for each resource matches its state.
 
 There is no queue of events. A change marks a resource as pending, and its state at the time of the
-call selects the program. The keeper never waits for these programs.
+call selects the program. The reconciler never waits for these programs.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from flip.reconciler.local_ownership import LocalOwnership, Resource
 from flip.reconciler.transition import Hooks
 
 ACQUIRE, RELEASE = "on_acquire", "on_release"
-DELAY = 0.05  # seconds in which changes are batched, and the takeover's own hooks start first
+DELAY = 0.05  # seconds to batch changes, and to let the failover's own hooks start first
 STARTUP_GRACE = 3.0  # seconds for a starting node to regain a resource without `on_release`
 TIMEOUT = 30.0  # seconds for one call
 
@@ -84,7 +84,7 @@ class StateHooks:
 
     @property
     def idle(self) -> bool:
-        """Whether the last call for every resource has succeeded and matches its state."""
+        """True if the last call for every resource has succeeded and matches its state."""
         return not self._calls and not any(self._pending.values())
 
     def start(self, config: Config, hooks: Hooks) -> None:
@@ -93,7 +93,7 @@ class StateHooks:
         self._mark(self._duties, STARTUP_GRACE)
 
     def switch(self, config: Config, hooks: Hooks) -> None:
-        """Apply a new configuration; a new or replaced program is told the current state."""
+        """Apply a new configuration; a new or replaced program receives the current state."""
         changed = self._configure(config, hooks)
         resources = self._duties.keys() | self._held.keys()
         self._mark(sorted(one for one in resources if (one[0], self._setting(one)) in changed))

@@ -1,8 +1,7 @@
-"""One system's data points: from what the topology wants to what this node holds.
+"""Reconciliation of one system: brings the held data points in line with the placement.
 
-The keeper never replays a queue of changes. Whatever happens only marks data
-points as due; `consider` then compares what is wanted with what is claimed and
-takes the next step of `flip.reconciler.decision`, one hook at a time per point.
+Reconciliation is level-triggered: events only mark data points. `consider` compares placement and
+claims, and takes the next step from `flip.reconciler.decision`, one hook at a time per data point.
 """
 
 from __future__ import annotations
@@ -44,21 +43,21 @@ from flip.reconciler.verification import CHECK, Verification
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
-MANY = 50  # programs that wait
+MANY = 50  # outstanding hook processes above which claim updates are batched
 
 _log = Logger()
 
 
 class SystemReconciler:
-    """Keeps the data points of one system.
+    """The reconciler for the data points of one system.
 
-    :param permit: the right to serve its data points.
-    :param conflict_check: what others have to say where nobody votes on that.
-    :param looker: runs the hook that only looks, where that is not `runner`.
-    :ivar acting: whether this node may take and let go (R1).
-    :ivar ending: whether it lets go of everything.
-    :ivar in_touch: whether it reaches a quorum.
-    :ivar dropped: whose claims were dropped since that was published.
+    :param permit: the permission to serve each data point; lease-based in exclusive systems.
+    :param conflict_check: detects concurrent claims in systems without leases.
+    :param looker: runs the `verify` hook; differs from `runner` in exclusive systems.
+    :ivar acting: whether this node may acquire and release resources (R1).
+    :ivar ending: whether this node is releasing everything.
+    :ivar in_touch: whether this node has quorum.
+    :ivar dropped: the data points whose claims were dropped since claims were last published.
     """
 
     def __init__(
@@ -86,45 +85,43 @@ class SystemReconciler:
         self._conflict_check = conflict_check
         self._permit = permit
         self._due = UniqueQueue(turn)
-        self._go_by(resource_table.system)
+        self._configure(resource_table.system)
         self._handover = Handover(clock, turn, self._is_served)
-        self._hook_queue = HookQueue(
-            clock, turn, limit(resource_table.system), patience(resource_table.system)
-        )
+        self._hook_queue = HookQueue(clock, turn, limit(self.system), patience(self.system))
         self._attempts = Attempts(
             resource_table, clock, runner, permit, self._hook_queue, quarantine, journal
         )
-        self._looks = Verification(
+        self._verifier = Verification(
             resource_table, clock, turn, self._due, looker, quarantine, journal
         )
 
-    def _go_by(self, system: System) -> None:
+    def _configure(self, system: System) -> None:
         self.system = system
         self._points = frozenset(system.data)
         self._topology = TOPOLOGIES[system.type]
 
     def switch(self, config: Config, hooks: Mapping[str, Hook]) -> None:
-        """Go by another configuration; hooks that run go on."""
+        """Apply a new configuration; running hooks continue."""
         system, shared = config.systems[self.system.name], not self.single_owner
         if (system, hooks) != (self.system, self._resource_table.hooks):
-            self._go_by(system)
+            self._configure(system)
             self._resource_table.switch(system, hooks)
             self._hook_queue.switch(limit(system), patience(system))
-            self._looks.switch()
+            self._verifier.switch()
             self.quarantine.switch()
             if shared and self.single_owner:
-                self.announce(self.claims())  # others had it, and may have let go of it by now (R6)
+                self.announce(self.claims())  # peers held these too, and may have released (R6)
         self.division.switch(config)
         self.mark_all()
 
     @property
     def hooks(self) -> Mapping[str, Hook]:
-        """Its hooks, by event."""
+        """The system's hooks, by event."""
         return self._resource_table.hooks
 
     @property
     def durations(self) -> Mapping[tuple[str, bool], Durations]:
-        """Of its hooks, by event, and by whether they ended well."""
+        """The hook durations, by event and success."""
         return self._attempts.durations
 
     @property
@@ -134,35 +131,35 @@ class SystemReconciler:
 
     @property
     def owners(self) -> dict[str, str]:
-        """Who should hold what."""
+        """The intended owner of each data point."""
         return self.division.owners
 
     @property
     def wanted(self) -> frozenset[str]:
-        """What this node should hold."""
+        """The data points that this node should hold."""
         return self.division.wanted
 
     @property
     def holdings(self) -> Mapping[str, Holding]:
-        """What this node knows and does about each data point; none is as good as a blank one."""
+        """The local state by data point; a missing entry is equivalent to a blank one."""
         return self._resource_table.holdings
 
     @property
     def single_owner(self) -> bool:
-        """Whether a data point belongs to one node only."""
+        """True if each data point has at most one owner."""
         return self._topology.single_owner
 
     @property
     def crowded(self) -> bool:
-        """Whether many programs have yet to be run."""
+        """True if more than `MANY` hook processes are running or queued."""
         return self.system.provider is None and self._hook_queue.outstanding > MANY
 
     def claims(self) -> Mapping[str, Phase]:
-        """What this node claims of this system."""
+        """Return this node's claims in this system."""
         return self._resource_table.claims()
 
     def failures(self) -> dict[str, str]:
-        """What failed last, by data point: hooks that are retried, and what was given up."""
+        """Return the last error of each data point that is being retried or was given up."""
         failing = {
             datum: holding.error
             for datum, holding in self.holdings.items()
@@ -171,27 +168,27 @@ class SystemReconciler:
         return self.quarantine.given_up | failing
 
     def remember(self, recorded: Iterable[Held], *, complete: bool) -> None:
-        """Claim as unsure what may be left of an earlier life (R4); see `ResourceTable.remember`."""
-        # Of an exclusive system everything is let go of first, whatever the journal says.
+        """Claim as unsure what a previous run may have left (R4), and start verification."""
+        # An exclusive system releases everything first, regardless of the journal.
         self._resource_table.remember(recorded, complete=complete and not self.system.exclusive)
-        self._looks.start()
+        self._verifier.start()
 
     def look(self, readiness: Readiness, standing: EligibilityState) -> None:
-        """See who should hold what by now, and what this node may do about it (R1).
+        """Update the placement, and whether this node may act on it (R1).
 
-        :param standing: how well it can serve this system.
+        :param standing: this node's eligibility state for the system.
         """
         self._mark_own(self.division.update())
         self._conflict_check.look(self.system.name, self.division)
         before = self.acting, self.ending, self._releases
-        # Its health has to be known, and to the plan.
+        # This node's health must be known, and reflected in the placement.
         known = standing is not EligibilityState.UNKNOWN and not self.division.without_me
         self.acting = readiness.open and known
         self.in_touch = readiness.in_touch
         self._releases = self.division.candidates.way is PlacementMode.RELEASE
         isolated = readiness.isolated and self.system.on_isolation == "release"
         if isolated and not self.ending:
-            text = f"{self.system.name}: isolated, so it lets go of everything"
+            text = f"{self.system.name}: this node is isolated (no quorum); releasing all resources"
             _log.warn("{text}", text=text)
             self._journal.note_event("isolated", text, EventDetails(self.system.name))
         self.ending = isolated or readiness.leaving
@@ -201,11 +198,11 @@ class SystemReconciler:
             self.mark_all()
 
     def mark(self, data: Iterable[str]) -> None:
-        """Something about these data points may have changed."""
+        """Queue data points whose situation may have changed."""
         self._due.mark(data)
 
     def heed(self, data: Collection[str]) -> None:
-        """What others claim of these has changed."""
+        """Handle a change in the peers' claims on these data points."""
         self._handover.heed(data)
         self._mark_own(data)
 
@@ -214,12 +211,12 @@ class SystemReconciler:
         self.mark([one for one in data if one in wanted or one in deputed or one in holdings])
 
     def mark_all(self) -> None:
-        """Something that concerns every data point has changed."""
+        """Queue every data point that this node wants or has state for."""
         mine = self.division.wanted | self.division.deputed | self.holdings.keys()
         self.mark((*filter(mine.__contains__, self.system.data), *self.holdings))
 
     def announce(self, data: Iterable[str]) -> None:
-        """Run `alive` again for those of `data` that are held: the last word to the neighbours."""
+        """Run `alive` again for the given data points that are held, to update neighbours (R6)."""
         for datum in data:
             holding = self.holdings.get(datum)
             if holding is not None and (holding.phase is Phase.HELD or holding.running == "alive"):
@@ -232,41 +229,41 @@ class SystemReconciler:
         self.mark(data)
 
     def pending(self, datum: str) -> bool:
-        """Whether this node should have a data point, and has not."""
+        """Return whether this node should hold a data point but does not yet."""
         holding = self.holdings.get(datum)
         phase = None if holding is None else holding.phase
         return datum in self.wanted and phase is not Phase.HELD
 
     def configured(self, datum: str) -> tuple[tuple[str, ...], str]:
-        """A data point's members, and its configuration as JSON."""
+        """Return a data point's members, and its hook config as JSON."""
         return self._resource_table.present(datum)
 
     def lose(self, data: Iterable[str]) -> None:
-        """What was held is not here any more, and by now others may hold it: nothing is sure."""
+        """Mark held data points as unsure, because they expired and peers may hold them by now."""
         for datum in data:
             holding = self.holdings.get(datum)
             if holding is None:
                 continue
-            self._looks.end(datum)
+            self._verifier.end(datum)
             if holding.running is not None:
-                continue  # the end of the hook that runs says how it is
+                continue  # the running hook's result determines the state
             if holding.phase is Phase.HELD:
                 self._resource_table.claim(datum, holding, Phase.UNSURE)
             self.mark((datum,))
 
     def stop(self) -> None:
-        """Cancel all timers; hooks that run are left to end, and no other starts."""
+        """Cancel all timers and queued hooks; running hooks are allowed to finish."""
         self.division.stop()
         self.quarantine.stop()
         self._attempts.stop()
-        self._looks.stop()
+        self._verifier.stop()
         self._handover.stop()
         self._hook_queue.clear()
         for holding in self.holdings.values():
             holding.stop_waiting()
 
     def retry(self) -> None:
-        """Forget all failures and try again at once; others may give it data again."""
+        """Clear all failures, end the quarantine, and retry immediately."""
         self.quarantine.forgive()
         for datum, holding in self.holdings.items():
             if holding.failures:
@@ -275,10 +272,9 @@ class SystemReconciler:
                 self.mark((datum,))
 
     def forsake(self, datum: str) -> None:
-        """Drop the claim of what is being released although `down` has not ended well.
+        """Drop the claim on a data point that is being released, although `down` fails.
 
-        For an operator who knows that nothing is left of it: while `down` never
-        ends well, nobody else may take the data point.
+        This is an operator override: a failing `down` otherwise blocks every other node.
         """
         holding = self.holdings[datum]
         holding.stop_waiting()
@@ -286,21 +282,21 @@ class SystemReconciler:
             self._drop(datum, holding)
             self.mark((datum,))
             return
-        # Hooks of one data point never overlap: it stays here until this one ends.
+        # Hooks of one data point never overlap, so keep the holding until this one finishes.
         holding.phase, holding.outdated = None, None
         self._resource_table.forget(datum)
         self.dropped.append(datum)
 
     def consider(self) -> None:
-        """Decide about the next data points that are due; hooks start with `run_hooks`."""
+        """Decide on the next batch of marked data points; `run_hooks` starts the hooks."""
         if self._hook_queue.full and self._attempts.provided and not self.system.exclusive:
-            return  # to claim the next ones would only hold up those that are being put
+            return  # claiming more would only delay the addresses that are being added
         holdings, now, division = self.holdings, self._situations(), self.division
         for datum in self._due.take():
             holding = holdings.get(datum)
             if holding is None:
-                # Of what is neither wanted nor here there is no question, so `heed` and `mark_all`
-                # leave it out: in a large cluster that is most of it.
+                # A data point that is neither wanted nor present needs no decision, so `heed` and
+                # `mark_all` skip it. In a large cluster, that is most of them.
                 if datum in division.wanted or datum in division.deputed:
                     self._consider(datum, Holding(), now)
             elif holding.running is None:
@@ -308,15 +304,15 @@ class SystemReconciler:
             elif holding.running == CHECK:
                 self._interrupt(datum, holding, now)
             else:
-                holding.overtaken = True  # its end brings the data point back here
+                holding.overtaken = True  # the data point is marked again when the hook finishes
                 if holding.running == "alive" and self._permit.lapsed(datum):
                     self._permit.kill(datum)
 
     def _interrupt(self, datum: str, holding: Holding, now: Situations) -> None:
-        """End a look, if there is something to do."""
+        """Cancel a running verification if the data point needs a different action."""
         meanwhile = Step.TAKE if holding.phase is Phase.TAKING else Step.REST
         if now.step(datum, holding) is not meanwhile:
-            self._looks.end(datum)  # which brings the data point back here
+            self._verifier.end(datum)  # this marks the data point again
 
     def _consider(self, datum: str, holding: Holding, now: Situations) -> None:
         step = now.step(datum, holding)
@@ -326,10 +322,9 @@ class SystemReconciler:
                 holding.taken = self._clock.seconds()
             if step is Step.ASK:
                 self._permit.pursue(datum)
-                if checks_conflicts(self.system) and not self._conflict_check.open(
-                    self.system.name, datum
-                ):
-                    self.mark((datum,))  # nobody has anything to say to it once it is published
+                name = self.system.name
+                if checks_conflicts(self.system) and not self._conflict_check.open(name, datum):
+                    self.mark((datum,))  # no peer to consult: proceed once the claim is published
             if step is Step.TAKE and holding.retry is None:
                 self._hook_queue.add(datum, HookPriority.ALIVE)
         elif step is Step.RELEASE:
@@ -350,8 +345,8 @@ class SystemReconciler:
     def _announcing(self, datum: str, holding: Holding) -> bool:
         if not holding.again or holding.phase is not Phase.HELD:
             return False
-        # Neither a retry nor the last word on what is held and kept is a change (R1).
-        # Waiting with it until this node has settled would leave the neighbours dark.
+        # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
+        # this node is ready would leave the resource unreachable.
         keeps = self.in_touch and datum in self.wanted
         return self.acting or keeps or holding.error is not None
 
@@ -363,9 +358,8 @@ class SystemReconciler:
             self._resource_table.claim(datum, holding, Phase.RELEASING)
         if holding.retry is None:
             urgency = HookPriority.DOWN if holding.recorded else HookPriority.CLEANING
-            self._hook_queue.add(
-                datum, HookPriority.LAPSED if self._permit.lapsed(datum) else urgency
-            )
+            lapsed = self._permit.lapsed(datum)
+            self._hook_queue.add(datum, HookPriority.LAPSED if lapsed else urgency)
 
     def _drop(self, datum: str, holding: Holding) -> None:
         holding.stop_waiting()
@@ -375,7 +369,7 @@ class SystemReconciler:
         self.dropped.append(datum)
 
     def run_hooks(self) -> None:
-        """Start the hooks that may begin now; their claims must have been published."""
+        """Start the queued hooks that may run now; their claims must already be published."""
         together: list[Job] = []
         now, holdings, provided = self._situations(), self.holdings, self._attempts.provided
         downs = self._handover.room(len(self._points)) if self.system.provider else math.inf
@@ -393,13 +387,12 @@ class SystemReconciler:
         if together:
             self._begin(together, self._attempts.together(together))
         if not self._hook_queue.outstanding:
-            self._attempts.hook_log.idle(
-                more=bool(self._due) or self._resource_table.held < len(self.wanted)
-            )
-        self._looks.go_on()
+            more = bool(self._due) or self._resource_table.held < len(self.wanted)
+            self._attempts.hook_log.idle(more=more)
+        self._verifier.go_on()
 
     def _event(self, datum: str, holding: Holding, step: Step) -> str | None:
-        """Which hook the present situation asks for, whatever it was queued for."""
+        """Return the hook event that is needed now, which may differ from the one queued."""
         if (step is Step.TAKE and holding.phase is Phase.TAKING) or (
             step is Step.REST and self._announcing(datum, holding)
         ):
@@ -411,16 +404,16 @@ class SystemReconciler:
         return None
 
     async def _run(self, event: str, datum: str, holding: Holding) -> list[AttemptResult]:
-        take = self._looks.keep if self._looks.may_be_kept(holding) else self._attempts.alive
+        take = self._verifier.keep if self._verifier.may_be_kept(holding) else self._attempts.alive
         return [await (take if event == "alive" else self._attempts.down)(datum, holding)]
 
     def _begin(self, jobs: Sequence[Job], hooks: Coroutine[Any, Any, list[AttemptResult]]) -> None:
         ended = Deferred.fromCoroutine(hooks).addCallback(self._ended, jobs)
-        ended.addErrback(lambda why: _log.failure("the keeper failed over a hook's result", why))
+        ended.addErrback(lambda why: _log.failure("unexpected error handling a hook result", why))
         self._hook_queue.begun(ended, len(jobs))
 
     def _ended(self, ends: Sequence[AttemptResult], jobs: Sequence[Job]) -> None:
-        """Write down what came of hooks, and have their data points decided about anew."""
+        """Record hook results, and mark the data points that need a new decision."""
         gone, due = [], []
         for end, (_, datum, holding) in zip(ends, jobs, strict=True):
             if end is AttemptResult.HELD and holding.phase is Phase.TAKING:
@@ -432,10 +425,9 @@ class SystemReconciler:
                 gone.append(datum)
                 self._drop(datum, holding)
             elif end is AttemptResult.FAILED:
-                holding.retry = self._clock.callLater(
-                    pause(holding.failures), self._resume, datum, holding
-                )
-            # Where `alive` did what was wanted, and still is, nothing is left to decide.
+                backoff = pause(holding.failures)
+                holding.retry = self._clock.callLater(backoff, self._resume, datum, holding)
+            # A successful `alive` needs no new decision unless something changed while it ran.
             if end is not AttemptResult.HELD or holding.overtaken or holding.again:
                 due.append(datum)
         if self.system.provider is not None:
@@ -443,11 +435,11 @@ class SystemReconciler:
         self._mark_own(due)
 
     def _awaited(self, data: Sequence[str]) -> list[str]:
-        """Those that their heir is going to take now."""
+        """Return the released data points whose next owner is ready but does not hold them yet."""
         owners, name = self.owners, self.system.name
         data = [datum for datum in data if datum in owners and not self._is_served(datum)]
-        heirs = {owners[datum]: datum for datum in data}
-        ready = {id for id, datum in heirs.items() if self._cluster_view.ready(id, name, datum)}
+        samples = {owners[datum]: datum for datum in data}
+        ready = {id for id, datum in samples.items() if self._cluster_view.ready(id, name, datum)}
         return [datum for datum in data if owners[datum] in ready]
 
     def _is_served(self, datum: str) -> bool:

@@ -1,8 +1,8 @@
-"""From one configuration to the next: what has to be let go of before the new one holds.
+"""Configuration transitions for systems that must be emptied before a change applies.
 
-Most of a change concerns single data points, and `ResourceTable.switch` sees to it. A system that this
-server has no more, or whose right to serve comes from elsewhere from now on, goes on as one
-without any data until nothing of it is left. Only then it ends, or begins anew.
+Most changes affect individual data points and are handled by `ResourceTable.switch`. A system that
+is removed from this node, or whose exclusivity or guarded provider changes, continues without data
+points until all its resources are released. Only then is it removed or recreated.
 """
 
 from __future__ import annotations
@@ -14,23 +14,23 @@ from flip.config import Config, System
 from flip.programs.call import Hook
 from flip.reconciler.system import SystemReconciler
 
-Hooks = Mapping[str, Mapping[str, Hook]]  # per system, by event
+Hooks = Mapping[str, Mapping[str, Hook]]  # by system and event
 
 
 def outlives(reconciler: SystemReconciler, config: Config) -> bool:
-    """Whether a keeper can go on under another configuration."""
+    """Return whether a system's reconciler can continue under a new configuration."""
     before, name = reconciler.system, reconciler.system.name
     if name not in config.me.systems:
         return False
     after = config.systems[name]
-    # The guard of an exclusive system has the orders to let go of what was begun.
+    # The guard of an exclusive system holds the release calls for the resources it started.
     return _guarded(before) == _guarded(after)
 
 
 def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> tuple[Config, Hooks]:
-    """What this node goes by now: the configuration, with what is left of earlier ones.
+    """Return the new configuration and hooks, plus the outgoing systems without data points.
 
-    :param left: the keepers of systems that have to be emptied.
+    :param left: the reconcilers of the systems that must be emptied.
     """
     if not left:
         return config, hooks

@@ -1,7 +1,7 @@
-"""Is it really here? Looks after what is held, now and then, and at start.
+"""Drift detection: verifies periodically and at startup that held resources are present.
 
-What a node holds can go away without its doing: an interface is taken down, somebody
-deletes an address, a job dies. A hook that looks finds that; `alive` then runs again.
+A resource can disappear without flip's involvement: an interface goes down, an address is deleted,
+or a job dies. The `verify` hook detects this, and `alive` then runs again.
 """
 
 from __future__ import annotations
@@ -21,20 +21,20 @@ from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 
-CHECK = "check"  # the event; what a holding says that it runs meanwhile
-CONCURRENCY = 2  # looks of one system at once, beside its other hooks
-PROVIDED = 50  # the same where they are no processes: each costs less than a turn of the keeper
+CHECK = "check"  # the hook event, and the value of `Holding.running` during a verification
+CONCURRENCY = 2  # concurrent verifications per system, in addition to its other hooks
+PROVIDED = 50  # the same for a built-in provider, where each costs less than a reconciliation pass
 
 _log = Logger()
 
 
 class Verification:
-    """Looks after the data points of one system, if it has a hook that can: "verify".
+    """Verifies the held data points of one system, if it has a "verify" hook.
 
-    A look never stands in the way: when something has to be done about its data point it
-    is ended at once, and what it says is never a reason to let go.
+    A verification never delays other work: it is cancelled as soon as its data point needs a
+    different hook. Its result never causes a release directly.
 
-    :param runner: runs it, in exclusive systems too: the guard is for what lets go in time.
+    :param runner: runs the hook, even in exclusive systems, because it has no lease deadline.
     """
 
     def __init__(
@@ -53,21 +53,21 @@ class Verification:
         self._runner = runner
         self._quarantine = quarantine
         self._journal = journal
-        self._looks: dict[str, Deferred[HookResult | HookFailed]] = {}  # but for what is ended
+        self._running: dict[str, Deferred[HookResult | HookFailed]] = {}  # except cancelled ones
         self._in_round = False
         self._gone = 0
         self._hook_queue = HookQueue(clock, turn, self._at_once(), patience(resource_table.system))
         self._loop = repeating(
-            clock, self._look_at_all, f"looking after {resource_table.system.name}"
+            clock, self._begin_round, f"looking after {resource_table.system.name}"
         )
 
     def start(self) -> None:
-        """Look every `check_interval`, if there is anything to look with."""
+        """Start verifying every `check_interval`, if there is a "verify" hook."""
         if "verify" in self._resource_table.hooks:
             self._loop.start(self._resource_table.system.check_interval, now=False)
 
     def switch(self) -> None:
-        """Go by another configuration, as the book does."""
+        """Apply the resource table's new configuration."""
         self._hook_queue.switch(self._at_once(), patience(self._resource_table.system))
         interval = (
             self._resource_table.system.check_interval
@@ -83,23 +83,23 @@ class Verification:
         return CONCURRENCY if self._resource_table.system.provider is None else PROVIDED
 
     def stop(self) -> None:
-        """Look no more; what runs is ended."""
+        """Stop verifying, and cancel running verifications."""
         if self._loop.running:
             self._loop.stop()
         self._hook_queue.clear()
-        for datum in list(self._looks):
+        for datum in list(self._running):
             self.end(datum)
 
     def end(self, datum: str) -> None:
-        """Something else has to be done about a data point: if it is looked at, not any more."""
-        look = self._looks.pop(datum, None)
+        """Cancel the running verification of a data point, if any."""
+        look = self._running.pop(datum, None)
         if look is not None:
             look.cancel()
 
     def may_be_kept(self, holding: Holding) -> bool:
-        """Whether a look can tell that `alive` need not be run for what an earlier life left.
+        """Return whether verification can replace `alive` for a resource from a previous run.
 
-        What flip provides itself it also has to look after from now on.
+        A built-in provider always needs `alive`, because that makes it maintain the resource.
         """
         hook = self._resource_table.hooks.get("verify")
         return holding.kept and not (
@@ -107,17 +107,17 @@ class Verification:
         )
 
     async def keep(self, datum: str, holding: Holding) -> AttemptResult:
-        """Look whether what an earlier life left is here."""
+        """Adopt a resource from a previous run if verification finds it present."""
         holding.kept = False
-        if not await self._look(datum, holding):
+        if not await self._verify(datum, holding):
             return AttemptResult.UNDECIDED
         name = self._resource_table.system.name
-        _log.info("{system}: {datum} is here already", system=name, datum=datum)
+        _log.info("{system}: {datum} is already active on this node", system=name, datum=datum)
         return AttemptResult.HELD
 
-    def _look_at_all(self) -> None:
+    def _begin_round(self) -> None:
         if self._in_round:
-            return  # the last one has not ended
+            return  # the previous round is still running
         self._in_round = True
         held = [
             datum for datum, phase in self._resource_table.claims().items() if phase is Phase.HELD
@@ -129,7 +129,7 @@ class Verification:
         self._turn.ask()
 
     def go_on(self) -> None:
-        """Begin the looks that may begin now."""
+        """Start queued verifications, up to the concurrency limit."""
         if not self._in_round:
             return
         for datum in self._hook_queue.ready():
@@ -137,46 +137,45 @@ class Verification:
             if holding is None or holding.phase is not Phase.HELD:
                 continue
             if holding.running is None and not holding.again and holding.retry is None:
-                # Else `alive` runs anyway.
+                # Otherwise `alive` is about to run anyway.
                 self._hook_queue.begun(Deferred.fromCoroutine(self._check(datum, holding)))
         if not self._hook_queue.outstanding:
             self._in_round = False
-            self._tell_of_many()
+            self._report_summary()
 
     async def _check(self, datum: str, holding: Holding) -> None:
-        """Look whether what is held is here."""
-        if await self._look(datum, holding) is False:
+        """Verify a held data point, and schedule `alive` if it is missing."""
+        if await self._verify(datum, holding) is False:
             holding.again = True
             self._quarantine.lost(datum)
 
-    async def _look(self, datum: str, holding: Holding) -> bool | None:
-        """Whether it is here; None: that was not found out."""
+    async def _verify(self, datum: str, holding: Holding) -> bool | None:
+        """Return whether the resource is present, or None if the verification was cancelled."""
         holding.running = CHECK
-        look = self._looks[datum] = attempt(self._runner, self._resource_table.look(datum))
+        look = self._running[datum] = attempt(self._runner, self._resource_table.look(datum))
         result = await look
         holding.running = None
         self._due.mark((datum,))
-        cut_short = self._looks.pop(datum, None) is None
+        cut_short = self._running.pop(datum, None) is None
         if isinstance(result, HookResult):
             return True
         if cut_short:
             return None
-        self._tell(datum, result.details)
+        self._report_missing(datum, result.details)
         return False
 
-    def _tell(self, datum: str, reason: str) -> None:
+    def _report_missing(self, datum: str, reason: str) -> None:
         self._gone += 1
-        text = f"{self._resource_table.system.name}: {datum} is not here, so alive runs again ({reason})"
+        name = self._resource_table.system.name
+        text = f"{name}: {datum} is missing on this node; running the alive hook again ({reason})"
         if self._gone <= LISTED:
             _log.warn("{text}", text=text)
-            self._journal.note_event(
-                "drift", text, EventDetails(self._resource_table.system.name, (datum,))
-            )
+            self._journal.note_event("drift", text, EventDetails(name, (datum,)))
 
-    def _tell_of_many(self) -> None:
+    def _report_summary(self) -> None:
         gone, self._gone = self._gone, 0
         if gone > LISTED:
             name = self._resource_table.system.name
-            text = f"{name}: {gone} data points were not here, so alive runs again"
+            text = f"{name}: {gone} data points were missing; running the alive hook again"
             _log.warn("{text}", text=text)
             self._journal.note_event("drift", text, EventDetails(name))

@@ -432,7 +432,8 @@ class DistressTests(FailbackCase):
         )
         assert_that(self.wait(5), empty())
         assert_that(
-            self.reconciler.no_healthy_node.alarms["ip"], contains_string("stays where it is")
+            self.reconciler.no_healthy_node.alarms["ip"],
+            contains_string("resources stay with their current owners"),
         )
         assert_that(self.events()[-1], equal_to("nobody-fit"))
         self.others.say("flip2")

@@ -64,7 +64,7 @@ class NeverLiveTests(FailingCase):
         self.fail()
         assert_that([self.claims(), phases(self.journal)], equal_to([{}, {}]))
         *_, event = self.journal.events(10)
-        assert_that(event.text, contains_string("a was never live here"))
+        assert_that(event.text, contains_string("a was never active on this node"))
 
     def test_journal_missing(self) -> None:
         """A new server on which the hooks cannot work is in nobody's way for long."""

@@ -158,7 +158,7 @@ class LeftoversTests(SynchronousTestCase):
         with capturedLogs() as logs:
             orphaned.remember(held(str(number)) for number in range(2000))
         assert_that(logs, has_length(21))
-        assert_that(formatEvent(logs[-1]), contains_string("2000 data points in all"))
+        assert_that(formatEvent(logs[-1]), contains_string("2000 data points in total"))
         orphaned.act()
         self.clock.pump([0] * 2000)
         assert_that(orphaned.claims(), empty())

@@ -198,8 +198,8 @@ class ReportTests(DivisionTestCase):
             self.moves(6),
             equal_to(
                 [
-                    "ip: 1 belongs to flip2 now (before: flip1)",
-                    "ip: 4 belongs to me now (before: flip1)",
+                    "ip: 1 is assigned to flip2 (previously flip1)",
+                    "ip: 4 is assigned to me (previously flip1)",
                 ]
             ),
         )
@@ -221,5 +221,5 @@ class ReportTests(DivisionTestCase):
         with capturedLogs() as logs:
             self.others.accuse("me", "flip1", "flip2", incarnation=0)
         lines = [formatEvent(event) for event in logs]
-        assert_that(lines[0], equal_to("ip: a belongs to nobody now (before: me)"))
+        assert_that(lines[0], equal_to("ip: a is assigned to no node (previously me)"))
         assert_that([len(lines), self.latest()], equal_to([3, {}]))

@@ -60,7 +60,7 @@ class QuarantineTests(KeeperTestCase):
         self.pass_time(100 * RETRY, RETRY / 2)
         assert_that([self.eligible(), self.wait()], equal_to([False, []]))
         alarm = self.reconciler.systems["ip"].quarantine.alarm
-        assert_that(alarm, contains_string("so others serve its data"))
+        assert_that(alarm, contains_string("so other nodes take over"))
         self.reconciler.retry()
         self.wait()
         assert_that([self.eligible(), alarm != ""], equal_to([True, True]))

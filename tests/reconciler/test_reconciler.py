@@ -261,7 +261,8 @@ class ConfigurationTests(KeeperTestCase):
             self.wait()
         (line,) = [formatEvent(event) for event in logs]
         alarm = (
-            "flip1 runs another configuration than me: until all run the same, only nodes with the"
+            "configuration mismatch: flip1 runs a different configuration than me; until all nodes"
+            " match, only nodes with the"
         )
         assert_that(line, contains_string(alarm))
         assert_that(self.reconciler.difference.alarm, equal_to(line))
@@ -433,7 +434,7 @@ class ForsakingTests(KeeperTestCase):
     def test_served(self) -> None:
         """What is served is not dropped; nor what was never claimed."""
         self.hold_own()
-        refused = raises(CannotRelease, "is held by me, not being released")
+        refused = raises(CannotRelease, "is in state 'held' on me, not being released")
         assert_that(calling(self.reconciler.forsake).with_args("ip", "a"), refused)
         for name, datum in (("ip", "b"), ("ip", "?"), ("?", "a")):
             refused = raises(CannotRelease, "not claimed by me")

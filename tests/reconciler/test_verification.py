@@ -64,7 +64,7 @@ class HeldTests(VerificationCase):
         self.succeed_all()
         assert_that(self.claims(), equal_to({"a": "HELD"}))
         assert_that(self.events(), has_length(1))
-        assert_that(self.events()[0], contains_string("a is not here"))
+        assert_that(self.events()[0], contains_string("a is missing on this node"))
         assert_that(logs, has_length(1))
 
     def test_only_what_is_held(self) -> None:
@@ -176,7 +176,7 @@ class ManyTests(VerificationCase):
             ):
                 break
         assert_that(self.events(), has_length(21))
-        assert_that(self.events()[-1], contains_string("60 data points were not here"))
+        assert_that(self.events()[-1], contains_string("60 data points were missing"))
 
 
 class KeptTests(VerificationCase):
