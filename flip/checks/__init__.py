@@ -1,1 +1,1 @@
-"""Health checks: whether this node can serve a system, and what follows when it cannot."""
+"""Health checks, which determine whether this node is eligible to serve a system."""

@@ -1,4 +1,4 @@
-"""A time limit that is fair to answers which have arrived already."""
+"""A timeout that still accepts responses that have already arrived."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ T = TypeVar("T")
 
 
 def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferred[T]:
-    """Cancel `deferred` after some time, but not before the sockets were read once more.
+    """Cancel `deferred` after `seconds`, but only after polling the sockets once more.
 
-    After a stall of the event loop its timers come first: what has been answered in time
-    would be called late.
+    After an event loop stall, timers run before I/O, so a response that arrived in time would
+    otherwise count as a timeout.
 
-    :returns: the same Deferred; fails with `CheckFailed` when time is up.
+    :returns: the same Deferred, which fails with `CheckFailed` on timeout.
     """
     timer: IDelayedCall
     expired = False
@@ -37,7 +37,7 @@ def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferr
         if timer.active():
             timer.cancel()
         if expired and isinstance(result, Failure):
-            raise CheckFailed(f"no answer within {seconds:g} s")
+            raise CheckFailed(f"no response within {seconds:g} s")
         return result
 
     timer = clock.callLater(seconds, look_again)

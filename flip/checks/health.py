@@ -1,9 +1,9 @@
-"""Is this node fit? Checks that are repeated, and the conclusion from their results.
+"""Periodic health checks, and the health state that is derived from their results.
 
-A first result decides at once: until then a node that starts takes nothing. From then on
-`fall` failures in a row make it unfit, and `rise` successes fit again. What ended badly
-while this node itself stood still says nothing about the service and is not counted, but
-for a node that does so all the time: that is no excuse for ever.
+The first result takes effect immediately; until then, a starting node acquires nothing. After that,
+`fall` consecutive failures make the node unhealthy and `rise` consecutive successes make it
+healthy. A failure during a stall of this node says nothing about the service and is ignored, but at
+most `fall` times in a row, so that constant stalls cannot hide a real failure.
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ from flip.membership.health import LagMonitor
 from flip.reconciler.eligibility import Eligibility
 from flip.wire.eligibility import EligibilityState, UnhealthyReason
 
-UNKNOWN = "its health check has not ended yet"
-FAILS = "its health check fails"
-PATIENCE = 3.0  # seconds after its timeout in which a check that runs has to be ended
-PERIOD = 0.25  # seconds between two looks whether this node stood still
+UNKNOWN = "the first health check has not completed yet"
+FAILS = "the health check is failing"
+PATIENCE = 3.0  # seconds past its timeout after which a running check is considered stuck
+PERIOD = 0.25  # seconds between checks for an event loop stall
 
 _log = Logger()
 
 
 class CheckResults(NamedTuple):
-    """What the checks of a system found.
+    """The current health state of one system.
 
-    :ivar fit: None before the first result.
-    :ivar since: when that began, by the reactor's clock.
-    :ivar successes: in a row, at most as many as are needed; so are `failures`.
-    :ivar reason: of the last failure, empty after a success.
+    :ivar fit: whether this node is healthy; None before the first result.
+    :ivar since: when `fit` last changed, on the reactor's clock.
+    :ivar successes: the number of consecutive successes; `failures` is the counterpart.
+    :ivar reason: the reason for the last failure; empty after a success.
     """
 
     fit: bool | None
@@ -49,10 +49,10 @@ class CheckResults(NamedTuple):
 
 
 class HealthCheck:
-    """The check of one system, again and again.
+    """The periodic health check of one system.
 
-    :param stalled: whether this node has stood still since a time.
-    :param note: called with what an operator may ask about later: see `Journal.note_event`.
+    :param stalled: returns whether this node has stalled since the given time.
+    :param note: records an event; see `Journal.note_event`.
     """
 
     def __init__(
@@ -75,30 +75,30 @@ class HealthCheck:
         self._stalled = stalled
         self._note = note
         self._began = self._watched = 0.0
-        self._excused = 0  # failures in a row that were not counted
+        self._excused = 0  # consecutive failures ignored because of stalls
         self._timer: IDelayedCall | None = None
         self._probe: Deferred[None] | None = None
         self._stopped = False
 
     def start(self) -> None:
-        """Take nothing until something is known, and begin."""
+        """Start checking; this node is ineligible until the first result."""
         self._eligibility.exclude(UNKNOWN, None, (self._system,), EligibilityState.UNKNOWN)
         self._begin()
 
     def start_beside(self) -> None:
-        """Begin to look at what is served already: it is well until a check says otherwise."""
+        """Start checking a system that is already running, assuming that it is healthy."""
         self.condition = self.condition._replace(fit=True)
         self._begin()
 
     def switch(self, check: Check, prober: Prober) -> None:
-        """From the next time on look in another way; what was found counts until then."""
+        """Apply new check settings from the next probe on; the health state is kept."""
         self._prober = prober
         if check != self._check:
             self._check = check
             self.condition = self.condition._replace(successes=0, failures=0)
 
     def stop(self) -> None:
-        """End what runs, and begin no other."""
+        """Cancel the running probe, and stop checking."""
         self._stopped = True
         if self._timer is not None:
             self._timer.cancel()
@@ -109,30 +109,30 @@ class HealthCheck:
     def _begin(self) -> None:
         self._began = self._watched = self._clock.seconds()
         self._wait(self._check.timeout + PATIENCE, self._overdue)
-        # It may end in this very call.
+        # The probe may complete synchronously.
         probe = self._probe = maybeDeferred(self._prober.probe, self._system)
         probe.addCallbacks(lambda _: None, _reason).addCallback(self._ended).addErrback(
-            lambda failure: _log.failure("a health check's result could not be judged", failure)
+            lambda failure: _log.failure("unexpected error handling a health check result", failure)
         )
 
     def _ended(self, reason: str | None) -> None:
-        """A probe has ended; the reason says why it failed, None that it did not."""
+        """Handle a probe's result: the reason for its failure, or None on success."""
         self._probe = None
         if self._stopped:
             return
-        # First of all, so that there is a next time whatever happens here.
+        # Schedule the next probe first, so that an exception below cannot stop the checks.
         elapsed = self._clock.seconds() - self._began
         self._wait(max(0.0, self._check.interval - elapsed), self._begin)
         self._judge(reason)
 
     def _overdue(self) -> None:
-        """It cannot be ended, and another one beside it would only be stuck as well."""
+        """Count a stuck probe as a failure, without starting another that would also hang."""
         self._wait(self._check.interval, self._overdue)
         watched, self._watched = self._watched, self._clock.seconds()
         if self._stalled(watched):
-            return  # it may have ended; that is read after all timers that are late
+            return  # the probe may have finished; its result is read after the overdue timers
         elapsed = self._clock.seconds() - self._began
-        self._judge(f"it has not ended after {elapsed:.0f} s, and cannot be ended")
+        self._judge(f"still running after {elapsed:.0f} s and cannot be killed")
 
     def _wait(self, seconds: float, call: Callable[[], None]) -> None:
         if self._timer is not None and self._timer.active():
@@ -146,12 +146,12 @@ class HealthCheck:
             successes = before.successes + 1
             self.condition = before._replace(successes=successes, failures=0, reason="")
             if before.fit is None or (not before.fit and successes >= self._check.rise):
-                self._become(True, f"{name}: this node is fit{self._again()}")
+                self._become(True, f"{name}: this node is healthy{self._again()}")
             return
         if self._stalled(self._began) and self._excused < self._check.fall:
             self._excused += 1
             _log.info(
-                "{system}: a health check does not count, this node stood still: {reason}",
+                "{system}: health check failure ignored because this node stalled: {reason}",
                 system=name,
                 reason=reason,
             )
@@ -160,7 +160,8 @@ class HealthCheck:
         self.condition = before._replace(successes=0, failures=failures, reason=reason)
         if before.fit is None or (before.fit and failures >= self._check.fall):
             often = "" if failures == 1 else f" {failures} times in a row"
-            self._become(False, f"{name}: this node is unfit, its check failed{often}: {reason}")
+            text = f"{name}: this node is unhealthy, its health check failed{often}: {reason}"
+            self._become(False, text)
         elif before.fit:
             count = f"{failures} of {self._check.fall}"
             _log.warn(
@@ -187,10 +188,10 @@ class HealthCheck:
 
 
 class HealthChecks:
-    """The checks of all systems that this server lists.
+    """The health checks of all of this node's systems.
 
-    :param prober: carries them out.
-    :param note: called with what an operator may ask about: see `Journal.note_event`.
+    :param prober: runs the probes.
+    :param note: records an event; see `Journal.note_event`.
     """
 
     def __init__(
@@ -205,11 +206,13 @@ class HealthChecks:
         self._prober = prober
         self._eligibility = eligibility
         self._note = note
-        self._stood_still = float("-inf")
+        self._last_stall = float("-inf")
         self._lag_monitor = LagMonitor(clock, PERIOD, self._late)
-        self._checks = {name: self._checking(name, check) for name, check in _asked(config)}
+        self._checks = {
+            name: self._create_check(name, check) for name, check in _configured_checks(config)
+        }
 
-    def _checking(self, system: str, check: Check) -> HealthCheck:
+    def _create_check(self, system: str, check: Check) -> HealthCheck:
         return HealthCheck(
             system,
             check,
@@ -221,21 +224,21 @@ class HealthChecks:
         )
 
     def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:
-        """Go by another configuration; what was found of a system counts on.
+        """Apply a new configuration, keeping the health state of existing checks.
 
-        :param before: the systems that this server has had until now.
+        :param before: this node's systems under the previous configuration.
         """
         self._prober = prober
-        asked = dict(_asked(config))
-        for name in self._checks.keys() - asked.keys():
+        configured = dict(_configured_checks(config))
+        for name in self._checks.keys() - configured.keys():
             self._checks.pop(name).stop()
             self._eligibility.admit(UNKNOWN, name)
             self._eligibility.admit(FAILS, name)
-        for name, check in asked.items():
+        for name, check in configured.items():
             if name in self._checks:
                 self._checks[name].switch(check, prober)
                 continue
-            added = self._checks[name] = self._checking(name, check)
+            added = self._checks[name] = self._create_check(name, check)
             if name in before:
                 added.start_beside()
             else:
@@ -246,32 +249,32 @@ class HealthChecks:
 
     @property
     def conditions(self) -> Mapping[str, CheckResults]:
-        """What was found, by system."""
+        """The health state, by system."""
         return {name: check.condition for name, check in self._checks.items()}
 
     def start(self) -> None:
-        """Begin; until its first result a system is not served."""
+        """Start all checks; a system is not served until its first result."""
         if self._checks:
             self._lag_monitor.start()
         for check in self._checks.values():
             check.start()
 
     def stop(self) -> None:
-        """End them."""
+        """Stop all checks."""
         self._lag_monitor.stop()
         for check in self._checks.values():
             check.stop()
 
     def _stalled(self, since: float) -> bool:
         self._lag_monitor.check()
-        return self._stood_still >= since
+        return self._last_stall >= since
 
     def _late(self, silence: float) -> None:
-        self._stood_still = self._clock.seconds()
+        self._last_stall = self._clock.seconds()
 
 
-def _asked(config: Config) -> Iterator[tuple[str, Check]]:
-    """The checks of this server's systems."""
+def _configured_checks(config: Config) -> Iterator[tuple[str, Check]]:
+    """Yield the name and check of each of this node's systems that has a check."""
     for name in config.me.systems:
         check = config.systems[name].check
         if check is not None:
@@ -279,10 +282,10 @@ def _asked(config: Config) -> Iterator[tuple[str, Check]]:
 
 
 def _reason(failure: Failure) -> str:
-    """Why a probe failed. Anything but `CheckFailed` is a bug, and goes to the log as one."""
+    """Return why a probe failed; log unexpected exceptions as bugs."""
     if isinstance(failure.value, CheckFailed):
         return failure.value.details
     if isinstance(failure.value, CancelledError):
-        return "it was given up"
-    _log.failure("a health check could not be carried out", failure)
+        return "the check was cancelled"
+    _log.failure("unexpected error running a health check", failure)
     return failure.getErrorMessage()

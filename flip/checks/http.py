@@ -1,7 +1,7 @@
-"""The check by HTTP: a GET has to be answered with a certain status.
+"""The HTTP health check: a GET request must return the expected status.
 
-In a module of its own, for Twisted's HTTP client takes megabytes that a node without such
-a check does without.
+This is a separate module because Twisted's HTTP client costs megabytes of memory, which nodes
+without an HTTP check should not pay.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ from flip.config import Check
 from flip.config.redaction import redact_urls
 from flip.errors import CheckFailed
 
-LONGEST_BODY = 65536  # bytes that are read, to leave the connection in good manners
-FAREWELL = 2  # times the check's timeout: a connection lasts no longer
+LONGEST_BODY = 65536  # bytes of the body that are read so that the connection closes cleanly
+FAREWELL = 2  # maximum connection lifetime, in multiples of the check's timeout
 
 
 class HttpProbe:
-    """Sends a GET and looks at the status; redirections are not followed.
+    """Sends a GET request and checks the status; redirects are not followed.
 
-    :param reactor: for IReactorTCP, IReactorTime and name resolution.
+    :param reactor: provides IReactorTCP, IReactorTime and name resolution.
     """
 
     def __init__(self, reactor: Any, check: Check) -> None:
@@ -52,7 +52,7 @@ class HttpProbe:
         self._headers = Headers({"User-Agent": [f"flip/{flip.__version__}"]})
 
     def look(self) -> Deferred[None]:
-        """Fails with `CheckFailed`: no connection, no answer, or another status."""
+        """Probe once; fail with `CheckFailed` on a connection error, timeout or wrong status."""
         uri = URI.fromBytes(self._check.target.encode("ascii"))
         uri.path = uri.path or b"/"  # Twisted adds it only if there is no query
         answered = self._agent.request(b"GET", uri.toBytes(), self._headers, None)
@@ -60,9 +60,9 @@ class HttpProbe:
         return done.addCallbacks(self._judge, self._failed)
 
     def _judge(self, response: IResponse) -> None:
-        response.deliverBody(_Ignored())
+        response.deliverBody(_DiscardBody())
         if response.code != self._check.expect:
-            answer = f"answered {response.code}, not {self._check.expect}"
+            answer = f"returned status {response.code}, expected {self._check.expect}"
             raise CheckFailed(f"{self._redacted_url}: {answer}")
 
     def _failed(self, failure: Failure) -> None:
@@ -82,7 +82,7 @@ def _reason(failure: Failure) -> str:
 
 @implementer(IAgentEndpointFactory)
 class _Endpoints:
-    """Where to connect to for a URL; certificates are verified, as a browser does."""
+    """An endpoint factory for URLs that verifies TLS certificates as a browser does."""
 
     def __init__(self, reactor: Any, longest: float) -> None:
         self._reactor = reactor
@@ -90,7 +90,7 @@ class _Endpoints:
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         found = endpoint(self._reactor, uri.host.decode("ascii").strip("[]"), uri.port)
-        target = _Brief(self._reactor, found, self._longest)
+        target = _TimeLimitedEndpoint(self._reactor, found, self._longest)
         if uri.scheme == b"http":
             return target
         return wrapClientTLS(
@@ -99,11 +99,11 @@ class _Endpoints:
 
 
 @implementer(IStreamClientEndpoint)
-class _Brief:
-    """An endpoint whose connections end in time, whatever is on top of them.
+class _TimeLimitedEndpoint:
+    """An endpoint that aborts its connections after a fixed time, regardless of the protocol.
 
-    TLS that is told to end waits until the peer says good-bye as well, and one that hangs never
-    does: each check would leave a descriptor behind.
+    A TLS shutdown waits for the peer's close_notify, which a hung peer never sends, so each check
+    would otherwise leak a file descriptor.
     """
 
     def __init__(self, clock: IReactorTime, target: IStreamClientEndpoint, longest: float) -> None:
@@ -112,18 +112,18 @@ class _Brief:
         self._longest = longest
 
     def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
-        """Connect."""
+        """Connect, and schedule the abort."""
         return self._target.connect(quiet(protocolFactory)).addCallback(self._limit)
 
     def _limit(self, protocol: Any) -> IProtocol:
-        # After a stall an answer that has arrived is read first, as with `within`.
+        # As in `within`, a response that arrived during a stall is read first.
         later, end = self._clock.callLater, protocol.transport.abortConnection
         later(self._longest, later, 0, end)
         return cast(IProtocol, protocol)
 
 
-class _Ignored(Protocol):
-    """Reads a body away, but not all of a long one."""
+class _DiscardBody(Protocol):
+    """A protocol that discards a response body, reading at most about `LONGEST_BODY` bytes."""
 
     def __init__(self) -> None:
         self._left = LONGEST_BODY
@@ -131,5 +131,5 @@ class _Ignored(Protocol):
     def dataReceived(self, data: bytes) -> None:
         self._left -= len(data)
         if self._left < 0 and self.transport is not None:
-            # Not `loseConnection`: TLS would read on until the peer has nothing more to say.
+            # Not `loseConnection`: TLS would keep reading until the peer stops sending.
             cast(IPushProducer, self.transport).stopProducing()

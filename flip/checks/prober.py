@@ -1,4 +1,4 @@
-"""What looks whether this node can serve a system."""
+"""The interface for running health check probes."""
 
 from __future__ import annotations
 
@@ -8,16 +8,15 @@ from twisted.internet.defer import Deferred
 
 
 class Prober(Protocol):
-    """Carries out the checks that the configuration asks for."""
+    """Runs the configured health checks."""
 
     def probe(self, system: str) -> Deferred[None]:
-        """Look once, as `check` of this system says.
+        """Run the system's `check` once.
 
-        It fails no later than a second or two after the check's `timeout`; only what
-        cannot be ended (a process that is stuck in the kernel) leaves it waiting. To
-        cancel the Deferred gives the check up: what runs is killed, connections are
-        closed.
+        The result arrives at most a second or two after the check's `timeout`, unless the probe
+        cannot be killed (a process in uninterruptible sleep). Cancelling the Deferred kills the
+        probe's processes and closes its connections.
 
-        :returns: fires when the node can serve the system; fails with `CheckFailed`, which
-            says why not.
+        :returns: fires if this node can serve the system; otherwise fails with `CheckFailed`, which
+            gives the reason.
         """

@@ -1,4 +1,4 @@
-"""The checks of a real node: hooks, connections, requests."""
+"""The production health check probes: programs, TCP connections and HTTP requests."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from flip.programs.runner import Runner
 
 
 class CheckProbe(Protocol):
-    """One way to look."""
+    """One type of health check."""
 
     def look(self) -> Deferred[None]:
-        """Fails with `CheckFailed`."""
+        """Probe once; fail with `CheckFailed` if the service is unhealthy."""
 
 
 class RunProbe:
-    """Runs a hook, which ends with exit status 0 when all is well.
+    """Runs a hook, for which exit status 0 means healthy.
 
-    It gets the system's config and, in place of a data point, an empty argument. The hook
-    runner ends it after the check's timeout, first with TERM.
+    The hook receives the system's config, and an empty argument in place of a data point. The hook
+    runner kills it after the check's timeout, starting with SIGTERM.
     """
 
     def __init__(self, node: str, system: System, check: Check, hook: Hook, runner: Runner) -> None:
@@ -37,16 +37,16 @@ class RunProbe:
         self._runner = runner
 
     def look(self) -> Deferred[None]:
-        """Fails with `CheckFailed`: another exit status, or too slow."""
+        """Run the hook; fail with `CheckFailed` on a non-zero exit status or a timeout."""
         return self._runner.run(self._call).addCallbacks(lambda _: None, _failed)
 
 
 class Probes:
-    """Implements `flip.checks.prober.Prober`.
+    """The production implementation of `flip.checks.prober.Prober`.
 
-    :param reactor: for IReactorTCP, IReactorTime and name resolution.
+    :param reactor: provides IReactorTCP, IReactorTime and name resolution.
     :param runner: runs hooks.
-    :param hooks: per system, what was found of them; "check" is the one to be run.
+    :param hooks: the resolved hooks, by system and event; only "check" is used.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class Probes:
             self._probes[name] = probe
 
     def probe(self, system: str) -> Deferred[None]:
-        """Look once."""
+        """Run the system's check once."""
         return self._probes[system].look()
 
 

@@ -1,8 +1,8 @@
-"""Looks up the names of health checks, in threads that nobody waits for.
+"""Name resolution for health checks, in dedicated daemon threads.
 
-A resolver whose servers are silent needs half a minute to say so. In the reactor's own threads, of
-which there are ten, a check that asks every second would hold up what else is done there (a voter's
-grants on their way to the disk), and the end of the process, which waits for all of them.
+A lookup takes half a minute to fail when the DNS servers do not respond. In the reactor's pool of
+ten threads, a check that runs every second would block other work (such as writing a lease voter's
+grants to disk) and delay process exit, which waits for the pool.
 """
 
 from __future__ import annotations
@@ -24,25 +24,25 @@ from zope.interface import implementer
 
 _KINDS = {socket.AF_INET: IPv4Address, socket.AF_INET6: IPv6Address}
 
-Found = Sequence[tuple[Any, ...]]  # as getaddrinfo answers
+Found = Sequence[tuple[Any, ...]]  # the result of getaddrinfo
 
 
 @implementer(IHostResolution)
 class _Lookup:
-    """One lookup, as its receiver knows it."""
+    """The handle for one lookup that is passed to its receiver."""
 
     def __init__(self, name: str) -> None:
         self.name = name
 
     def cancel(self) -> None:
-        """It cannot be ended; who does not wait any more heeds no answer."""
+        """Do nothing: getaddrinfo cannot be interrupted, and the caller ignores a late result."""
 
 
 @implementer(IHostnameResolver)
 class ThreadedResolver:
-    """Asks the system, as Twisted's own resolver does; once for all who ask meanwhile.
+    """A getaddrinfo resolver that shares one lookup among concurrent requests for a name.
 
-    :param reactor: for IReactorFromThreads.
+    :param reactor: provides IReactorFromThreads.
     """
 
     def __init__(
@@ -60,9 +60,9 @@ class ThreadedResolver:
         addressTypes: Sequence[type[IAddress]] | None = None,
         transportSemantics: str = "TCP",
     ) -> IHostResolution:
-        """See `IHostnameResolver`; a name that is not found has no addresses."""
+        """Resolve a name as in `IHostnameResolver`; an unknown name yields no addresses."""
 
-        def tell(found: Found) -> None:
+        def deliver(found: Found) -> None:
             for family, *_, (host, _, *rest) in found:
                 kind = _KINDS.get(family)
                 if kind is not None and (addressTypes is None or kind in addressTypes):
@@ -74,20 +74,20 @@ class ThreadedResolver:
         lookup = _Lookup(hostName)
         resolutionReceiver.resolutionBegan(lookup)
         waiting = self._waiting.setdefault(hostName, [])
-        waiting.append(tell)
+        waiting.append(deliver)
         if len(waiting) == 1:
             try:
                 Thread(target=self._look_up, args=(hostName,), daemon=True).start()
-            except RuntimeError:  # there are too many already
+            except RuntimeError:  # the thread limit was reached
                 self._end(hostName, ())
         return lookup
 
     def _look_up(self, name: str) -> None:
         found: Found = ()
-        with suppress(OSError, UnicodeError):  # there is no such name, or cannot be
+        with suppress(OSError, UnicodeError):  # unknown or invalid name
             found = self._getaddrinfo(name, 0, type=socket.SOCK_STREAM)
         self._reactor.callFromThread(self._end, name, found)
 
     def _end(self, name: str, found: Found) -> None:
-        for tell in self._waiting.pop(name):
-            tell(found)
+        for deliver in self._waiting.pop(name):
+            deliver(found)

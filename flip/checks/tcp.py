@@ -1,4 +1,4 @@
-"""The check by TCP: somebody has to accept a connection, and to answer."""
+"""The TCP health check: the service must accept a connection and, optionally, respond."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from flip.config.checks import host_and_port
 from flip.config.locations import LONGEST, shown
 from flip.errors import CheckFailed
 
-ATTEMPT_DELAY = 0.05  # seconds between attempts at two addresses of one name
-LONGEST_ANSWER = 65536  # bytes in which the text has to be
+ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of one name
+LONGEST_ANSWER = 65536  # bytes within which the expected string must appear
 
 
 class TcpProbe:
-    """Connects and hangs up; says something and waits for an answer, if the check wants one.
+    """Connects and disconnects, with a send/expect exchange in between if one is configured.
 
-    :param reactor: for IReactorTCP, IReactorTime and name resolution.
+    :param reactor: provides IReactorTCP, IReactorTime and name resolution.
     """
 
     def __init__(self, reactor: Any, check: Check) -> None:
@@ -37,7 +37,7 @@ class TcpProbe:
         self._endpoint = endpoint(reactor, host, port)
 
     def look(self) -> Deferred[None]:
-        """Fails with `CheckFailed`: refused, unreachable, silent, an unknown name, or no answer."""
+        """Probe once; fail with `CheckFailed` on a connection error, timeout or bad response."""
         wanted = self._check.answer
         protocol = (
             Protocol if wanted is None else partial(SendExpectProtocol, self._check.send, wanted)
@@ -51,13 +51,15 @@ class TcpProbe:
 
 
 class SendExpectProtocol(Protocol):
-    """Says something, and listens until it was answered.
+    """Sends a request and waits for the expected response.
 
-    For a service that hangs the kernel accepts connections and takes what is sent, but it never
-    ends one. So where there is nothing to say, and any sign of life will do, the service is told
-    that nothing will come: whatever its protocol, TLS included, it says something or hangs up.
+    The kernel accepts connections and data on behalf of a hung service, but never closes a
+    connection for it. With nothing to send and nothing specific to expect, the connection is
+    therefore half-closed: a live service then responds or disconnects, whatever its protocol,
+    including TLS.
 
-    :ivar answered: fires when it was; fails with `CheckFailed`. To cancel it ends the connection.
+    :ivar answered: fires on the expected response, or fails with `CheckFailed`. Cancelling it
+        aborts the connection.
     """
 
     transport: Any
@@ -66,49 +68,49 @@ class SendExpectProtocol(Protocol):
         self.answered: Deferred[None] = Deferred(lambda _: self.transport.abortConnection())
         self._send = send
         self._expect = expect
-        self._heard = bytearray()
+        self._received = bytearray()
 
     def connectionMade(self) -> None:
-        """Speak."""
+        """Send the request, or half-close if there is nothing to send or expect."""
         if self._send:
             self.transport.write(self._send)
         elif not self._expect:
             self.transport.loseWriteConnection()
 
     def dataReceived(self, data: bytes) -> None:
-        """Listen, but not for ever."""
+        """Search the response for the expected string, up to `LONGEST_ANSWER` bytes."""
         if self.answered.called:
             return
-        # What was looked at is not looked at again, however slowly the rest trickles in.
-        begin = max(0, len(self._heard) - len(self._expect))
-        self._heard += data
-        if self._heard.find(self._expect, begin) >= 0:
+        # Do not rescan earlier data, however slowly the rest arrives.
+        begin = max(0, len(self._received) - len(self._expect))
+        self._received += data
+        if self._received.find(self._expect, begin) >= 0:
             self._end(None)
-        elif len(self._heard) > LONGEST_ANSWER:
-            self._end(f"said {_quoted(self._heard)} and more")
+        elif len(self._received) > LONGEST_ANSWER:
+            self._end(f"received {_quoted(self._received)} and more")
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """It has hung up."""
+        """Fail the check, unless a clean close is the expected response to a half-close."""
         if not self.answered.called:
             alive = not self._expect and not self._send and reason.check(ConnectionDone)
-            after = f"after {_quoted(self._heard)}" if self._heard else "without a word"
-            self._end(None if alive else f"hung up {after}")
+            after = f"after {_quoted(self._received)}" if self._received else "without a response"
+            self._end(None if alive else f"connection closed {after}")
 
-    def _end(self, complaint: str | None) -> None:
-        # First of all: a connection that was half closed is lost in `loseConnection`.
-        if complaint is None:
+    def _end(self, error: str | None) -> None:
+        # Fire first: on a half-closed connection, `loseConnection` calls `connectionLost` at once.
+        if error is None:
             self.answered.callback(None)
         else:
-            wanted = f", not {_quoted(self._expect)}" if self._expect else ""
-            self.answered.errback(CheckFailed(complaint + wanted))
+            wanted = f", expected {_quoted(self._expect)}" if self._expect else ""
+            self.answered.errback(CheckFailed(error + wanted))
         self.transport.loseConnection()
 
 
 def endpoint(reactor: Any, host: str, port: int) -> IStreamClientEndpoint:
-    """Where to connect to.
+    """Return a client endpoint for a host name or IP address.
 
-    Twisted's endpoint for names tells a refusal only after the delay in which it might have
-    tried another address: for an address there is none to wait for.
+    IP addresses bypass `HostnameEndpoint`, which reports a refused connection only after the delay
+    for trying the next address.
     """
     if isIPAddress(host):
         return TCP4ClientEndpoint(reactor, host, port)
@@ -118,7 +120,7 @@ def endpoint(reactor: Any, host: str, port: int) -> IStreamClientEndpoint:
 
 
 def quiet(factory: Any) -> Any:
-    """Keep Twisted from two lines in the log for each connection that this factory makes."""
+    """Suppress the two lines that Twisted logs for each connection of a factory."""
     inner = factory
     while inner is not None:
         inner.noisy = False
@@ -127,24 +129,24 @@ def quiet(factory: Any) -> Any:
 
 
 def described(failure: Failure) -> str:
-    """Why there is no connection, in the system's words.
+    """Return the reason for a connection failure, in the operating system's wording.
 
-    Whatever else failed is raised again: a bug.
+    Any other exception is a bug, and is re-raised.
     """
     error = failure.value
     if isinstance(error, CheckFailed):
         return error.details
-    failure.trap(ConnectError, OSError)  # of the latter kind are unknown names
+    failure.trap(ConnectError, OSError)  # an unknown name raises OSError
     number = getattr(error, "osError", None)
     return os.strerror(number) if isinstance(number, int) else str(error).rstrip(".")
 
 
-def _quoted(said: bytes | bytearray) -> str:
-    return shown(said[: LONGEST + 1].decode(errors="replace"))
+def _quoted(data: bytes | bytearray) -> str:
+    return shown(data[: LONGEST + 1].decode(errors="replace"))
 
 
-def _answered(conversation: SendExpectProtocol) -> Deferred[None]:
-    return conversation.answered
+def _answered(protocol: SendExpectProtocol) -> Deferred[None]:
+    return protocol.answered
 
 
 def _hang_up(protocol: Protocol) -> None:

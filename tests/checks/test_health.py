@@ -180,7 +180,7 @@ class TimingTests(HealthCase):
         self.end(True)
         self.pass_time(TIMEOUT + PATIENCE + (FALL - 1) * INTERVAL + 0.2)
         assert_that([self.word(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
-        assert_that(self.health.conditions["ip"].reason, contains_string("cannot be ended"))
+        assert_that(self.health.conditions["ip"].reason, contains_string("cannot be killed"))
         self.prober.pending.pop().callback(None)
         self.pass_time(0.1)
         assert_that(self.prober.begun, equal_to(3))
@@ -203,7 +203,7 @@ class StallTests(HealthCase):
         self.end(True)
         self.clock.advance(8)  # stopped, and continued: all that happened comes at once
         with capturedLogs() as logs:
-            self.prober.pending.pop().errback(CheckFailed("no answer within 0.5 s"))
+            self.prober.pending.pop().errback(CheckFailed("no response within 0.5 s"))
         assert_that(self.health.conditions["ip"].failures, equal_to(0))
         assert_that(logs, has_length(1))
         self.clock.advance(0)
@@ -224,7 +224,7 @@ class StallTests(HealthCase):
         self.build(fall=1)
         self.end(True)
         self.clock.advance(60)
-        self.prober.pending.pop().errback(CheckFailed("no answer within 0.5 s"))
+        self.prober.pending.pop().errback(CheckFailed("no response within 0.5 s"))
         assert_that(self.word(), equal_to(EligibilityState.FIT))
 
     def test_success(self) -> None:

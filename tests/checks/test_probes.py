@@ -118,7 +118,7 @@ class TcpTests(ProbeCase):
         look = self.look()
         self.reactor.advance(TIMEOUT)
         self.reactor.advance(0)
-        assert_that(self.reason(look), equal_to("127.0.0.1:5432: no answer within 0.5 s"))
+        assert_that(self.reason(look), equal_to("127.0.0.1:5432: no response within 0.5 s"))
 
     def test_version_six(self) -> None:
         """An IPv6 address is in brackets."""
@@ -170,7 +170,7 @@ class AnswerTests(ProbeCase):
         assert_that(self.successResultOf(look), none())
         look = self.look(b"?\n")
         self.hang_up()
-        assert_that(self.reason(look), equal_to("[::1]:25: hung up without a word"))
+        assert_that(self.reason(look), equal_to("[::1]:25: connection closed without a response"))
 
     def test_sign_of_life(self) -> None:
         """A service that is told that nothing comes says something, or hangs up."""
@@ -181,14 +181,14 @@ class AnswerTests(ProbeCase):
             assert_that(self.successResultOf(look), none())
         look = self.look()
         self.hang_up(ConnectionLost)  # so do kernels and proxies that have no service
-        assert_that(self.reason(look), equal_to("[::1]:25: hung up without a word"))
+        assert_that(self.reason(look), equal_to("[::1]:25: connection closed without a response"))
 
     def test_other_answer(self) -> None:
         """What it said instead is told."""
         look = self.look(answer=b"220 ")
         self.protocol.dataReceived(b"554 go away\r\n")
         self.hang_up()
-        expected = '[::1]:25: hung up after "554 go away\\r\\n", not "220 "'
+        expected = '[::1]:25: connection closed after "554 go away\\r\\n", expected "220 "'
         assert_that(self.reason(look), equal_to(expected))
 
     def test_flood(self) -> None:
@@ -197,7 +197,7 @@ class AnswerTests(ProbeCase):
         for _ in range(LONGEST_ANSWER // 1000 + 1):
             self.protocol.dataReceived(b"x" * 1000)
         self.protocol.dataReceived(b"220 ")
-        expected = f'[::1]:25: said "{"x" * 60}..." and more, not "220 "'
+        expected = f'[::1]:25: received "{"x" * 60}..." and more, expected "220 "'
         assert_that(self.reason(look), equal_to(expected))
         assert_that(self.transport.disconnecting, equal_to(True))
 
@@ -207,7 +207,7 @@ class AnswerTests(ProbeCase):
         self.protocol.dataReceived(b"2")
         self.reactor.advance(TIMEOUT)
         self.reactor.advance(0)
-        assert_that(self.reason(look), equal_to("[::1]:25: no answer within 0.5 s"))
+        assert_that(self.reason(look), equal_to("[::1]:25: no response within 0.5 s"))
         assert_that(self.transport.disconnected, equal_to(True))
         self.hang_up()
 
@@ -280,7 +280,10 @@ class HttpTests(ProbeCase):
             look = self.look()
             self.connect()
             self.answer(status)
-            assert_that(self.reason(look), contains_string(f"answered {int(status[:3])}, not 200"))
+            assert_that(
+                self.reason(look),
+                contains_string(f"returned status {int(status[:3])}, expected 200"),
+            )
         assert_that(self.reactor.tcpClients, has_length(2))
 
     def test_expect(self) -> None:
@@ -304,7 +307,7 @@ class HttpTests(ProbeCase):
             self.protocol.dataReceived(said)
             self.reactor.advance(TIMEOUT)
             self.reactor.advance(0)
-            assert_that(self.reason(look), contains_string("no answer within 0.5 s"))
+            assert_that(self.reason(look), contains_string("no response within 0.5 s"))
 
     def test_nonsense(self) -> None:
         """Nor is what is no HTTP."""
@@ -317,7 +320,7 @@ class HttpTests(ProbeCase):
     def test_url_is_redacted(self) -> None:
         """A failure names neither path nor query, even if the service echoes the request."""
         for response, reason in (
-            (b"HTTP/1.1 403 Forbidden", "answered 403, not 200"),
+            (b"HTTP/1.1 403 Forbidden", "returned status 403, expected 200"),
             (b"GET /health?a=b HTTP/1.1", "the response is not valid HTTP"),
         ):
             look = self.look()
