@@ -1,1 +1,1 @@
-"""What a node still knows after it was killed, and how that gets to a disk."""
+"""Persistent node state: the journal (SQLite) and the grant store."""

@@ -1,4 +1,4 @@
-"""Where a journal lives: a directory that one live process has, and what a journal needs of it."""
+"""The storage interface of the journal, and its implementation as a locked state directory."""
 
 from __future__ import annotations
 
@@ -12,68 +12,68 @@ from typing import Protocol
 from flip.errors import StateDirectoryInUse
 from flip.journal import wal
 
-BUSY_TIMEOUT = 0.1  # seconds that somebody's sqlite3 shell may hold up the reactor
+BUSY_TIMEOUT = 0.1  # seconds for which another SQLite client may block the reactor
 REGISTER = "register.json"
-LONG_LOG = 10_000  # pages of 4 KiB that wait for their place in the database
+LONG_LOG = 10_000  # WAL size, in 4 KiB pages, that triggers a checkpoint
 
 
 class Disk(Protocol):
-    """What survives a process. Every method but `unlock` may raise OSError.
+    """Storage that outlives the process. Every method except `unlock` may raise OSError.
 
-    A database is for much that changes all the time, `save` for little that must survive a
-    power cut. Only `save` waits for the hardware each time; it may be called in another thread.
+    The database holds bulk state that changes often; `save` stores small files that must survive a
+    power failure. Only `save` syncs on every write, and it may be called from another thread.
     """
 
     @property
     def name(self) -> str:
-        """Where the database is, for people."""
+        """The location of the database, for use in messages."""
 
     @property
     def locked(self) -> bool:
-        """Whether this process has the disk to itself."""
+        """True if this process holds the exclusive lock."""
 
     @property
     def stale(self) -> bool:
-        """Whether the database missed something, as `mark_stale` noted."""
+        """True if `mark_stale` has recorded that the database is missing writes."""
 
     def lock(self) -> None:
-        """Keep all other processes away, or go on doing so.
+        """Acquire the exclusive lock, unless this process already holds it.
 
-        :raises StateDirectoryInUse: a live process has the disk.
+        :raises StateDirectoryInUse: another running process holds the lock.
         """
 
     def unlock(self) -> None:
-        """Let the next process have it."""
+        """Release the exclusive lock."""
 
     def connect(self) -> sqlite3.Connection:
-        """Open the database, which is made if it is missing; every statement by itself commits.
+        """Open the database in autocommit mode, creating it if necessary.
 
-        :raises OSError, sqlite3.Error: it cannot be opened or made.
+        :raises OSError, sqlite3.Error: the database cannot be opened or created.
         """
 
     def load(self, name: str = REGISTER) -> bytes | None:
-        """What was saved last, and would survive a power cut; None: nothing ever was."""
+        """Return the last durably saved content of a file, or None if it was never saved."""
 
     def save(self, content: bytes, name: str = REGISTER) -> None:
-        """Replace what was saved, as a whole, and wait until that would survive a power cut."""
+        """Replace a file atomically, and block until it is durable."""
 
     def reject(self, mark: str, name: str = REGISTER) -> str:
-        """Move what was saved, and cannot be read, out of the way; returns its new name."""
+        """Rename an unreadable saved file; return its new name."""
 
     def mark_stale(self) -> None:
-        """Note that the database misses something."""
+        """Record that the database is missing writes."""
 
     def clear_stale(self) -> None:
-        """The database is whole again."""
+        """Record that the database is complete again."""
 
     def set_aside(self, mark: str) -> str:
-        """Move an unreadable database out of the way; returns its new name."""
+        """Rename an unreadable database; return its new name."""
 
 
 class StateDirectory:
-    """The disk of a node in production: a directory that no other live node uses.
+    """The production `Disk`: a directory that is locked against other running nodes.
 
-    :param path: made with mode 0700 if it is missing.
+    :param path: the directory; created with mode 0700 if it is missing.
     """
 
     def __init__(self, path: Path) -> None:
@@ -102,20 +102,20 @@ class StateDirectory:
         self._lock.release()
 
     def connect(self) -> sqlite3.Connection:
-        # Hooks' config may hold secrets.
+        # Mode 0600, because hook configs may contain secrets.
         os.close(os.open(self._database, os.O_RDWR | os.O_CREAT, 0o600))
         index = wal.index_of(self._database)
         database = sqlite3.connect(self._database, timeout=BUSY_TIMEOUT, isolation_level=None)
-        # Then SQLite waits for the disk, a tenth as often as by default.
+        # A checkpoint blocks on the disk; this makes it a tenth as frequent as the default.
         database.execute(f"PRAGMA wal_autocheckpoint = {LONG_LOG}")
-        with suppress(sqlite3.Error):  # whoever uses it hears of that as well
-            database.execute("PRAGMA user_version").fetchone()  # now SQLite reads its log
+        with suppress(sqlite3.Error):  # the caller gets the same error on first use
+            database.execute("PRAGMA user_version").fetchone()  # makes SQLite read its WAL
             if wal.left_out(self._database, index):
                 self.mark_stale()
         return database
 
     def load(self, name: str = REGISTER) -> bytes | None:
-        self._sync()  # a killed process may have left a file whose place is not sure yet
+        self._sync()  # a killed process may have renamed the file without syncing the directory
         try:
             return (self._path / name).read_bytes()
         except FileNotFoundError:
@@ -123,7 +123,7 @@ class StateDirectory:
 
     def save(self, content: bytes, name: str = REGISTER) -> None:
         if not self.locked:
-            raise OSError(f"{self._path} is not this process's alone")
+            raise OSError(f"{self._path} is not locked by this process")
         fresh = (self._path / name).with_suffix(".new")
         with open(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
             file.write(content)
@@ -152,16 +152,16 @@ class StateDirectory:
 
     def set_aside(self, mark: str) -> str:
         aside = self._database.with_name(f"{self._database.name}.unreadable-{mark}")
-        for suffix in ("", "-wal", "-shm"):  # a stray -wal would be played into the new database
+        for suffix in ("", "-wal", "-shm"):  # a stray -wal would be replayed into the new database
             with suppress(FileNotFoundError):
                 os.replace(f"{self._database}{suffix}", f"{aside}{suffix}")
         return str(aside)
 
 
 class DirectoryLock:
-    """A lock that the kernel drops when the process dies, however it dies.
+    """A lock that the kernel releases when the process exits, for any reason.
 
-    The file stays behind and means nothing by itself; it names the last owner.
+    The lock file is not removed and has no meaning by itself; it contains the last owner's PID.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -173,10 +173,10 @@ class DirectoryLock:
         return self._fd is not None
 
     def acquire(self) -> None:
-        """Take the lock, or keep it.
+        """Acquire the lock, unless this process already holds it.
 
-        :raises StateDirectoryInUse: a live process has it.
-        :raises OSError: the file cannot be made.
+        :raises StateDirectoryInUse: another running process holds the lock.
+        :raises OSError: the lock file cannot be created.
         """
         if self._fd is not None:
             return
@@ -198,7 +198,7 @@ class DirectoryLock:
         self._fd = fd
 
     def release(self) -> None:
-        """Let the next process have the directory."""
+        """Release the lock, if it is held."""
         if self._fd is not None:
             os.close(self._fd)
             self._fd = None

@@ -1,7 +1,7 @@
-"""What must survive a power cut: a voter's grants, and what an operator says once.
+"""The grant store: lease grants and drain flags, which must survive a power failure.
 
-It is little, so it is one small file that is replaced as a whole. A thread waits for the
-disk: others may keep that busy for seconds, in which the node has pings to answer.
+The state is small, so it is one file that is replaced atomically. Writes run in a thread, because a
+busy disk can block for seconds while the node must keep answering probes.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from flip.journal.disk import Disk
 from flip.log import Logger
 from flip.wire.messages import ClaimNumber
 
-STUCK = 10.0  # seconds after which a disk that has not answered is an operator's matter
+STUCK = 10.0  # seconds after which a blocked write is reported to the operator
 
 Point = tuple[str, str]  # system, datum
 T = TypeVar("T")
-Elsewhere = Callable[[Callable[[], Any]], Deferred[Any]]  # calls that, in a thread for instance
+Elsewhere = Callable[[Callable[[], Any]], Deferred[Any]]  # runs a function, e.g. in a thread
 
 _CHECKSUM = re.compile(rb',"checksum":([0-9]+)}\Z')
 
@@ -32,9 +32,9 @@ _log = Logger()
 
 
 class Grant(msgspec.Struct, frozen=True, gc=False):
-    """To which claim this node has granted a data point of an exclusive system, as a voter.
+    """The claim to which this node, as a lease voter, has granted an exclusive data point.
 
-    :ivar lease: milliseconds that the claimant asked for.
+    :ivar lease: the lease duration that the claimant requested, in milliseconds.
     """
 
     node: str
@@ -43,23 +43,23 @@ class Grant(msgspec.Struct, frozen=True, gc=False):
 
 
 class _File(msgspec.Struct):
-    """`voter`: the node whose grants these are, and all of them; None while that is not sure."""
+    """The file format. `voter` is the node whose grants are all here; None if uncertain."""
 
     voter: str | None = None
     drained: list[str] = []
-    grants: list[tuple[str, str, Grant]] = []  # of a system and a datum
+    grants: list[tuple[str, str, Grant]] = []  # system, datum, grant
 
 
 class GrantStore:
-    """The few facts of a node that are durable before anybody hears of them.
+    """Node state that must be durable before it is acknowledged.
 
-    :param now: seconds of the wall clock.
-    :param elsewhere: waits for the disk without holding up the node.
-    :param report: takes what an operator has to know, once.
-    :param complain: the same, of what may last: it is called again and again.
-    :ivar voter: see `_File`. Whoever changes this or `drained` waits for `durable`.
-    :ivar error: why the last write failed; None when everything is there.
-    :ivar doubtful: the data points whose grants on disk may be others than in memory.
+    :param now: returns the wall-clock time in seconds.
+    :param elsewhere: runs a blocking write off the reactor thread.
+    :param report: reports a one-time error to the operator.
+    :param complain: reports a persistent error; it is called repeatedly.
+    :ivar voter: see `_File`. After changing this or `drained`, wait for `durable`.
+    :ivar error: why the last write failed; None if it succeeded.
+    :ivar doubtful: the data points whose grants on disk may differ from those in memory.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class GrantStore:
         self.drained: set[str] = set()
         self.error: str | None = None
         self.doubtful: set[Point] = set()
-        self._entries: dict[Point, bytes] = {}  # as JSON: each write has all, and few are new
+        self._entries: dict[Point, bytes] = {}  # cached JSON: every write includes all grants
         self._grants: dict[Point, Grant] = {}
         self._disk = disk
         self._now = now
@@ -84,17 +84,17 @@ class GrantStore:
         self._opened = self._behind = False
 
     def open(self, drained: Collection[str] = ()) -> None:
-        """Read the file; without one that can be read all is as at the very first start.
+        """Load the file; if it is missing or unreadable, start empty as on a first start.
 
-        :param drained: what else is known of drains, for a file that is lost.
+        :param drained: the journal's copy of the drain flags, used if the file is lost.
         """
         self._opened = True
         if not self._disk.locked:
-            return  # the journal has said why
+            return  # the journal has already reported the reason
         try:
             known = self._read(drained)
         except OSError as error:
-            self._report(f"the register cannot be read ({error})")
+            self._report(f"cannot read the grant store ({error})")
             return
         self.voter, self.drained = known.voter, set(known.drained)
         self._enter({(system, datum): grant for system, datum, grant in known.grants})
@@ -105,22 +105,22 @@ class GrantStore:
             return self._lost("missing", drained) if drained else _File()
         try:
             return msgspec.json.decode(_checked(content), type=_File)
-        except ValueError as error:  # msgspec's are, too
+        except ValueError as error:  # includes msgspec's errors
             stamp = datetime.fromtimestamp(self._now(), UTC).strftime("%Y%m%dT%H%M%SZ")
             aside = self._disk.reject(stamp)
-            return self._lost(f"damaged ({error}). It is kept as {aside}", drained)
+            return self._lost(f"damaged ({error}) and was moved to {aside}", drained)
 
     def _lost(self, how: str, drained: Collection[str]) -> _File:
-        told = ", ".join(drained) or "nothing"
+        systems = ", ".join(drained) or "none"
         self._report(
-            f"the register is {how}. As far as the journal knows, this node is drained for {told}."
-            " If that is wrong, type 'flip drain' or 'flip undrain'"
+            f"the grant store is {how}. Drained systems restored from the state database:"
+            f" {systems}. If that is wrong, run 'flip drain' or 'flip undrain'"
         )
         self._behind = bool(drained)
         return _File(drained=[*drained])
 
     def close(self) -> bool:
-        """Write what is left; False while a thread still writes, and nobody else may."""
+        """Flush pending changes; return False if a write is in progress, so the lock must stay."""
         if self._commits.writing:
             self._opened = False
             return False
@@ -128,20 +128,20 @@ class GrantStore:
             try:
                 self._prepare()()
             except OSError as error:
-                self._report(f"the register cannot be written ({error})")
+                self._report(f"cannot write the grant store ({error})")
         self._opened = False
         return True
 
     @property
     def grants(self) -> Mapping[Point, Grant]:
-        """Whom this node has granted what."""
+        """The grants that this node has issued, by data point."""
         return self._grants
 
     def grant(self, grants: Mapping[Point, Grant]) -> Deferred[bool]:
-        """Grant these; fires with whether that is durable, before which nobody may know.
+        """Record grants; fire with whether they are durable and may be acknowledged.
 
-        When it is not, nobody knows what the disk has: they are `doubtful` until a later
-        write has ended well.
+        After a failed write, the state on disk is unknown, so these data points are `doubtful`
+        until a later write succeeds.
         """
         self._enter(grants)
         return self.durable().addCallback(self._granted, grants)
@@ -157,17 +157,17 @@ class GrantStore:
         return durable
 
     def revoke(self, points: Iterable[Point]) -> None:
-        """These are granted to nobody. That can wait: a grant too much on disk does no harm."""
+        """Remove grants. The write is deferred, because a stale grant on disk is harmless."""
         for point in points:
             self._entries.pop(point, None)
             self._behind |= self._grants.pop(point, None) is not None
 
     def durable(self) -> Deferred[bool]:
-        """Write everything; fires with whether what is known now would survive a power cut."""
+        """Write the current state; the result fires with whether it is durable."""
         return self._commits.wait().addCallbacks(self._written, self._failed)
 
     def tend(self) -> None:
-        """Call this now and then: it writes what could wait, or could not be written."""
+        """Retry deferred and failed writes, and report a blocked one; call periodically."""
         if not self._commits.writing:
             if self._behind:
                 self.durable()
@@ -176,18 +176,18 @@ class GrantStore:
 
     @property
     def trouble(self) -> str | None:
-        """What an operator has to know of the disk; None: it does its work."""
+        """The alarm message for a blocked or failed write; None if the disk is working."""
         waited = self._commits.waited
         if waited >= STUCK:
-            reason = f"the disk has not answered for {waited:.0f} s"
+            reason = f"a write to the grant store has been blocked for {waited:.0f} s"
         elif self.error is not None:
-            reason = f"the register cannot be written ({self.error})"
+            reason = f"cannot write the grant store ({self.error})"
         else:
             return None
-        return f"{reason}: this node grants nothing new as a voter, and 'flip drain' may not last"
+        return f"{reason}: this node grants no new leases, and 'flip drain' may not persist"
 
     def _prepare(self) -> Callable[[], frozenset[Point]]:
-        """A write of all that is known now; it returns the doubts that it settles."""
+        """Return a function that writes a snapshot and returns the `doubtful` entries it covers."""
         grants = msgspec.Raw(b"[%b]" % b",".join(self._entries.values()))
         known = {"voter": self.voter, "drained": sorted(self.drained), "grants": grants}
         content = _with_checksum(msgspec.json.encode(known))
@@ -209,38 +209,38 @@ class GrantStore:
         self._behind = True
         self.error = failure.getErrorMessage()
         if not failure.check(OSError):
-            _log.failure("a bug kept the register from the disk", failure)
-        if self._opened and self.trouble is not None:  # if closed, nobody waits for it any more
+            _log.failure("unexpected error writing the grant store", failure)
+        if self._opened and self.trouble is not None:  # irrelevant once the store is closed
             self._complain(self.trouble)
         return False
 
 
 def _with_checksum(content: bytes) -> bytes:
-    """Add one to a JSON object, as its last member: an older flip passes over it."""
+    """Append a checksum as the last member of a JSON object; older versions ignore it."""
     return content[:-1] + b',"checksum":%d}' % zlib.crc32(content[:-1])
 
 
 def _checked(content: bytes) -> bytes:
-    """The same content, unless it has a checksum, and another one.
+    """Return the content unchanged after verifying its checksum, if it has one.
 
-    :raises ValueError: a grant, or a drained system, may be another one than was written.
+    :raises ValueError: the checksum does not match, so grants or drain flags may be corrupt.
     """
     found = _CHECKSUM.search(content)
     if found is not None and int(found[1]) != zlib.crc32(content[: found.start()]):
-        raise ValueError("its checksum is wrong")
+        raise ValueError("checksum mismatch")
     return content
 
 
 class GroupCommit(Generic[T]):
-    """Makes writes durable, many by one wait: the group commit of databases.
+    """Group commit: one write, off the reactor thread, serves all callers that are waiting.
 
-    On a busy disk a wait takes seconds. A node that spent them in its only thread would
-    answer no ping meanwhile, and be down to the others.
+    A sync can take seconds on a busy disk. If it blocked the reactor, the node would miss probes
+    and be voted down.
 
-    :param prepare: called when a write begins; returns the work, which waits until all that
-        was known by then would survive a power cut.
-    :param elsewhere: does the work where it holds up nobody.
-    :param now: the time in seconds.
+    :param prepare: called when a write starts; returns a function that blocks until the state as of
+        that moment is durable.
+    :param elsewhere: runs that function off the reactor thread.
+    :param now: returns the time in seconds.
     """
 
     def __init__(
@@ -250,20 +250,20 @@ class GroupCommit(Generic[T]):
         self._elsewhere = elsewhere
         self._now = now
         self._next: list[Deferred[T]] = []
-        self._since: float | None = None  # the disk is waited for
+        self._since: float | None = None  # start time of the write in progress
 
     @property
     def writing(self) -> bool:
-        """Whether the disk owes an answer."""
+        """True while a write is in progress."""
         return self._since is not None
 
     @property
     def waited(self) -> float:
-        """For how many seconds it has owed one."""
+        """The duration of the write in progress, in seconds; 0 if there is none."""
         return 0.0 if self._since is None else abs(self._now() - self._since)
 
     def wait(self) -> Deferred[T]:
-        """Fires when all that is known by now is durable, with what the work returns, or fails."""
+        """Return a Deferred for the result of a write that includes the current state."""
         done: Deferred[T] = Deferred()
         self._next.append(done)
         if self._since is None:
@@ -271,10 +271,10 @@ class GroupCommit(Generic[T]):
         return done
 
     def _begin(self) -> None:
-        # Whoever comes from here on is too late for this one.
+        # Later callers wait for the next write.
         served, self._next = self._next, []
         self._since = self._now()
-        # Even a thread may fail to start.
+        # Starting the thread can fail, too.
         maybeDeferred(self._elsewhere, self._prepare()).addBoth(self._end, served)
 
     def _end(self, result: T | Failure, served: list[Deferred[T]]) -> None:
@@ -284,6 +284,6 @@ class GroupCommit(Generic[T]):
                 done.errback(result)
             else:
                 done.callback(result)
-        # Now, for the next write has to know what became of this one.
+        # Start only after the callbacks, because the next write depends on this one's outcome.
         if self._next and self._since is None:
             self._begin()

@@ -1,4 +1,4 @@
-"""What a node must still know after it was killed: holdings, grants, incarnation, events."""
+"""The state that survives a node's crash: claims, grants, incarnation and events."""
 
 from __future__ import annotations
 
@@ -27,49 +27,49 @@ __all__ = ["Event", "EventDetails", "Held", "Journal", "QuarantineRecord"]
 
 
 class Journal:
-    """The memory of one node, kept on a disk that no other live node uses.
+    """The persistent state of one node, in storage that no other running node uses.
 
-    What it says while the process runs comes from memory and is always right. A
-    disk that is full, read-only or damaged is reported and never in the way:
-    `error` says so until everything is on disk again.
+    Reads are served from memory and are always current. A full, read-only or damaged disk is
+    reported but never blocks the node; `error` is set until everything has been written again.
 
-    Open it in the process that uses it: a lock and a database do not survive a
-    fork.
+    Open the journal in the process that uses it, because locks and database connections do not
+    survive a fork.
     """
 
     def __init__(
         self, disk: Disk, *, now: Callable[[], float], elsewhere: Elsewhere = maybeDeferred
     ) -> None:
-        """
-        :param now: seconds of the wall clock.
-        :param elsewhere: waits for the disk without holding up the node.
+        """Create a journal without opening it.
+
+        :param now: returns the wall-clock time in seconds.
+        :param elsewhere: runs a blocking write off the reactor thread.
         """
         self.path = disk.name
         self.clean = False
         self._disk = disk
         self._now = now
         self._writer = Writer(disk, now)
-        self._register = GrantStore(
+        self._grant_store = GrantStore(
             disk, now, elsewhere, self._writer.report, self._writer.complain
         )
 
     def open(self) -> None:
-        """Read what the last life of this node wrote.
+        """Load the state that this node's previous run wrote.
 
-        Afterwards `clean` tells whether that is all that it held. It is not when
-        the journal was missing or damaged, when its last words did not reach the
-        disk, and when the disk takes no writes now. It stays so until the first
-        `hold` or `forget`: put all that may be left behind into one `batch`.
+        Afterwards, `clean` shows whether the journal lists everything that run held. It is false if
+        the journal was missing or damaged, if its last writes were lost, or if the disk is not
+        writable now. The first `hold` or `forget` marks the stored journal as complete, so record
+        all possible leftovers in a single `batch`.
 
-        :raises StateDirectoryInUse: a live process uses the directory.
+        :raises StateDirectoryInUse: another running process uses the directory.
         """
         self._writer.open()
         self.clean = self._contents.complete and self._writer.error is None
-        self._register.open(self._contents.drained)
+        self._grant_store.open(self._contents.drained)
 
     def close(self) -> None:
-        """Let the next process have the directory, as soon as this one does not write any more."""
-        finished = self._register.close()
+        """Flush and close the journal; unlock the directory unless a write is in progress."""
+        finished = self._grant_store.close()
         self._writer.close()
         if finished:
             self._disk.unlock()
@@ -80,46 +80,46 @@ class Journal:
 
     @property
     def error(self) -> str | None:
-        """Why the disk takes nothing; None when everything is there."""
+        """The reason that the database cannot be written; None if it is up to date."""
         return self._writer.error
 
     @property
     def trouble(self) -> str | None:
-        """What is wrong with the little that must survive a power cut; see `GrantStore.trouble`."""
-        return self._register.trouble
+        """The grant store's alarm message, if any; see `GrantStore.trouble`."""
+        return self._grant_store.trouble
 
     @property
     def locked(self) -> bool:
-        """Whether the directory is this process's alone; not where it cannot even be locked."""
+        """True if this process holds the directory lock; false if locking failed."""
         return self._disk.locked
 
     @property
     def incarnation(self) -> int:
-        """The last one remembered, 0 if none."""
+        """The highest recorded incarnation, or 0 if there is none."""
         return self._contents.incarnation
 
     def remember_incarnation(self, incarnation: int) -> None:
-        # A claim number may have come further than the record's.
+        # A claim number may already have advanced it beyond the record's incarnation.
         highest = self._contents.incarnation = max(incarnation, self._contents.incarnation)
         self._remember("incarnation", highest)
 
     @property
     def drained(self) -> frozenset[str]:
         """The systems for which an operator has drained this node."""
-        return frozenset(self._register.drained)
+        return frozenset(self._grant_store.drained)
 
     def drain(self, system: str) -> None:
-        """An operator drained this node for a system; wait for `durable`."""
-        self._register.drained.add(system)
+        """Record a drain for a system; wait for `durable` before acknowledging it."""
+        self._grant_store.drained.add(system)
         self._remember_drains()
 
     def undrain(self, system: str) -> None:
-        """It is drained no more; wait for `durable`."""
-        self._register.drained.discard(system)
+        """Remove the drain for a system; wait for `durable` before acknowledging it."""
+        self._grant_store.drained.discard(system)
         self._remember_drains()
 
     def held(self) -> list[Held]:
-        """What is held, or may be."""
+        """Return the records of all data points that are or may be held."""
         return list(self._contents.held.values())
 
     def members(self, system: str, datum: str) -> tuple[str, ...]:
@@ -128,11 +128,11 @@ class Journal:
         return held.members if held is not None else ()
 
     def hold(self, held: Held) -> None:
-        """Insert, or replace what was known of the same system and datum."""
+        """Insert or replace the record of a data point."""
         self._writer.hold((held.system, held.datum), held)
 
     def forget(self, system: str, datum: str) -> None:
-        """It is held no more."""
+        """Delete the record of a data point."""
         self._writer.hold((system, datum), None)
 
     @property
@@ -148,35 +148,35 @@ class Journal:
             self._writer.write(partial(Store.remember_release_duties, duties=duties))
 
     def grants(self) -> Mapping[Point, Grant]:
-        """Whom this node, as a voter, has granted what."""
-        return self._register.grants
+        """Return the grants that this node has issued as a lease voter."""
+        return self._grant_store.grants
 
     @property
     def doubtful(self) -> Collection[Point]:
-        """Where the disk may have another grant than `grants`, since a write failed."""
-        return self._register.doubtful
+        """The data points whose grant on disk may differ from `grants` after a failed write."""
+        return self._grant_store.doubtful
 
     def grant(self, grants: Mapping[Point, Grant]) -> Deferred[bool]:
-        """Grant these; see `GrantStore.grant`."""
-        return self._register.grant(grants)
+        """Record grants; see `GrantStore.grant`."""
+        return self._grant_store.grant(grants)
 
     def revoke(self, points: Iterable[Point]) -> None:
-        """These are granted to nobody."""
-        self._register.revoke(points)
+        """Remove the grants for these data points."""
+        self._grant_store.revoke(points)
 
     def has_grants_of(self, id: str) -> bool:
-        """Whether all grants that the node `id` ever gave are known to be here."""
-        return self._register.voter == id
+        """Return whether the grant store is known to contain every grant of node `id`."""
+        return self._grant_store.voter == id
 
     def keep_grants_of(self, id: str) -> Deferred[bool]:
-        """From now on all grants of the node `id` are here; whether that is durable."""
-        self._register.voter = id
+        """Mark the grant store as complete for node `id`; fire with whether that is durable."""
+        self._grant_store.voter = id
         return self.durable()
 
     def note_down(self, incarnation: int) -> bool:
-        """This node was voted down at `incarnation`; False if that was noted before.
+        """Record that this node was voted down at `incarnation`; return False for a duplicate.
 
-        The votes of long ago may reach a later life of this node.
+        Old failure votes can reach a later run of this node.
         """
         if incarnation <= self._contents.buried:
             return False
@@ -190,61 +190,61 @@ class Journal:
         return True
 
     def downs_since(self, seconds: float) -> int:
-        """How often it was voted down in the last `seconds`."""
+        """Return how often this node was voted down in the last `seconds`."""
         now = self._now()
         return sum(abs(now - time) <= seconds for time in self._contents.downs)
 
     def trust(self, system: str) -> QuarantineRecord:
-        """How far this node is trusted to hold what a system gives it."""
+        """Return this node's quarantine record for a system."""
         return self._contents.trust.get(system, QuarantineRecord(0, 0))
 
     def remember_trust(self, system: str, trust: QuarantineRecord) -> None:
-        """Another level of that."""
+        """Store this node's quarantine record for a system."""
         self._contents.trust[system] = trust
         self._writer.write(partial(Store.remember_trust, system=system, trust=trust))
 
     def note_event(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
-        """Something an operator may ask about later. The last 10,000 are kept."""
+        """Append an event to the history, which keeps the last 10,000."""
         self._writer.note_event(kind, text.encode(errors="backslashreplace").decode(), about)
 
     def on_event(self, observer: Callable[[], None]) -> None:
-        """Call `observer` after each event, in the midst of what noted it."""
+        """Call `observer` synchronously after each event is recorded."""
         self._writer.observers.append(observer)
 
     @property
     def newest_event(self) -> int:
-        """The id of the last event; 0: there never was one."""
+        """The ID of the latest event, or 0 if there is none."""
         return self._writer.newest
 
     @property
     def inherited_event(self) -> int:
-        """The id of the last event of this node's earlier lives; 0: there was none."""
+        """The ID of the latest event from previous runs, or 0 if there is none."""
         return self._writer.inherited
 
     def events(self, limit: int) -> list[Event]:
-        """The last ones, oldest first; only those not yet on disk while it cannot be read."""
+        """Return the latest events, oldest first; only unwritten ones if the disk is unreadable."""
         return self._writer.events(limit)
 
     def events_after(self, id: int, limit: int) -> list[Event]:
-        """The first ones after the one with an id, oldest first; the same holds."""
+        """Return the first events after `id`, oldest first, with the same caveat as `events`."""
         return self._writer.events_after(id, limit)
 
     def batch(self) -> AbstractContextManager[None]:
-        """Everything written inside reaches the disk as one."""
+        """Return a context manager that commits all writes inside it as one transaction."""
         return self._writer.batch()
 
     def durable(self) -> Deferred[bool]:
-        """Fires with whether grants and drains would survive a power cut as they are now."""
-        return self._register.durable()
+        """Write the grants and drain flags; the result fires with whether they are durable."""
+        return self._grant_store.durable()
 
     def tend(self) -> None:
-        """Call this now and then: what could not be written is, soon after the disk is whole."""
+        """Retry failed and deferred writes; call periodically."""
         self._writer.flush()
-        self._register.tend()
+        self._grant_store.tend()
 
     def _remember_drains(self) -> None:
-        # The register is what counts. Should it be lost, nobody must forget that this was said.
-        self._contents.drained = tuple(sorted(self._register.drained))
+        # The grant store is authoritative; this copy preserves the drains if that file is lost.
+        self._contents.drained = tuple(sorted(self._grant_store.drained))
         self._writer.write(partial(Store.remember_drains, systems=self._contents.drained))
 
     def _remember(self, name: str, value: int) -> None:

@@ -1,4 +1,4 @@
-"""The journal's SQLite file: its tables, and how to tell that they cannot be read."""
+"""The journal's SQLite database: schema, queries and corruption detection."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ import msgspec
 from flip.errors import JournalUnreadable
 from flip.wire.claims import Phase
 
-SCHEMA = 4  # kept in user_version; 0 is a new file
+SCHEMA = 4  # stored in user_version; 0 means a new file
 EVENTS_KEPT = 10_000
 DOWNS_KEPT = 100
-LEVEL, VERSION = "trust: ", "trust, version: "  # facts about a system, whose name follows
+LEVEL, VERSION = "trust: ", "trust, version: "  # key prefixes in `facts`, followed by a system name
 TABLES = (
     "CREATE TABLE held (system TEXT, datum TEXT, phase INTEGER, down TEXT, config TEXT,"
     " members TEXT, PRIMARY KEY (system, datum)) WITHOUT ROWID",
@@ -30,11 +30,11 @@ TABLES = (
 
 
 class Held(msgspec.Struct, frozen=True):
-    """A data point that this node claims, and how to let go of it.
+    """The record of a claimed data point, with everything needed to release it.
 
-    `down` is the hook to run, as the start of an argument list; `config` is the
-    JSON it was given, `members` what it was run for, one after the other. All are kept
-    because the configuration may say something else at the next start, or nothing.
+    `down` is the hook to run, as the start of an argument list; `config` is the JSON that the hook
+    received; `members` are the resources that it ran for, in order. They are stored because the
+    configuration may have changed or dropped the data point by the next start.
     """
 
     system: str
@@ -55,15 +55,15 @@ class ReleaseDuty(NamedTuple):
 
 
 class EventDetails(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What an event is about, for programs; its text says the same to people.
+    """The machine-readable fields of an event.
 
-    :ivar system: whose `data` it is about, if not about all of it.
-    :ivar source: the member that had it, or that this began with.
-    :ivar target: the member that has it now.
-    :ivar reason: why, in one word that stays the same when texts change.
-    :ivar unserved: for how many seconds nobody had it, as far as this node can know.
-    :ivar members: of `data`, where they differ from the IDs.
-    :ivar code: of an alarm, as are `severity` and `subject`; see `flip.alarms`.
+    :ivar system: the affected system; `data` lists the data points unless all are affected.
+    :ivar source: the previous owner, or the node at which the event originated.
+    :ivar target: the new owner.
+    :ivar reason: a stable one-word code for the cause.
+    :ivar unserved: the seconds without an owner, as far as this node knows.
+    :ivar members: the members of `data`, where they differ from the IDs.
+    :ivar code: the alarm code; `severity` and `subject` also describe alarms. See `flip.alarms`.
     """
 
     system: str | None = None
@@ -82,12 +82,12 @@ NOTHING = EventDetails()
 
 
 class Event(NamedTuple):
-    """Something that happened to the cluster, as this node saw it.
+    """A cluster event, as observed by this node.
 
-    :ivar time: seconds of the wall clock.
-    :ivar kind: a word that stays the same when texts change; docs/operations/monitoring.md has them all.
-    :ivar text: a sentence for people.
-    :ivar id: greater than that of every event before it, also of this node's earlier lives.
+    :ivar time: the wall-clock time in seconds.
+    :ivar kind: a stable one-word code; docs/operations/monitoring.md lists them.
+    :ivar text: the human-readable message.
+    :ivar id: a number that increases with every event, even across restarts.
     """
 
     time: float
@@ -98,10 +98,10 @@ class Event(NamedTuple):
 
 
 class QuarantineRecord(NamedTuple):
-    """How far a node is trusted to hold what a system gives it; see `flip.reconciler.quarantine`.
+    """A node's failure history for one system; see `flip.reconciler.quarantine`.
 
-    :ivar level: less after each failure.
-    :ivar version: of the hooks and their configuration that failed.
+    :ivar level: the trust level, which decreases with each quarantine.
+    :ivar version: the checksum of the hooks and configuration that failed.
     """
 
     level: int
@@ -110,10 +110,11 @@ class QuarantineRecord(NamedTuple):
 
 @dataclass
 class Contents:
-    """What must survive the process, apart from the events.
+    """The persistent state, except for events.
 
-    `complete`: `held` is known to be all there is. `buried`: the highest incarnation of
-    which it was noted that the node was voted down. `trust`: by system.
+    :ivar complete: whether `held` is known to list every claim.
+    :ivar buried: the highest incarnation at which this node is recorded as voted down.
+    :ivar trust: the quarantine records, by system.
     """
 
     held: dict[tuple[str, str], Held] = field(default_factory=dict)
@@ -127,20 +128,21 @@ class Contents:
 
 
 class Store:
-    """One open database. `apply` makes several changes one transaction.
+    """An open database. `apply` runs several changes in one transaction.
 
-    `found` is what the file held when it was opened, None for a new file. Every
-    method may raise `sqlite3.Error`.
+    `found` is the content at the time of opening, or None for a new file. Every method may raise
+    `sqlite3.Error`.
     """
 
     def __init__(self, database: sqlite3.Connection) -> None:
-        """
-        :param database: closed when this fails.
-        :raises JournalUnreadable: the file is damaged, or a newer flip's.
-        :raises sqlite3.Error: it cannot be read or prepared.
+        """Create, upgrade or load the database.
+
+        :param database: the connection; it is closed on failure.
+        :raises JournalUnreadable: the file is damaged or was written by a newer version.
+        :raises sqlite3.Error: the file cannot be read or initialized.
         """
         self._database = database
-        self._events: int | None = None  # how many there are, once one was written
+        self._events: int | None = None  # the row count, loaded on the first write
         self._has_about = False
         try:
             self.found = self._prepare()
@@ -151,8 +153,8 @@ class Store:
             raise JournalUnreadable(f"({error})") from error
 
     def _prepare(self) -> Contents | None:
-        # NORMAL: a killed process loses nothing; a power cut may lose the last writes, but
-        # then also what they speak of.
+        # With NORMAL, a killed process loses nothing. A power failure may lose the last writes, but
+        # it also removes the resources that they describe.
         self._database.execute("PRAGMA journal_mode = WAL")
         self._database.execute("PRAGMA synchronous = NORMAL")
         (version,) = self._database.execute("PRAGMA user_version").fetchone()
@@ -163,7 +165,7 @@ class Store:
             self.apply([*UPGRADES[version], Store._stamp])
             version = SCHEMA
         if version != SCHEMA:
-            raise ValueError(f"its schema is {version}, this flip's is {SCHEMA}")
+            raise ValueError(f"schema version {version} is not supported, expected {SCHEMA}")
         (verdict,) = self._database.execute("PRAGMA quick_check(1)").fetchone()
         if verdict != "ok":
             raise ValueError(verdict)
@@ -179,7 +181,7 @@ class Store:
         self._database.execute("ALTER TABLE held ADD COLUMN members TEXT")
 
     def _drop_grants(self) -> None:
-        self._database.execute("DROP TABLE grants")  # they are in the register now
+        self._database.execute("DROP TABLE grants")  # grants belong in the grant store
 
     def _stamp(self) -> None:
         self._database.execute(f"PRAGMA user_version = {SCHEMA}")
@@ -209,18 +211,18 @@ class Store:
                     int(level), int(facts.get(VERSION + system, 0))
                 )
         rows = self._database.execute("SELECT time FROM downs ORDER BY rowid")
-        contents.downs = [time for (time,) in rows if isinstance(time, float)]  # or damaged
+        contents.downs = [time for (time,) in rows if isinstance(time, float)]  # skip damaged rows
         return contents
 
     def apply(self, changes: Iterable[Change]) -> None:
-        """Make all of these changes, or none."""
+        """Apply the changes in a single transaction."""
         self._database.execute("BEGIN IMMEDIATE")
         with self._database:  # commits, or rolls back
             for change in changes:
                 change(self)
 
     def replace(self, contents: Contents) -> None:
-        """Write everything again; events that are on disk already stay."""
+        """Rewrite the entire state; stored events are kept."""
         for table in ("held", "facts", "downs"):
             self._database.execute(f"DELETE FROM {table}")
         self.hold(contents.held)
@@ -235,7 +237,7 @@ class Store:
             self.remember_trust(system, trust)
 
     def hold(self, held: Mapping[tuple[str, str], Held | None]) -> None:
-        """Write what is known of these data points; None: it is held no more."""
+        """Write the records of these data points; None deletes a record."""
         rows = [_row(one) for one in held.values() if one is not None]
         gone = [point for point, one in held.items() if one is None]
         self._database.executemany("INSERT OR REPLACE INTO held VALUES (?, ?, ?, ?, ?, ?)", rows)
@@ -277,7 +279,7 @@ class Store:
             self._events -= 1
 
     def _note_about(self, event: Event) -> None:
-        # A table of its own, made when it is needed: so older versions can use the file as well.
+        # A separate table, created on demand, so that older versions can still use the file.
         if not self._has_about:
             self._database.execute("CREATE TABLE about (event INTEGER PRIMARY KEY, fields BLOB)")
             self._has_about = True
@@ -285,16 +287,16 @@ class Store:
         self._database.execute("INSERT OR REPLACE INTO about VALUES (?, ?)", row)
 
     def newest_event(self) -> int:
-        """The id of the last one; 0: there is none."""
+        """Return the ID of the latest event, or 0 if there is none."""
         (newest,) = self._database.execute("SELECT max(rowid) FROM events").fetchone()
         return newest or 0
 
     def events(self, limit: int) -> list[Event]:
-        """The last ones, oldest first; of a damaged one what can be told."""
+        """Return the latest events, oldest first, salvaging what is readable of damaged ones."""
         return self._events_by("ORDER BY rowid DESC LIMIT ?", limit)[::-1]
 
     def events_after(self, id: int, limit: int) -> list[Event]:
-        """The first ones after an id."""
+        """Return the first events after `id`, oldest first."""
         return self._events_by("WHERE rowid > ? ORDER BY rowid LIMIT ?", id, limit)
 
     def _events_by(self, which: str, *values: int) -> list[Event]:
@@ -317,7 +319,7 @@ Change = Callable[[Store], None]
 
 
 def _row(held: Held) -> tuple[str, str, int, str, str, str | None]:
-    # One that is its only member is the rule, and need not be written twice.
+    # Most data points are their own only member, which is stored as NULL.
     members = None if held.members == (held.datum,) else json.dumps(held.members)
     return held.system, held.datum, int(held.phase), _as_json(held.down), held.config, members
 
@@ -338,7 +340,7 @@ def _text(stored: bytes | None) -> str:
 def _about(stored: bytes | None) -> EventDetails:
     try:
         return msgspec.json.decode(stored, type=EventDetails) if stored else NOTHING
-    except msgspec.DecodeError:  # it is damaged, or a later version's
+    except msgspec.DecodeError:  # damaged, or written by a newer version
         return NOTHING
 
 
@@ -350,8 +352,8 @@ UPGRADES: Mapping[int, Sequence[Change]] = {
 
 
 def _is_damage(error: sqlite3.Error) -> bool:
-    """Whether the file, not the disk or its permissions, is at fault."""
-    # Errors of the sqlite3 module itself (text that is no UTF-8) carry no code.
+    """Return whether an error indicates a damaged file, not a disk or permission problem."""
+    # Errors raised by the sqlite3 module itself, such as invalid UTF-8, have no code.
     code = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT)
-    primary = code & 0xFF  # the other bytes refine it
+    primary = code & 0xFF  # the upper bytes hold the extended result code
     return primary in (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)

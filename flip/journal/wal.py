@@ -1,8 +1,8 @@
-"""Whether SQLite left out a part of its write-ahead log.
+"""Detection of transactions that SQLite dropped from its write-ahead log (WAL).
 
-SQLite reads the log up to the first frame that is damaged, and takes what stands there for the end,
-as it would be after a power cut. The rest is gone without a word. Here is looked whether there was
-a rest. https://www.sqlite.org/walformat.html has the formats.
+SQLite reads the WAL up to the first damaged frame and treats that as the end, as it would be after
+a power failure. Later frames are discarded silently. This module checks whether there were any. The
+formats are described at https://www.sqlite.org/walformat.html.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 HEADER, FRAME = 32, 24  # bytes
-INDEX = 100  # bytes that are read of the index
+INDEX = 100  # bytes read from the WAL index
 VERSION = 3007000
-BIG_ENDIAN = 1  # in the magic number: how checksums were made
+BIG_ENDIAN = 1  # bit of the magic number that gives the byte order of checksums
 
 Sums = tuple[int, int]
 
 
 class Index(NamedTuple):
-    """What the log's index says: the last committed frame, how many the database has, a mark."""
+    """The WAL index header: last committed frame, number of checkpointed frames, and salts."""
 
     last: int
     stored: int
@@ -30,7 +30,7 @@ class Index(NamedTuple):
 
 
 def index_of(database: Path) -> Index | None:
-    """The log's index, which outlives a killed process; SQLite makes it anew when it opens."""
+    """Read the WAL index, which survives a killed process until SQLite reopens the database."""
     with suppress(OSError):
         content = Path(f"{database}-shm").read_bytes()[:INDEX]
         if len(content) == INDEX and content[:48] == content[48:96] and content[12]:
@@ -41,9 +41,9 @@ def index_of(database: Path) -> Index | None:
 
 
 def left_out(database: Path, before: Index | None) -> bool:
-    """Whether something is missing from a database that was opened just now.
+    """Return whether SQLite dropped part of the WAL of a database that was just opened.
 
-    :param before: the index as it was before.
+    :param before: the WAL index from before the database was opened.
     """
     now = index_of(database)
     try:
@@ -53,7 +53,7 @@ def left_out(database: Path, before: Index | None) -> bool:
                 known = now.last if now is not None and now.salts == before.salts else 0
                 if before.last > max(known, before.stored):
                     return True
-            # Without an index that can be read, nobody knows where SQLite has stopped.
+            # Without a readable index, it is unknown where SQLite stopped.
             return log.size > 0 and now is not None and log.has_rest(now.last)
     except FileNotFoundError:
         return False
@@ -67,7 +67,7 @@ class _Log:
         self._header = os.pread(fd, HEADER, 0)
 
     def has_rest(self, accepted: int) -> bool:
-        """Whether anything behind the last accepted frame is no mere leftover."""
+        """Return whether the WAL is damaged beyond the last frame that SQLite accepted."""
         if len(self._header) < HEADER:
             return True
         magic, _, page, resets = struct.unpack_from(">4I", self._header)
@@ -85,10 +85,10 @@ class _Log:
             frame = os.pread(self._fd, FRAME, at)
             salts = [frame[n : n + 4] == self._header[n + 8 : n + 12] for n in (8, 12)]
             if not any(salts) and resets:
-                continue  # of an earlier round: the log is written over from its beginning
+                continue  # predates a WAL reset, after which the file is overwritten from the start
             if not all(salts):
                 return True
-            # Whole, so nothing but the end of its transaction is missing: that never ended.
+            # An intact frame here belongs to a transaction that was never committed.
             sums = self._add(sums, frame[:8] + os.pread(self._fd, page, at + FRAME))
             if sums != struct.unpack_from(">2I", frame, 16):
                 return True
@@ -104,7 +104,10 @@ class _Log:
 
 
 def _restarted_since(written: float) -> bool:
-    """Whether the system has: a power cut takes the last writes, and what they speak of."""
+    """Return whether the host has rebooted since `written`, or its boot time is unknown.
+
+    A power failure loses the last writes, but also the resources that they describe.
+    """
     with suppress(OSError), open("/proc/stat", encoding="ascii") as file:
         for line in file:
             if line.startswith("btime "):

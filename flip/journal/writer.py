@@ -1,4 +1,4 @@
-"""How a journal gets to its disk and stays there, whatever the disk does."""
+"""The journal's write path, including recovery from disk failures."""
 
 from __future__ import annotations
 
@@ -23,25 +23,25 @@ from flip.journal.store import (
 )
 from flip.log import Logger
 
-RETRY = 5.0  # seconds between attempts to write again
-REPORT = 60.0  # seconds between reports that it cannot be written
+RETRY = 5.0  # seconds between write attempts after a failure
+REPORT = 60.0  # minimum seconds between reports of a persistent error
 FAILURES = (OSError, sqlite3.Error, JournalUnreadable)
 
 _log = Logger()
 
 
 class Writer:
-    """Writes each change, and everything anew after a failure.
+    """Writes changes incrementally, and rewrites the entire state after a failure.
 
-    A killed process loses nothing that was written, a power cut may take the last writes.
+    Committed writes survive a killed process; a power failure may lose the most recent ones.
 
-    :param now: seconds of the wall clock.
-    :ivar contents: all that is to be on disk, but for the events. Whoever changes it
-        `write`s the same change.
-    :ivar error: why the disk takes nothing; None when everything is there.
-    :ivar newest: the id of the last event.
-    :ivar inherited: the id of the last event of this node's earlier lives.
-    :ivar observers: called after each event.
+    :param now: returns the wall-clock time in seconds.
+    :ivar contents: the state to persist, except for events. A caller that modifies it must pass the
+        same change to `write`.
+    :ivar error: the reason that the database cannot be written; None if it is up to date.
+    :ivar newest: the ID of the latest event.
+    :ivar inherited: the ID of the latest event from previous runs.
+    :ivar observers: callbacks that run after each event.
     """
 
     def __init__(self, disk: Disk, now: Callable[[], float]) -> None:
@@ -52,16 +52,16 @@ class Writer:
         self._store: Store | None = None
         self._changes: list[Change] = []
         self._held: dict[tuple[str, str], Held | None] = {}  # not on disk yet
-        self._news: deque[Event] = deque(maxlen=EVENTS_KEPT)  # events not on disk yet
+        self._pending_events: deque[Event] = deque(maxlen=EVENTS_KEPT)  # events not on disk yet
         self.newest = self.inherited = 0
         self.observers: list[Callable[[], None]] = []
         self._opened = self._batching = False
         self._tried = self._reported = float("-inf")
 
     def open(self) -> None:
-        """Read `contents`, and see whether the disk takes any writes.
+        """Load `contents`, and test whether the database is writable.
 
-        :raises StateDirectoryInUse: a live process uses the directory.
+        :raises StateDirectoryInUse: another running process uses the directory.
         """
         try:
             store = self._connect()
@@ -70,8 +70,8 @@ class Writer:
             if self._disk.stale:
                 self.contents.complete = False
                 self.report(
-                    "what this node wrote last before it ended is missing or damaged: it may hold"
-                    " anything, and finds out what"
+                    "the last writes of the previous run are missing or damaged; every resource"
+                    " is treated as possibly active on this node until its state is determined"
                 )
             self._apply(
                 store, partial(Store.remember, name="complete", value=self.contents.complete)
@@ -81,7 +81,7 @@ class Writer:
         self._opened = True
 
     def close(self) -> None:
-        """Write what is left."""
+        """Flush pending writes, and close the database."""
         self._tried = float("-inf")
         self.flush()
         self._opened = False
@@ -90,13 +90,13 @@ class Writer:
             self._store = None
 
     def write(self, *changes: Change) -> None:
-        """Write changes: at once, or with the others of a `batch`."""
+        """Write changes immediately, or at the end of the current `batch`."""
         self._changes += changes
         if not self._batching:
             self.flush()
 
     def hold(self, point: tuple[str, str], held: Held | None) -> None:
-        """Change what is held of a data point, and write that; None: nothing is."""
+        """Update and persist the record of a data point; None deletes it."""
         self._held[point] = held
         if held is None:
             self.contents.held.pop(point, None)
@@ -110,17 +110,19 @@ class Writer:
 
     @contextmanager
     def batch(self) -> Iterator[None]:
-        """Everything written inside reaches the disk as one."""
+        """Commit all writes inside the context as one transaction."""
         self._batching = True
         try:
             yield
-        finally:  # what is in memory by now is true, whatever happened then
+        finally:  # memory has already changed, so persist it even after an exception
             self._batching = False
             self.flush()
 
     def flush(self) -> None:
-        """Write what has not reached the disk, if anything."""
-        if not self._opened or not (self._changes or self._held or self._news or self.error):
+        """Write pending changes; after a failure, retry at most every `RETRY` seconds."""
+        if not self._opened or not (
+            self._changes or self._held or self._pending_events or self.error
+        ):
             return
         if self.error is not None and abs(self._now() - self._tried) < RETRY:
             return
@@ -134,35 +136,35 @@ class Writer:
             return
         if self.error is not None:
             self.error = None
-            _log.info("journal {path}: is written again, nothing is missing", path=self._disk.name)
+            _log.info("state database {path}: writable again, nothing lost", path=self._disk.name)
 
     def note_event(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
-        """Write an event."""
+        """Record and persist an event."""
         self._note(kind, text, about)
         self.write()
 
     def _note(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         now = self._now()
-        # Most ids are the time in milliseconds: so they grow even if the last ones were lost.
+        # IDs follow the time in milliseconds, so they increase even if the last events were lost.
         self.newest = max(self.newest + 1, int(now * 1000))
-        self._news.append(Event(now, kind, text, self.newest, about))
+        self._pending_events.append(Event(now, kind, text, self.newest, about))
         for observer in self.observers:
             observer()
 
     def events(self, limit: int) -> list[Event]:
-        """The last ones, oldest first; only those not yet on disk while it cannot be read."""
-        return [*self._read(lambda store: store.events(limit)), *self._news][-limit:]
+        """Return the latest events, oldest first; only unwritten ones if the disk is unreadable."""
+        return [*self._read(lambda store: store.events(limit)), *self._pending_events][-limit:]
 
     def events_after(self, id: int, limit: int) -> list[Event]:
-        """The first ones after an id; only those not yet on disk while it cannot be read."""
+        """Return the first events after `id`, oldest first, with the same caveat as `events`."""
         known = self._read(lambda store: store.events_after(id, limit))
-        return [*known, *(event for event in self._news if event.id > id)][:limit]
+        return [*known, *(event for event in self._pending_events if event.id > id)][:limit]
 
     def _read(self, read: Callable[[Store], list[Event]]) -> list[Event]:
         try:
             return read(self._store) if self._store is not None else []
-        except sqlite3.Error as error:  # that says nothing about writing
-            self.complain(f"its events cannot be read ({error})")
+        except sqlite3.Error as error:  # a read error does not imply that writes fail
+            self.complain(f"cannot read events ({error})")
             return []
 
     def _connect(self) -> Store:
@@ -172,42 +174,42 @@ class Writer:
         except JournalUnreadable as error:
             stamp = datetime.fromtimestamp(self._now(), UTC).strftime("%Y%m%dT%H%M%SZ")
             aside = self._disk.set_aside(stamp)
-            self.report(f"{error} It is kept as {aside}; here is a new one.")
+            self.report(f"{error} The file was moved to {aside}, and a new one is created.")
             self._store = Store(self._disk.connect())
         return self._store
 
     def _apply(self, store: Store, *changes: Change) -> None:
-        news = [partial(Store.note_event, event=event) for event in self._news]
-        store.apply([*changes, partial(Store.hold, held=self._held), *news])
+        events = [partial(Store.note_event, event=event) for event in self._pending_events]
+        store.apply([*changes, partial(Store.hold, held=self._held), *events])
         self._disk.clear_stale()
         self._changes.clear()
         self._held.clear()
-        self._news.clear()
+        self._pending_events.clear()
 
     def _fail(self, error: str) -> None:
         if self._store is not None:
             self._store.close()
             self._store = None
-        self._changes.clear()  # everything is written again, from memory
+        self._changes.clear()  # the next attempt rewrites everything from memory
         if self._disk.locked:
-            # Often works on a full disk. Where it does not, nothing more can be done.
+            # Best effort: creating an empty file often succeeds even on a full disk.
             with suppress(OSError):
                 self._disk.mark_stale()
         self.error = error
         self._tried = self._now()
         self.complain(
-            f"cannot be written ({error}). flip goes on; but killed now, it would not know "
-            "what it held. Make room, or make the directory writable."
+            f"cannot be written ({error}). flip keeps running, but after a crash it would not know"
+            " which resources it held. Free disk space, or make the directory writable."
         )
 
     def complain(self, text: str) -> None:
-        """Report what may last, now and then."""
+        """Report a persistent error, at most once every `REPORT` seconds."""
         now = self._now()
         if abs(now - self._reported) >= REPORT:
             self._reported = now
             self.report(text)
 
     def report(self, text: str) -> None:
-        """Tell the operator, in the log and as an event."""
-        _log.error("journal {path}: {text}", path=self._disk.name, text=text)
+        """Log an error, and record it as an event."""
+        _log.error("state database {path}: {text}", path=self._disk.name, text=text)
         self._note("journal", text)

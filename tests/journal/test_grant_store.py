@@ -1,4 +1,4 @@
-"""Tests for `flip.journal.grant_store` and `commits`: what is durable before anybody hears of it."""
+"""Tests for `flip.journal.grant_store`: the state that is durable before it is acknowledged."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ class FileTests(RegisterTestCase):
             (self.directory / "register.json").write_bytes(damage)
             heir = self.open()
             assert_that([heir.voter, heir.grants], equal_to([None, {}]))
-            assert_that(self.reports.pop(), starts_with("the register is damaged ("))
+            assert_that(self.reports.pop(), starts_with("the grant store is damaged ("))
             (aside,) = self.directory.glob("*.unreadable-*")
             assert_that(aside.read_bytes(), equal_to(damage))
 
@@ -144,7 +144,7 @@ class FileTests(RegisterTestCase):
         path.write_bytes(content.replace(b"flip1", b"flip2", 1))
         heir = self.open()
         assert_that([heir.voter, heir.grants], equal_to([None, {}]))
-        assert_that(self.reports.pop(), contains_string("its checksum is wrong"))
+        assert_that(self.reports.pop(), contains_string("checksum mismatch"))
 
     def test_released_format(self) -> None:
         """The first release wrote no checksum."""
@@ -259,7 +259,7 @@ class SlowDiskTests(RegisterTestCase):
         self.now += 1
         self.register.tend()
         assert_that(self.reports, equal_to([self.register.trouble]))
-        assert_that(self.reports[0], contains_string("has not answered for 10 s"))
+        assert_that(self.reports[0], contains_string("has been blocked for 10 s"))
         self.waits.pop()()
         assert_that(self.register.trouble, none())
 

@@ -348,7 +348,7 @@ class DamageTests(JournalTestCase):
             damage(self.directory / "register.json")
             heir = self.journal()
             assert_that(heir.drained, equal_to({"ip"}))
-            assert_that(heir.events(1)[0].text, contains_string("this node is drained for ip"))
+            assert_that(heir.events(1)[0].text, contains_string("from the state database: ip."))
             heir.close()
 
     def test_damaged_events(self) -> None:
@@ -367,7 +367,7 @@ class DamageTests(JournalTestCase):
         journal = self.journal()
         journal.note_event("kind", "text")
         self.patch(Store, "events", _refuse)
-        assert_that(journal.events(9)[0].text, contains_string("events cannot be read"))
+        assert_that(journal.events(9)[0].text, contains_string("cannot read events"))
         assert_that(journal.error, none())
 
     def test_garbage(self) -> None:
@@ -410,7 +410,7 @@ class DamageTests(JournalTestCase):
     def test_newer_schema(self) -> None:
         """The journal of a newer flip is not misread."""
         self.execute("PRAGMA user_version = 99")
-        self.damaged("its schema is 99")
+        self.damaged("schema version 99 is not supported")
 
     def test_emptied(self) -> None:
         """A file that lost everything is as good as none."""
@@ -484,7 +484,7 @@ class UnwritableTests(JournalTestCase):
         self.now += RETRY
         with capturedLogs() as logs:
             journal.tend()
-        assert_that(logs[0]["log_format"], contains_string("is written again"))
+        assert_that(logs[0]["log_format"], contains_string("writable again"))
         assert_that(journal.error, none())
         heir = self.after_crash()
         assert_that(heir.held(), contains_inanyorder(*journal.held()))
