@@ -1,1 +1,1 @@
-"""IP addresses of this host: put, removed, announced and watched, by talking to the kernel."""
+"""Linux networking: adds, removes, announces and monitors this host's IP addresses."""

@@ -1,23 +1,25 @@
-"""Which addresses are tied to which anchor, so that they have one lifetime: the anchor's.
+"""Index of the addresses that share the valid lifetime of an anchor address.
 
-To Linux an IPv4 address whose peer is another address of its interface is a secondary of that one,
-and goes with it. With another peer, or none, it is another address; flip has both for the moment in
-which one takes the other's place.
+Linux treats an IPv4 address whose peer is another address on the same interface as a secondary of
+that address, and deletes it together with the primary. The same IP with a different peer, or with
+none, is a separate address to the kernel. Both exist briefly while flip replaces one with the
+other.
 """
 
 from __future__ import annotations
 
 from collections.abc import Set
 
-Anchors = tuple[str | None, ...]  # None: it has a lifetime of its own
+Anchors = tuple[str | None, ...]  # None: the address has its own lifetime
 UNTIED: Anchors = (None,)
 
 
 class AnchorIndex:
-    """The anchors of addresses, by the number of their interface and their IP address.
+    """The anchors of each address, keyed by interface index and IP address.
 
-    :ivar broken: anchors that an address has outlived, or came before: it would not go along.
-    :ivar retiring: anchors that an address has left, to be removed if it was their last one.
+    :ivar broken: anchors with an address that outlived them or was added before them. Such an
+        address would not expire with its anchor.
+    :ivar retiring: anchors that an address has left. Each is removed unless it is still in use.
     """
 
     def __init__(self) -> None:
@@ -29,7 +31,7 @@ class AnchorIndex:
         return bool(self._anchors)
 
     def of(self, number: int, ip: str) -> Anchors:
-        """With which anchors an address is there, if it is."""
+        """Return the anchors of an address, or `UNTIED` if none are recorded."""
         return self._anchors.get((number, ip), UNTIED)
 
     def tied_to(self, number: int, anchors: Set[str]) -> list[str]:
@@ -41,7 +43,7 @@ class AnchorIndex:
         ]
 
     def note(self, number: int, ip: str, anchors: Anchors) -> None:
-        """It is there with these, and no others."""
+        """Replace the anchors of an address, and mark the dropped ones as retiring."""
         for anchor in self._anchors.get((number, ip), ()):
             if anchor is not None and anchor not in anchors:
                 self.retiring.add((number, anchor))

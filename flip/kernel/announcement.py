@@ -1,9 +1,9 @@
-"""The frames that tell all neighbours where addresses are.
+"""Builds the frames that announce addresses to all neighbours.
 
-IPv4: a gratuitous ARP request and reply (RFC 5227, RFC 5944 4.6; devices differ in which they
-learn from). IPv6: an unsolicited neighbour advertisement with the override flag (RFC 4861
-7.2.6). Beside that each gateway of the interface is asked something by the address, because
-some heed only who asks them.
+IPv4: a gratuitous ARP request and reply (RFC 5227, RFC 5944 4.6; devices differ in which one they
+learn from). IPv6: an unsolicited neighbour advertisement with the override flag (RFC 4861 7.2.6).
+Each gateway of the interface also gets an ARP request or neighbour solicitation from the address,
+because some gateways only learn from requests for their own address.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from flip.kernel import frames
 from flip.kernel.interface import Address, AnnouncementKind, Link
 from flip.kernel.rtnetlink import pack
 
-MOMENT = 5.0  # seconds; who is announced is announced again after that
-ROUTES = 1000  # of a routing table that are looked at: a router may have a million
+MOMENT = 5.0  # seconds for which gateways are cached; later announcements pick up changes
+ROUTES = 1000  # most lines read from a routing table: a router may have a million routes
 ROUTE_GATEWAY = 0x2  # RTF_GATEWAY
 
-Frame = tuple[str, bytes]  # an interface, and what to send there
+Frame = tuple[str, bytes]  # an interface name, and the frame to send on it
 
 
 class Gateways:
-    """What is on an interface beside its addresses, as it was a moment ago.
+    """A short-lived cache of each interface's gateways and IPv6 forwarding setting.
 
-    Where there are many addresses, the kernel takes a millisecond to list its routes.
+    With many addresses, the kernel takes a millisecond to list its routes.
 
-    :param now: the time in seconds.
+    :param now: returns the time in seconds.
     """
 
     def __init__(self, now: Callable[[], float]) -> None:
@@ -37,7 +37,7 @@ class Gateways:
         self._known: dict[tuple[str, int], tuple[float, list[bytes], bool]] = {}
 
     def of(self, interface: str, version: int) -> tuple[list[bytes], bool]:
-        """The gateways of an interface, and whether this host is an IPv6 router there."""
+        """Return an interface's gateways, and whether this host is an IPv6 router on it."""
         now, key = self._now(), (interface, version)
         read, gateways, routing = self._known.get(key, (-math.inf, [], False))
         if now - read >= MOMENT:
@@ -55,9 +55,9 @@ def announcement(
     notices: Iterable[AnnouncementKind],
     known: Gateways,
 ) -> Iterator[Frame]:
-    """Everything to send, for the addresses that have neighbours, one kind after another.
+    """Yield the announcement frames, kind by kind, for addresses on links with neighbours.
 
-    :raises AddressError: there is no such address.
+    :raises AddressError: an address is invalid.
     """
     places: dict[tuple[str, int], list[bytes]] = {}
     for address in addresses:
@@ -66,8 +66,8 @@ def announcement(
         for (interface, version), packed in places.items():
             link = links.get(interface)
             if link is not None and link.up and link.announces:
-                told = _frames(notice, version, packed, link, *known.of(interface, version))
-                yield from zip(repeat(interface), told)
+                built = _frames(notice, version, packed, link, *known.of(interface, version))
+                yield from zip(repeat(interface), built)
 
 
 def _frames(
@@ -78,33 +78,33 @@ def _frames(
     gateways: Sequence[bytes],
     routing: bool,
 ) -> Iterable[bytes]:
-    mac, everybody = link.mac, link.broadcast
+    mac, broadcast = link.mac, link.broadcast
     if notice is AnnouncementKind.QUESTION:
         ask = frames.request_to if version == 4 else frames.solicitation_to
-        return (ask(mac, own, gateway, everybody) for own in packed for gateway in gateways)
+        return (ask(mac, own, gateway, broadcast) for own in packed for gateway in gateways)
     if version == 6:
         if notice is AnnouncementKind.REPLY:
             return ()
-        return (frames.unsolicited_advertisement(mac, own, routing, everybody) for own in packed)
-    tell = (
+        return (frames.unsolicited_advertisement(mac, own, routing, broadcast) for own in packed)
+    build = (
         frames.gratuitous_request if notice is AnnouncementKind.REQUEST else frames.gratuitous_reply
     )
-    return frames.for_each(tell(mac, packed[0], everybody), mac, packed)
+    return frames.for_each(build(mac, packed[0], broadcast), mac, packed)
 
 
 def gateways4(interface: str) -> list[bytes]:
-    """The IPv4 gateways of an interface's routes, each once."""
+    """Return the distinct IPv4 gateways of an interface's routes."""
     found = []
     for line in _lines("/proc/net/route")[1:]:
         fields = line.split()
         if fields[0] == interface and int(fields[3], 16) & ROUTE_GATEWAY:
-            # Printed as a number of this machine's byte order.
+            # /proc prints the address as an integer in host byte order.
             found.append(socket.htonl(int(fields[2], 16)).to_bytes(4, "big"))
     return list(dict.fromkeys(found))
 
 
 def gateways6(interface: str) -> list[bytes]:
-    """The IPv6 gateways of an interface's routes, each once."""
+    """Return the distinct IPv6 gateways of an interface's routes."""
     found = []
     for line in _lines("/proc/net/ipv6_route"):
         fields = line.split()
@@ -114,7 +114,7 @@ def gateways6(interface: str) -> list[bytes]:
 
 
 def forwards(interface: str) -> bool:
-    """Whether this host is an IPv6 router on an interface."""
+    """Return whether IPv6 forwarding is enabled on an interface."""
     return _lines(f"/proc/sys/net/ipv6/conf/{interface}/forwarding") == ["1\n"]
 
 

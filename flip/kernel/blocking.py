@@ -1,4 +1,4 @@
-"""Asks the kernel, and waits for its answers: for what runs once, and needs no reactor."""
+"""Blocking netlink requests, for one-shot programs that run without a reactor."""
 
 from __future__ import annotations
 
@@ -26,23 +26,23 @@ from flip.kernel.rtnetlink import (
 from flip.kernel.sockets import LARGEST, HostSockets, Sockets
 from flip.kernel.table import Table
 
-ANSWERED_WITHIN = 5.0  # seconds; the kernel answers while it is being asked
-ATTEMPTS = 5  # to list what changes all the time
+ANSWERED_WITHIN = 5.0  # seconds; the kernel normally replies before send() returns
+ATTEMPTS = 5  # for a dump that concurrent changes keep interrupting
 
 T = TypeVar("T")
 
 
 class BlockingRequests:
-    """A connection to the kernel; a context manager.
+    """A blocking netlink connection, used as a context manager.
 
-    :raises AddressError: here and everywhere: the kernel cannot be asked.
+    :raises AddressError: from the constructor and every method, if netlink I/O fails.
     """
 
     def __init__(self, sockets: Sockets) -> None:
         try:
             self._sock = sockets.netlink(0)
         except OSError as error:
-            raise _unanswered(error) from error
+            raise _netlink_error(error) from error
         self._sock.settimeout(ANSWERED_WITHIN)
         self._sequence = 0
 
@@ -58,23 +58,21 @@ class BlockingRequests:
         self._sock.close()
 
     def listing(self, request: Request, read: Callable[[Message], T | None]) -> list[T]:
-        """List; what `read` made of each entry, but for None.
+        """Run a dump and return the result of `read` for each entry, omitting None.
 
-        :raises AddressError: the kernel refuses, too.
+        :raises AddressError: netlink I/O fails, or the kernel rejects the dump.
         """
         for _ in range(ATTEMPTS):
             answer = Listing(self._next(), read)
             self._finish(answer, frame(request, answer.sequence))
             if answer.refused.errno:
-                raise AddressError(
-                    f"It does not list them: {answer.refused}.", answer.refused.errno
-                )
+                raise AddressError(f"Netlink dump failed: {answer.refused}.", answer.refused.errno)
             if not answer.interrupted:
                 break
         return answer.entries
 
     def carry_out(self, requests: Sequence[Request]) -> list[RequestResult]:
-        """Have requests carried out, in this order; how each of them ended."""
+        """Execute requests in order, and return the result of each."""
         ended: dict[int, RequestResult] = {}
         batch = Batch({self._next(): at for at in range(len(requests))}, ended)
         data = [frame(requests[at], number) for number, at in batch.awaited.items()]
@@ -82,26 +80,29 @@ class BlockingRequests:
         return [ended[at] for at in range(len(requests))]
 
     def around(self, link: LinkMessage, ip: str) -> Table:
-        """An interface, and where an address is: quick, however many others there are."""
+        """Return a table with an interface and every assignment of one IP address.
+
+        Other addresses are not parsed, so this is fast however many there are.
+        """
         packed = pack(ip)
         addresses = self.listing(
             all_addresses(socket.AF_INET6 if ":" in ip else socket.AF_INET),
             lambda entry: read_new_address(entry) if packed in bytes(entry.payload) else None,
         )
-        elsewhere = any(news.number != link.number for news in addresses)
+        elsewhere = any(entry.number != link.number for entry in addresses)
         return table_of(
             self.listing(all_links(), read_new_link) if elsewhere else [link], addresses
         )
 
-    def _finish(self, question: NetlinkQuery, data: bytes) -> None:
+    def _finish(self, query: NetlinkQuery, data: bytes) -> None:
         try:
             if data:
                 self._sock.send(data)
-            while not question.over:
+            while not query.over:
                 for message in split(memoryview(self._sock.recv(LARGEST))):
-                    question.take(message)
+                    query.take(message)
         except (OSError, MalformedMessage) as error:
-            raise _unanswered(error) from error
+            raise _netlink_error(error) from error
 
     def _next(self) -> int:
         self._sequence += 1
@@ -109,9 +110,9 @@ class BlockingRequests:
 
 
 def listed() -> Table:
-    """The addresses and interfaces of this host.
+    """Return a snapshot of this host's addresses and interfaces.
 
-    :raises AddressError: the kernel does not list them.
+    :raises AddressError: the dump fails.
     """
     with BlockingRequests(HostSockets()) as kernel:
         links = kernel.listing(all_links(), read_new_link)
@@ -119,11 +120,11 @@ def listed() -> Table:
 
 
 def table_of(links: Iterable[LinkMessage], addresses: Iterable[AddressMessage]) -> Table:
-    """What was listed, for whoever is not told what changes."""
+    """Build a static table from dumps, for callers that receive no notifications."""
     table = Table(lambda: 0.0, lambda what: None)
     table.replace(links, addresses)
     return table
 
 
-def _unanswered(error: OSError | MalformedMessage) -> AddressError:
-    return AddressError(f"It cannot be asked: {error}.", getattr(error, "errno", None) or 0)
+def _netlink_error(error: OSError | MalformedMessage) -> AddressError:
+    return AddressError(f"Netlink request failed: {error}.", getattr(error, "errno", None) or 0)

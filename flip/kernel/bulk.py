@@ -1,4 +1,4 @@
-"""One change of many IPv4 addresses: it is planned for the first, and copied for the others."""
+"""Bulk changes of IPv4 addresses: the first is planned, and its request is copied for the rest."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from flip.kernel.plans import Plan
 from flip.kernel.rtnetlink import ADDRESS_HEADER, ATTRIBUTE, HEADER, Request, pack, repeated
 from flip.kernel.table import Table
 
-FEWEST = 8  # changes from which on it is worth it
-# Where a message about an IPv4 address has that, and its peer.
+FEWEST = 8  # the smallest number of changes for which a bulk change pays off
+# Offsets of the local and the peer address in an IPv4 address message.
 OWN = HEADER.size + ADDRESS_HEADER.size + ATTRIBUTE.size
 PEER = OWN + 4 + ATTRIBUTE.size
 
 
 class Bulk(NamedTuple):
-    """What to send; the kernel answers only what it refuses, and tells no news of the rest.
+    """The messages of a bulk change, which produce no ACKs and no notifications, only errors.
 
-    :ivar plan: of the first.
+    :ivar plan: the plan for the first address.
     """
 
     plan: Plan
@@ -28,9 +28,10 @@ class Bulk(NamedTuple):
 
 
 def alike(changes: Sequence[AddAddress | RemoveAddress]) -> int:
-    """How many of these, from the first on, differ in nothing but their IPv4 address.
+    """Return how many leading changes differ only in their IPv4 address.
 
-    One with a shorter prefix is like no other: its change may concern the rest of its subnet.
+    Only /32 addresses qualify, because changing an address with a shorter prefix can affect the
+    rest of its subnet.
     """
     interface, rest = changes[0].address.interface, changes[0][1:]
     for count, change in enumerate(changes):
@@ -45,15 +46,15 @@ def bulk(
     table: Table,
     planned: Callable[[AddAddress | RemoveAddress], Plan],
 ) -> Bulk | None:
-    """Pack changes that are `alike`; None: by what is there, one of them needs a plan of its own.
+    """Pack changes that are `alike`, or return None if any of them needs its own plan.
 
-    :raises AddressError: the first one cannot be made.
+    :raises AddressError: the first change cannot be planned.
     """
     addresses, first = [change[0] for change in changes], planned(changes[0])
     if len(first.requests) != 1 or not table.treats_alike(first.number, addresses):
         return None
     if isinstance(first.change, RemoveAddress) and addresses[0] not in table.addresses:
-        return None  # the kernel would refuse each
+        return None  # the kernel would reject every deletion
     if isinstance(first.change, AddAddress) and any(
         table.order.is_misplaced(first.number, address.ip, first.scope) for address in addresses
     ):
@@ -65,6 +66,7 @@ def bulk(
 def _copies(request: Request, ips: Sequence[str]) -> list[bytes]:
     whole = repeated(request)
     around = [whole[:OWN], whole[OWN + 4 :]]
-    if whole[OWN : OWN + 4] == whole[PEER : PEER + 4]:  # without an anchor it is its own peer
+    # without an anchor, the peer is the address itself
+    if whole[OWN : OWN + 4] == whole[PEER : PEER + 4]:
         around[1:] = whole[OWN + 4 : PEER], whole[PEER + 4 :]
     return [pack(ip).join(around) for ip in ips]

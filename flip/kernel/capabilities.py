@@ -1,4 +1,4 @@
-"""What this process lacks to keep addresses, and what the kernel's errors mean for an operator."""
+"""Checks the capabilities needed to manage addresses, and explains kernel errors to operators."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ CAPABILITIES = (
     "run flip as root, or give its systemd unit AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW"
 )
 STATUS = "/proc/self/status"
-NEEDED = {"CAP_NET_ADMIN": 12, "CAP_NET_RAW": 13}  # and their bits, <linux/capability.h>
+NEEDED = {"CAP_NET_ADMIN": 12, "CAP_NET_RAW": 13}  # bit numbers, from <linux/capability.h>
 
 
 def effective(status: str) -> int:
-    """The effective capabilities, as bits, in the content of a `STATUS`.
+    """Return the bit mask of effective capabilities from the content of a `STATUS` file.
 
-    :raises ValueError: it does not name them.
+    :raises ValueError: the content has no valid CapEff line.
     """
     for line in status.splitlines():
         name, _, value = line.partition(":")
@@ -32,9 +32,9 @@ def effective(status: str) -> int:
 
 
 def missing() -> tuple[str, ...]:
-    """The names of the capabilities that this process should have and has not.
+    """Return the names of the required capabilities that this process lacks.
 
-    Both, where nothing can be said: not on Linux, or without /proc.
+    Both count as missing if they cannot be determined: on other platforms, or without /proc.
     """
     try:
         with open(STATUS, encoding="ascii", errors="replace") as file:
@@ -45,41 +45,42 @@ def missing() -> tuple[str, ...]:
 
 
 def marks(release: str = os.uname().release) -> bool:
-    """Whether this kernel remembers who put an address (IFA_PROTO, since Linux 5.18)."""
+    """Return whether this kernel records who added an address (IFA_PROTO, since Linux 5.18)."""
     found = re.match(r"(\d+)\.(\d+)", release)
     return found is not None and (int(found[1]), int(found[2])) >= (5, 18)
 
 
 def complaint(lacking: Iterable[str]) -> str | None:
-    """What to tell the operator about capabilities that are missing, None when none is."""
+    """Return an error message for an unsupported platform or missing capabilities, or None."""
     if sys.platform != "linux":
-        return "addresses are kept by Linux only; elsewhere use the hooks ip_up and ip_down"
+        return "the address provider requires Linux; use the ip_up and ip_down hooks instead"
     names = " and ".join(lacking)
     return f"{names} missing: {CAPABILITIES}" if names else None
 
 
 def refusal(address: Address, verdict: RequestResult) -> AddressError:
-    """Why a change of an address was refused."""
+    """Return the error for an address change that the kernel rejected."""
     return AddressError(f"{address}: {_reason(address, verdict)}.", verdict.errno)
 
 
 def no_interface(address: Address, here: Iterable[str]) -> AddressError:
-    """An address cannot be put on an interface that is not there."""
+    """Return the error for adding an address to an interface that does not exist."""
     names = ", ".join(sorted(here)) or "none"
-    return AddressError(f"{address}: there is no such interface here, only: {names}.", errno.ENODEV)
+    return AddressError(f"{address}: no such interface (available: {names}).", errno.ENODEV)
 
 
 def other_prefix(address: Address, there: Address) -> AddressError:
-    """An IPv6 address cannot be on an interface twice, with two prefix lengths."""
+    """Return the error for an IPv6 address that its interface has with a different prefix."""
     return AddressError(
-        f"{address}: {there} is in the way; remove that, or name it like that in the data.",
+        f"{address}: conflicts with {there}; remove that address, or use its prefix length in"
+        " 'data'.",
         errno.EEXIST,
     )
 
 
 def too_late(address: Address) -> AddressError:
-    """An address must not be put: it would have to go within a second."""
-    return AddressError(f"{address}: it would have to be gone within a second.", errno.ETIME)
+    """Return the error for an address that is too close to its deadline to be added."""
+    return AddressError(f"{address}: less than 1 s is left until its deadline.", errno.ETIME)
 
 
 def _reason(address: Address, verdict: RequestResult) -> str:
@@ -90,9 +91,9 @@ def _reason(address: Address, verdict: RequestResult) -> str:
         case errno.EACCES if address.version == 6:
             return f"IPv6 is disabled on {name} (sysctl -w net.ipv6.conf.{name}.disable_ipv6=0)"
         case errno.ENODEV:
-            return f"{name} has gone away"
+            return f"{name} no longer exists"
         case errno.ENOBUFS | errno.ENOMEM:
-            return f"the kernel has no memory for it just now ({verdict})"
+            return f"the kernel is temporarily out of memory ({verdict})"
         case errno.EAFNOSUPPORT | errno.EOPNOTSUPP if address.version == 6:
-            return f"this kernel has no IPv6 ({verdict})"
+            return f"this kernel does not support IPv6 ({verdict})"
     return str(verdict)

@@ -1,4 +1,4 @@
-"""Changes of addresses: made in batches, and shown by the table."""
+"""Applies address changes in batches, and records them in the address table."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ _Results = list[AddressError | None]
 
 
 class Changes:
-    """Makes changes, and sees to it that the table shows them.
+    """A queue of address changes that keeps the table in sync with their results.
 
-    All callers share one queue: an address that is removed after it was put stays away, however
-    many batches the call that put it takes.
+    All callers share one queue, so a removal that is requested after an addition also runs after
+    it, however many batches the addition takes.
 
-    :param now: the time in seconds.
+    :param now: returns the time in seconds.
     """
 
     def __init__(
@@ -53,21 +53,21 @@ class Changes:
         self._table = table
         self._watch = watch
         self._exchange = exchange
-        self._farewell = farewell
-        self._renewing = BulkRenewer(now, pace, table, watch, exchange)
+        self._resetter = farewell
+        self._renewer = BulkRenewer(now, pace, table, watch, exchange)
         self._waiting: deque[tuple[Sequence[AddAddress | RemoveAddress], Deferred[_Results]]] = (
             deque()
         )
         self._working = False
 
     def make(self, changes: Sequence[AddAddress | RemoveAddress]) -> Deferred[_Results]:
-        """Make changes after all that were asked for before; why each was refused, or None."""
+        """Queue changes behind all earlier ones; fire with an error or None for each."""
         done: Deferred[_Results] = Deferred()
         self._waiting.append((changes, done))
         if not self._working:
             self._working = True
             Deferred.fromCoroutine(self._work()).addErrback(
-                lambda failure: _log.failure("an error in changing addresses", failure)
+                lambda failure: _log.failure("unexpected error while changing addresses", failure)
             )
         return done
 
@@ -76,56 +76,56 @@ class Changes:
             while self._waiting:
                 changes, done = self._waiting.popleft()
                 results: _Results = []
-                with suppress(AddressError):  # whoever cannot be asked will not remove it either
-                    await self._farewell.bid(changes)
-                if isinstance(changes, Renewal) and await self._renewing.renewed(changes):
+                with suppress(AddressError):  # if netlink is down, the removal fails too
+                    await self._resetter.bid(changes)
+                if isinstance(changes, Renewal) and await self._renewer.renewed(changes):
                     results = [None] * len(changes)
                 while len(results) < len(changes):
                     results += await self._next(changes, len(results))
                 if any(results):
-                    await self._take_back(changes, results)
+                    await self._roll_back(changes, results)
                 await self._retire_anchors()
                 done.callback(results)
         finally:
             self._working = False
 
     async def _next(self, changes: Sequence[AddAddress | RemoveAddress], at: int) -> _Results:
-        """Make some of them, from this one on."""
+        """Apply the next batch of changes, starting at index `at`."""
         some = changes[at : at + max(FEWEST, self._exchange.repetition)]
         count = alike(some)
         if count < FEWEST:
             return await self._attempt(changes[at : at + self._exchange.batch])
         results: _Results = []
-        with suppress(AddressError):  # each of them is going to say why
+        with suppress(AddressError):  # the individual attempts below report the error
             results = await self._in_bulk(some[:count])
         while len(results) < count:
             results += await self._attempt(some[len(results) : count][: self._exchange.batch])
         return results
 
     async def _in_bulk(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
-        """Make changes that are alike; no results: they have to be made one by one, maybe again."""
+        """Apply changes that are `alike`; return no results if each must be (re)sent by itself."""
         made: Bulk | None = None
         heard = 0
 
-        def ask() -> Sequence[bytes]:
+        def build() -> Sequence[bytes]:
             nonlocal made, heard
             planned = self._planner()
             made, heard = bulk(changes, self._table, planned), self._watch.heard
             return made.messages if made else ()
 
-        well = await self._exchange.repeat(ask)
+        succeeded = await self._exchange.repeat(build)
         if made is None:
             return []
-        if well and isinstance(made.plan.change, AddAddress):
+        if succeeded and isinstance(made.plan.change, AddAddress):
             plan = made.plan
             primaries = [plan.anchor] if plan.anchor else [one.ip for one in made.addresses]
             self._watch.change(
                 partial(self._table.order.add_all, plan.number, primaries, plan.scope)
             )
         self._watch.drain()
-        if well and heard == self._watch.heard:  # else nobody knows what came first
-            return self._made(made.plan, made.addresses)
-        if made.plan.anchor is not None:  # without it they could not be removed
+        if succeeded and heard == self._watch.heard:  # otherwise the order of events is unknown
+            return self._record(made.plan, made.addresses)
+        if made.plan.anchor is not None:  # deleting these addresses requires their anchor
             for address in made.addresses:
                 self._table.anchor_index.note(made.plan.number, address.ip, (made.plan.anchor,))
         return []
@@ -133,14 +133,14 @@ class Changes:
     async def _attempt(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         try:
             return await self._make(changes)
-        except AddressError as error:  # the kernel cannot be asked
+        except AddressError as error:  # netlink is unavailable
             return [error] * len(changes)
 
     async def _make(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         plans: list[Plan | AddressError] = []
         anchorings: dict[tuple[int, str | None], Request] = {}
 
-        def ask() -> list[Request]:
+        def build() -> list[Request]:
             planned, requests = self._planner(), []
             for change in changes:
                 try:
@@ -153,38 +153,38 @@ class Changes:
                         (anchorings[made.number, made.anchor],) = made.anchoring
             return [*anchorings.values(), *requests]
 
-        verdicts = iter(await self._exchange.carry_out(ask))
-        anchored = {anchor: next(verdicts) for anchor in anchorings}
+        outcomes = iter(await self._exchange.carry_out(build))
+        anchored = {anchor: next(outcomes) for anchor in anchorings}
         results: _Results = []
         for made in plans:
             if isinstance(made, AddressError):
                 results.append(made)
             else:
-                ended = made.ended([next(verdicts) for _ in made.requests])
+                ended = made.ended([next(outcomes) for _ in made.requests])
                 first = anchored.get((made.number, made.anchor), ended)
                 results.append(self._result(made, first if first.errno else ended))
-        # The kernel told the news of these changes before it answered: those that came before
-        # the changes, too, which must not be taken for later ones.
+        # The kernel sent its notifications before it replied. Read them here, so that those that
+        # predate these changes are not mistaken for later events.
         self._watch.drain()
         return results
 
     def _planner(self) -> Callable[[AddAddress | RemoveAddress], Plan]:
-        """What plans the changes that are sent now."""
-        self._watch.drain()  # the numbers of interfaces may have changed
+        """Return a planner for the changes that are about to be sent."""
+        self._watch.drain()  # interface indexes may have changed
         now, planned = self._now(), planner(self._table)
-        return lambda change: planned(_in_time(change, now))
+        return lambda change: planned(_capped(change, now))
 
     def _result(self, plan: Plan, verdict: RequestResult) -> AddressError | None:
         address, removes = plan.change.address, isinstance(plan.change, RemoveAddress)
         place = plan.number, address.ip, address.prefix
         if verdict.errno == 0 or (removes and self._is_gone(place, verdict)):
-            return self._made(plan, [address])[0]
+            return self._record(plan, [address])[0]
         if not removes and verdict.errno == errno.EEXIST and address in self._table.addresses:
             return None
         return refusal(address, verdict)
 
-    def _made(self, plan: Plan, addresses: Sequence[Address]) -> _Results:
-        """The kernel has carried out a plan for these: have the table show it."""
+    def _record(self, plan: Plan, addresses: Sequence[Address]) -> _Results:
+        """Record in the table that the kernel has executed a plan for these addresses."""
         change, table = plan.change, self._table
         if isinstance(change, RemoveAddress):
             self._watch.change(partial(table.remove_all, plan.number, addresses))
@@ -194,16 +194,17 @@ class Changes:
         assigned = Assigned(until, label, marked=True)
         self._watch.change(partial(table.put_all, plan.number, addresses, assigned, plan.anchor))
         if until is not None and change.by is not None and until > change.by + TOLD_WITHIN:
-            # This process stood still with the order in its hand.
+            # This process stalled between computing the lifetime and sending the request.
             return [*map(too_late, addresses)]
         return [None] * len(addresses)
 
-    async def _take_back(
+    async def _roll_back(
         self, changes: Sequence[AddAddress | RemoveAddress], results: _Results
     ) -> None:
-        """Remove what could outlive its time because of an anchor.
+        """Remove anchored addresses that could outlive their deadline.
 
-        One that was told too late keeps others, too; an address without its anchor has no end.
+        An anchor that was renewed too late also extends its other addresses, and an address that
+        has lost its anchor never expires.
         """
         undone: dict[RemoveAddress, None] = {}
         for change, error in zip(changes, results, strict=True):
@@ -233,10 +234,10 @@ class Changes:
                 table.revision += 1
 
     def _is_gone(self, place: tuple[int, str, int], verdict: RequestResult) -> bool:
-        """Whether what the kernel did not remove is not there.
+        """Return whether an address is absent although its deletion failed.
 
-        It has many words for that: no such address, no such interface, no IPv6 on it or at all,
-        no right to change anything. What it lists is what counts.
+        The kernel can report many errors for an absent address: no such address, no such interface,
+        IPv6 disabled or unsupported, permission denied. For ambiguous errors the table decides.
         """
         if verdict.errno in (errno.EADDRNOTAVAIL, errno.ENODEV):
             return True
@@ -244,8 +245,8 @@ class Changes:
         return self._watch.sure and not self._table.has(*place)
 
 
-def _in_time(change: AddAddress | RemoveAddress, now: float) -> AddAddress | RemoveAddress:
-    """A change whose lifetime ends in time; 0: it cannot."""
+def _capped(change: AddAddress | RemoveAddress, now: float) -> AddAddress | RemoveAddress:
+    """Cap a change's valid lifetime at its deadline; 0 means less than a second is left."""
     if isinstance(change, RemoveAddress) or change.by is None:
         return change
     left = max(0, math.floor(change.by - now))

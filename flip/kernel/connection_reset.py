@@ -1,4 +1,4 @@
-"""The last thing before addresses leave this host: who is connected to them is told."""
+"""Resets the TCP connections to addresses just before they are removed from this host."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from flip.kernel.table import Table
 from flip.log import Logger, few
 
 DELETE_ROUTE = 25
-# Family, the lengths of both prefixes, TOS, table, origin, scope, type, flags.
+# Family, destination and source prefix lengths, TOS, table, protocol, scope, type, flags.
 ROUTE_HEADER = struct.Struct("=BBBBBBBBI")
 DESTINATION = 1
 LOCAL_TABLE, LOCAL = 255, 2  # RT_TABLE_LOCAL, RTN_LOCAL
 ANY_SCOPE = 255  # RT_SCOPE_NOWHERE
-LAST = 1  # seconds
+LAST = 1  # seconds; the valid lifetime of an address that has stopped receiving
 TIME_LIMIT = 0.6  # seconds; the next owner and the renewal of other addresses wait meanwhile
 
 _log = Logger()
@@ -30,10 +30,10 @@ _log = Logger()
 class ConnectionResetter:
     """Resets the connections to addresses that are about to be removed.
 
-    Who is reset comes back within less time than it takes to remove an address, and would be
-    connected to this host once more. So the addresses first stop to receive: without its route in
-    the table "local" an address is still one that packets can come from. Nobody would notice if it
-    stayed like that; so the kernel ends it by itself, should this process not come to remove it.
+    A client reconnects faster than an address can be removed, and would reach this host again. Each
+    address therefore stops receiving first: without its route in the "local" table it can still be
+    the source of the resets. An address stuck in that state would go unnoticed, so it also gets a
+    short valid lifetime, and expires if this process never removes it.
     """
 
     def __init__(
@@ -49,13 +49,13 @@ class ConnectionResetter:
         self._connections = connections
 
     async def bid(self, changes: Sequence[AddAddress | RemoveAddress]) -> None:
-        """Do it for those of these changes that ask for it.
+        """Reset the connections to the addresses whose removal has `resets` set.
 
-        :raises AddressError: the kernel cannot be asked.
+        :raises AddressError: netlink is unavailable.
         """
         leaving = [] if isinstance(changes, Renewal) else self._leaving(changes)
         ips, deadline = [address.ip for address in leaving], self._table.now() + TIME_LIMIT
-        handled: set[TcpConnection] = set()  # one that the kernel refuses to reset is listed again
+        handled: set[TcpConnection] = set()  # a connection whose reset fails is listed again
         while connections := [one for one in self._connections.to(ips) if one not in handled]:
             connected = {connection.ip for connection in connections}
             if handled and self._table.now() >= deadline:
@@ -66,39 +66,41 @@ class ConnectionResetter:
                     count=len(handled),
                 )
                 return
-            await self._deafen([address for address in leaving if address.ip in connected])
+            await self._stop_receiving([address for address in leaving if address.ip in connected])
             self._connections.reset(connections)
             handled.update(connections)
             if self._pace is not None:
                 await self._pace.turn()
 
-    async def _deafen(self, addresses: Sequence[Address]) -> None:
+    async def _stop_receiving(self, addresses: Sequence[Address]) -> None:
         table = self._table
         deaf = [one for one in addresses if one in table.addresses and one not in table.deaf]
         table.deaf.update(deaf)
-        requests = [request for address in deaf for request in self._deafening(address)]
+        requests = [
+            request for address in deaf for request in self._stop_receiving_requests(address)
+        ]
         while requests:
             some, requests = requests[: self._exchange.batch], requests[self._exchange.batch :]
             await self._exchange.carry_out(partial(tuple, some))
 
     def _leaving(self, changes: Sequence[AddAddress | RemoveAddress]) -> list[Address]:
-        """What is here, and will be nowhere on this host."""
+        """Return the addresses to reset: those present, whose IP leaves this host entirely."""
         removed = {change.address for change in changes if isinstance(change, RemoveAddress)}
         if not removed:
             return []
-        put = {change.address.ip for change in changes if isinstance(change, AddAddress)}
+        added = {change.address.ip for change in changes if isinstance(change, AddAddress)}
         return [
             change.address
             for change in changes
             if isinstance(change, RemoveAddress)
             and change.resets
             and change.address in self._table.addresses
-            and change.address.ip not in put
+            and change.address.ip not in added
             and removed.issuperset(self._table.places(change.address.ip))
         ]
 
-    def _deafening(self, address: Address) -> tuple[Request, Request]:
-        """What lets an address receive nothing more."""
+    def _stop_receiving_requests(self, address: Address) -> tuple[Request, Request]:
+        """Return the requests that stop an address from receiving packets."""
         number = self._table.links[address.interface].number
         packed = pack(address.ip)
         family = socket.AF_INET6 if address.version == 6 else socket.AF_INET

@@ -1,6 +1,6 @@
-"""Sends packets whose link header the kernel makes: InfiniBand's is not for programs to write.
+"""Sends packets whose link-layer header the kernel builds, as InfiniBand requires.
 
-Python's own `sendto` takes hardware addresses of 8 bytes at most.
+This calls libc, because Python's `sendto` accepts hardware addresses of at most 8 bytes.
 """
 
 from __future__ import annotations
@@ -10,15 +10,15 @@ import os
 import socket
 import struct
 
-ADDRESS = struct.Struct("=HHiHBB")  # sockaddr_ll up to its address
+ADDRESS = struct.Struct("=HHiHBB")  # sockaddr_ll without the trailing hardware address
 
 
 def send(sock: int, interface: str, destination: bytes, ethertype: int, payload: bytes) -> None:
     """Send one packet.
 
-    :param sock: the descriptor of a packet socket of the type SOCK_DGRAM.
-    :param destination: a hardware address, as long as those of the interface.
-    :raises OSError: the interface is gone or down, or the queue is full.
+    :param sock: the descriptor of a packet socket of type SOCK_DGRAM.
+    :param destination: a hardware address of the length that the interface uses.
+    :raises OSError: the interface is missing or down, or the transmit queue is full.
     """
     number = socket.if_nametoindex(interface)
     kind = socket.htons(ethertype)

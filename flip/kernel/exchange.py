@@ -1,4 +1,4 @@
-"""Questions to the kernel over one netlink socket, each matched with its answer."""
+"""Asynchronous netlink requests over one socket, matched with their replies."""
 
 from __future__ import annotations
 
@@ -18,25 +18,25 @@ from flip.kernel.sockets import Sock
 from flip.log import Logger
 
 BATCH, SMALLEST_BATCH = 25, 5  # requests in one send; more than 25 are no faster
-FIRST_BATCH = 10  # before it is known how long this kernel takes: 0.03 to 1 ms each
-LARGEST_REPETITION = 200  # requests that are packed already
-ANSWER_LIMIT = 5.0  # seconds; the kernel answers while it is being asked
-PAUSE = 0.01  # seconds before the next try
-ATTEMPTS = 5  # when answers were lost, and when a listing changed while it was read
-CROWDED = {errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM, errno.EINTR}  # asking again may help
+FIRST_BATCH = 10  # until the kernel's speed is measured: 0.03 to 1 ms per request
+LARGEST_REPETITION = 200  # pre-packed requests in one send
+ANSWER_LIMIT = 5.0  # seconds; the kernel normally replies before send() returns
+PAUSE = 0.01  # seconds before a retry
+ATTEMPTS = 5  # after lost replies or an interrupted dump
+CROWDED = {errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM, errno.EINTR}  # transient errors
 
 T = TypeVar("T")
 _log = Logger()
 
 
 class KernelRequests:
-    """Has requests carried out in batches, and lists; one after another.
+    """Executes request batches and dumps, one at a time.
 
-    :ivar batch: how many requests to send at once, by what the last ones took.
-    :ivar repetition: the same for those that are packed already.
+    :ivar batch: how many requests to send at once, adapted to the duration of the last batch.
+    :ivar repetition: the same for pre-packed requests.
     :param opened: opens the socket.
-    :param doubtful: is called when answers were lost or late: news may have been read before
-        the answer that they follow.
+    :param doubtful: called when replies were lost or late. Notifications may then have been read
+        before the reply that preceded them.
     """
 
     def __init__(
@@ -49,51 +49,49 @@ class KernelRequests:
         self._reactor = reactor
         self._pace = pace
         self._opened = opened
-        self._doubtful = doubtful
+        self._resync = doubtful
         self._lock = DeferredLock()
         self.batch = self.repetition = FIRST_BATCH
         self._sequence = 0
         self._closed = True
         self._reader: NetlinkReader | None = None
-        self._task: NetlinkQuery | None = None  # what is under way
-        self._ended: Deferred[None] | None = None  # its end, when that is waited for
+        self._task: NetlinkQuery | None = None  # the query in progress
+        self._ended: Deferred[None] | None = None  # fires when that query completes
 
     def open(self) -> None:
         """Open the socket.
 
-        :raises AddressError: the kernel does not give one.
+        :raises AddressError: the socket cannot be opened.
         """
         self._closed = False
-        self._asking()
+        self._ensure_reader()
 
     def close(self) -> None:
-        """Close the socket; what is under way and what waits fails."""
+        """Close the socket, which fails all running and queued requests."""
         self._closed = True
         self._drop()
         self._lost()
 
     async def carry_out(self, ask: Callable[[], Sequence[Request]]) -> list[RequestResult]:
-        """Have requests carried out, in this order and in one batch; how each of them ended.
+        """Execute requests in order as one batch, and return the result of each.
 
-        :param ask: is called when it is their turn, just before they are sent.
-        :raises AddressError: the kernel cannot be asked, or this is closed.
+        :param ask: builds the requests; called just before they are sent.
+        :raises AddressError: netlink is unavailable, or this object is closed.
         """
         async with self._lock:
             await self._pace.turn()
             began = self._reactor.seconds()
             requests = ask()
-            verdicts = await self._carry_out(requests)
+            results = await self._carry_out(requests)
             seconds = self._reactor.seconds() - began
-            self.batch = _suited(self.batch, BATCH, len(requests), seconds)
-        return verdicts
+            self.batch = _next_batch_size(self.batch, BATCH, len(requests), seconds)
+        return results
 
     async def repeat(self, ask: Callable[[], Sequence[bytes]]) -> bool:
-        """Have requests carried out that were packed by `flip.kernel.rtnetlink.repeated`.
+        """Execute requests packed by `flip.kernel.rtnetlink.repeated`; return whether all succeed.
 
-        Returns whether all of them were.
-
-        :param ask: is called when it is their turn, just before they are sent.
-        :raises AddressError: the kernel cannot be asked, or this is closed.
+        :param ask: returns the messages; called just before they are sent.
+        :raises AddressError: netlink is unavailable, or this object is closed.
         """
         task = UnacknowledgedBatch()
         async with self._lock:
@@ -102,13 +100,16 @@ class KernelRequests:
             if packed := ask():
                 await self._finish(task, b"".join(packed))
             seconds = self._reactor.seconds() - began
-        self.repetition = _suited(self.repetition, LARGEST_REPETITION, len(packed), seconds)
+        self.repetition = _next_batch_size(
+            self.repetition, LARGEST_REPETITION, len(packed), seconds
+        )
         return not (task.refused or task.lost)
 
     async def listing(self, request: Request, read: Callable[[Message], T | None]) -> list[T]:
-        """List; what `read` made of each entry, but for None.
+        """Run a dump and return the result of `read` for each entry, omitting None.
 
-        :raises AddressError: the kernel refuses or does not answer, or this is closed.
+        :raises AddressError: the kernel rejects the dump or does not reply, or this object is
+            closed.
         """
         for _ in range(ATTEMPTS):
             async with self._lock:
@@ -116,39 +117,39 @@ class KernelRequests:
                 task = Listing(self._next(), read)
                 await self._finish(task, frame(request, task.sequence))
             if task.refused.errno:
-                raise AddressError(f"It does not list them: {task.refused}.", task.refused.errno)
+                raise AddressError(f"Netlink dump failed: {task.refused}.", task.refused.errno)
             if not task.lost and not task.interrupted:
                 return task.entries
             await deferLater(self._reactor, PAUSE)
         if task.lost:
-            raise AddressError("Its answers were lost time and again.", errno.ENOBUFS)
+            raise AddressError("Netlink replies were lost repeatedly.", errno.ENOBUFS)
         _log.warn(
-            "this host's addresses changed while they were listed: later news will put that right"
+            "netlink dump interrupted by concurrent changes; later notifications will correct it"
         )
         return task.entries
 
     async def _carry_out(self, requests: Sequence[Request]) -> list[RequestResult]:
-        verdicts: dict[int, RequestResult] = {}
+        results: dict[int, RequestResult] = {}
         missing = list(range(len(requests)))
         for _ in range(ATTEMPTS if requests else 0):
-            # Asking twice does no harm: what is there is put again, what is gone is gone.
-            task = Batch({self._next(): at for at in missing}, verdicts)
+            # Resending is safe: adding a present address or deleting an absent one is harmless.
+            task = Batch({self._next(): at for at in missing}, results)
             data = b"".join(frame(requests[at], number) for number, at in task.awaited.items())
             await self._finish(task, data)
-            missing = [at for at in range(len(requests)) if at not in verdicts]
+            missing = [at for at in range(len(requests)) if at not in results]
             if not missing:
                 break
-        silence = RequestResult(errno.ETIMEDOUT, "the kernel does not answer")
-        return [verdicts.get(at, silence) for at in range(len(requests))]
+        timeout = RequestResult(errno.ETIMEDOUT, "no reply from the kernel")
+        return [results.get(at, timeout) for at in range(len(requests))]
 
     async def _finish(self, task: NetlinkQuery, data: bytes) -> None:
-        """Send, and wait until the task is over; or its answers are lost."""
+        """Send data, and wait until the query completes or its replies are lost."""
         await self._send(data)
         self._task = task
         try:
-            # The kernel has answered before `send` was over: no need to wait for a turn. Only a
-            # list may be so long that it takes several.
-            reader = self._asking()
+            # The kernel replied before `send` returned, so read at once. Only a dump can be long
+            # enough to need several event-loop iterations.
+            reader = self._ensure_reader()
             reader.read() if isinstance(task, Listing) else reader.drain()
             if not task.over:
                 self._ended = Deferred()
@@ -160,33 +161,33 @@ class KernelRequests:
         finally:
             self._task = self._ended = None
         if task.lost:
-            # Late answers, and a listing that the kernel has not ended, go with the old socket.
+            # Closing the socket discards late replies and any unfinished dump.
             self._drop()
-            self._doubtful()
+            self._resync()
 
     async def _send(self, data: bytes) -> None:
         deadline = self._reactor.seconds() + ANSWER_LIMIT
         while True:
             try:
-                self._asking().sock.send(data)
+                self._ensure_reader().sock.send(data)
             except OSError as error:
                 if error.errno not in CROWDED or self._reactor.seconds() >= deadline:
                     raise AddressError(
-                        f"It cannot be asked: {error.strerror}.", error.errno or 0
+                        f"Netlink request failed: {error.strerror}.", error.errno or 0
                     ) from error
                 await deferLater(self._reactor, PAUSE)
             else:
                 return
 
-    def _asking(self) -> NetlinkReader:
+    def _ensure_reader(self) -> NetlinkReader:
         if self._closed:
-            raise AddressError("It is not asked: this node has not started, or is stopping.")
+            raise AddressError("Netlink request not sent: this node is not started or is stopping.")
         if self._reader is None:
             try:
                 sock = self._opened()
             except OSError as error:
                 raise AddressError(
-                    f"There is no netlink socket: {error.strerror}.", error.errno or 0
+                    f"Cannot open a netlink socket: {error.strerror}.", error.errno or 0
                 ) from error
             self._reader = NetlinkReader(
                 self._reactor, sock, self._pace, self._received, self._lost
@@ -199,20 +200,18 @@ class KernelRequests:
             self._reader = None
 
     def _next(self) -> int:
-        self._sequence = self._sequence % (REPEATED - 1) + 1  # 0 is that of the kernel's own news
+        self._sequence = self._sequence % (REPEATED - 1) + 1  # the kernel uses 0 for its own events
         return self._sequence
 
     def _received(self, datagram: memoryview) -> None:
         task = self._task
         if task is None:
-            return  # too late for its question
+            return  # a late reply to a finished query
         try:
             for message in split(datagram):
                 task.take(message)
         except MalformedMessage as error:
-            _log.warn(
-                "the kernel's answer about addresses cannot be understood: {error}", error=error
-            )
+            _log.warn("malformed netlink reply: {error}", error=error)
             task.lost = True
         self._wake()
 
@@ -228,10 +227,10 @@ class KernelRequests:
             ended.callback(None)
 
 
-def _suited(batch: int, largest: int, count: int, seconds: float) -> int:
-    """How many requests fit into a `SLICE`, at most twice as many as before.
+def _next_batch_size(batch: int, largest: int, count: int, seconds: float) -> int:
+    """Return how many requests fit into a `SLICE`, at most twice the previous batch size.
 
-    :param count: those that have taken so many seconds.
+    :param count: the number of requests in the last batch, which took `seconds`.
     """
     fitting = int(SLICE * count / seconds) if seconds > 0 else largest
     return max(SMALLEST_BATCH, min(largest, 2 * batch, fitting)) if count else batch

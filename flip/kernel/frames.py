@@ -1,8 +1,9 @@
-"""The frames that tell neighbours where an address lives: bytes in, bytes out.
+"""Pure functions that build ARP and neighbour discovery frames.
 
-ARP is RFC 826 and RFC 5227, neighbour discovery RFC 4861, both over InfiniBand RFC 4391.
-Protocol addresses are 4 bytes for ARP, 16 for neighbour discovery; hardware addresses 6 for
-Ethernet, 20 for InfiniBand, whose own header only the kernel can make: see `CookedFrame`.
+See RFC 826 and RFC 5227 for ARP, RFC 4861 for neighbour discovery, and RFC 4391 for both over
+InfiniBand. Protocol addresses have 4 bytes for ARP and 16 for neighbour discovery. Hardware
+addresses have 6 bytes for Ethernet and 20 for InfiniBand, whose link-layer header only the kernel
+can build: see `CookedFrame`.
 """
 
 from __future__ import annotations
@@ -12,21 +13,22 @@ from collections.abc import Iterable, Iterator
 
 ETHERTYPE_ARP = 0x0806
 ETHERTYPE_IPV6 = 0x86DD
-BROADCAST = b"\xff" * 6  # Ethernet's; an interface of InfiniBand has one of its own
-ETHERNET, INFINIBAND = 1, 32  # kinds of hardware, for ARP and for the kernel alike
-SIZES = {ETHERNET: 6, INFINIBAND: 20}  # and the bytes of an address
+BROADCAST = b"\xff" * 6  # Ethernet; each InfiniBand interface has its own
+ETHERNET, INFINIBAND = 1, 32  # hardware types, the same in ARP and in netlink
+SIZES = {ETHERNET: 6, INFINIBAND: 20}  # hardware address lengths in bytes
 REQUEST, REPLY = 1, 2  # ARP operations
 ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
-SOLICITED_NODE = bytes.fromhex("ff0200000000000000000001ff")  # and the target's last 3 bytes
+# followed by the target's last 3 bytes
+SOLICITED_NODE = bytes.fromhex("ff0200000000000000000001ff")
 ICMPV6 = 58
 NEIGHBOUR_SOLICITATION, NEIGHBOUR_ADVERTISEMENT = 135, 136
-CS6 = 0xC0  # the traffic class of network control (RFC 4594): not to queue behind bulk data
+CS6 = 0xC0  # network control traffic class (RFC 4594), to avoid queueing behind bulk traffic
 SOURCE_LINK_LAYER, TARGET_LINK_LAYER = 1, 2  # options
 ROUTER, OVERRIDE = 1 << 31, 1 << 29  # flags of an advertisement
 
 
 class CookedFrame(bytes):
-    """A frame that still needs its link's header: the destination, the ethertype, the payload."""
+    """A frame without its link-layer header: destination, ethertype and payload, concatenated."""
 
     @property
     def parts(self) -> tuple[bytes, int, bytes]:
@@ -50,7 +52,7 @@ def arp(
     target: bytes,
     broadcast: bytes = BROADCAST,
 ) -> bytes:
-    """An ARP packet as a broadcast frame."""
+    """Return an ARP packet as a broadcast frame."""
     hardware = INFINIBAND if len(mac) == SIZES[INFINIBAND] else ETHERNET
     kinds = struct.pack("!HHBBH", hardware, 0x0800, len(mac), 4, operation)
     payload = kinds + mac + sender + target_mac + target
@@ -58,25 +60,25 @@ def arp(
 
 
 def gratuitous_request(mac: bytes, address: bytes, broadcast: bytes = BROADCAST) -> bytes:
-    """ "Who has my address?": what most systems, and all switches, learn from."""
+    """Return a gratuitous ARP request, from which most hosts and all switches learn."""
     return arp(REQUEST, mac, address, bytes(len(mac)), address, broadcast)
 
 
 def gratuitous_reply(mac: bytes, address: bytes, broadcast: bytes = BROADCAST) -> bytes:
-    """ "My address is here", to everybody: some devices learn from replies only."""
+    """Return a broadcast gratuitous ARP reply, for devices that only learn from replies."""
     return arp(REPLY, mac, address, mac, address, broadcast)
 
 
 def for_each(gratuitous: bytes, mac: bytes, addresses: Iterable[bytes]) -> Iterator[bytes]:
-    """The same gratuitous packet for other addresses: they stand around its last MAC."""
+    """Copy a gratuitous ARP frame for each address, replacing its sender and target IP."""
     around = gratuitous[: -8 - len(mac)], gratuitous[-4 - len(mac) : -4], b""
     return map(type(gratuitous), (address.join(around) for address in addresses))
 
 
 def request_to(mac: bytes, address: bytes, neighbour: bytes, broadcast: bytes = BROADCAST) -> bytes:
-    """ "Who has the neighbour?" from my address: its target must remember who asked.
+    """Return an ARP request for a neighbour, which must then cache the sender's address.
 
-    For gateways that ignore gratuitous packets.
+    This reaches gateways that ignore gratuitous ARP.
     """
     return arp(REQUEST, mac, address, bytes(len(mac)), neighbour, broadcast)
 
@@ -84,10 +86,10 @@ def request_to(mac: bytes, address: bytes, neighbour: bytes, broadcast: bytes = 
 def unsolicited_advertisement(
     mac: bytes, address: bytes, router: bool, broadcast: bytes = BROADCAST
 ) -> bytes:
-    """ "My address is here" to all nodes, with the override flag: forget the old place.
+    """Return an unsolicited neighbour advertisement to all nodes, with the override flag.
 
-    :param router: whether this host forwards; neighbours stop using a router that
-        says it is none.
+    :param router: whether this host forwards packets. Neighbours stop using a router that
+        advertises without the router flag.
     """
     flags = OVERRIDE | (ROUTER if router else 0)
     body = struct.pack("!BBHI", NEIGHBOUR_ADVERTISEMENT, 0, 0, flags) + address
@@ -97,14 +99,14 @@ def unsolicited_advertisement(
 def solicitation_to(
     mac: bytes, address: bytes, neighbour: bytes, broadcast: bytes = BROADCAST
 ) -> bytes:
-    """ "Who has the neighbour?" from my address; see `request_to`."""
+    """Return a neighbour solicitation from `address`, the IPv6 equivalent of `request_to`."""
     body = struct.pack("!BBHI", NEIGHBOUR_SOLICITATION, 0, 0, 0) + neighbour
     destination = SOLICITED_NODE + neighbour[-3:]
     return discovery(mac, address, destination, body + _option(SOURCE_LINK_LAYER, mac), broadcast)
 
 
 def checksum(data: bytes) -> int:
-    """The Internet checksum (RFC 1071) of an even number of bytes."""
+    """Return the Internet checksum (RFC 1071) of an even number of bytes."""
     total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)
@@ -112,18 +114,18 @@ def checksum(data: bytes) -> int:
 
 
 def _option(kind: int, mac: bytes) -> bytes:
-    padding = -(2 + len(mac)) % 8  # InfiniBand's stands before the address (RFC 4391, 9.3)
+    padding = -(2 + len(mac)) % 8  # for InfiniBand it precedes the address (RFC 4391, 9.3)
     return bytes((kind, (2 + padding + len(mac)) // 8)) + bytes(padding) + mac
 
 
 def discovery(
     mac: bytes, source: bytes, destination: bytes, message: bytes, broadcast: bytes = BROADCAST
 ) -> bytes:
-    """A message of neighbour discovery as a multicast frame; its checksum is filled in."""
+    """Return a neighbour discovery message as a multicast frame, with its checksum filled in."""
     pseudo_header = source + destination + struct.pack("!II", len(message), ICMPV6)
     total = checksum(pseudo_header + message)
     message = message[:2] + total.to_bytes(2, "big") + message[4:]
-    # Neighbours drop discovery that may have crossed a router: the hop limit must be 255.
+    # The hop limit must be 255: neighbours drop messages that may have crossed a router.
     header = (
         struct.pack("!IHBB", 6 << 28 | CS6 << 20, len(message), ICMPV6, 255) + source + destination
     )
@@ -131,7 +133,7 @@ def discovery(
 
 
 def _group(destination: bytes, broadcast: bytes) -> bytes:
-    """The hardware address of a multicast group."""
+    """Return the hardware address of an IPv6 multicast group."""
     if len(broadcast) == len(BROADCAST):
         return b"\x33\x33" + destination[-4:]
     # RFC 4391, 4: the scope and the partition are those of the interface's broadcast group.

@@ -1,6 +1,6 @@
-"""What the rest of flip asks of the kernel, and hears from it, about IP addresses.
+"""The interface through which flip manages and observes the kernel's IP addresses.
 
-`flip.kernel.linux.LinuxKernel` is the real one; the simulation has one on virtual time.
+`flip.kernel.linux.LinuxKernel` implements it for Linux, and the simulation on virtual time.
 """
 
 from __future__ import annotations
@@ -14,22 +14,22 @@ from flip.errors import AddressError
 from flip.kernel.frames import BROADCAST
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred  # hooks do without Twisted
+    from twisted.internet.defer import Deferred  # the hooks must not import Twisted
 
     from flip.kernel.routing import Routing
 
-# What marks an address of flip's in the kernel (IFA_PROTO, since Linux 5.18), for IPv4 and IPv6
-# alike. Up to 3 are the kernel's own, see rt_addrprotos of iproute2.
+# The mark on flip's IPv4 and IPv6 addresses (IFA_PROTO, since Linux 5.18). Values up to 3 are
+# reserved for the kernel; see iproute2's rt_addrprotos.
 PROTOCOL = 0xF1
-LONGEST_LABEL = 15  # bytes of "INTERFACE:LABEL" (IFNAMSIZ without its closing zero)
+LONGEST_LABEL = 15  # bytes of "INTERFACE:LABEL" (IFNAMSIZ without the terminating NUL)
 
 
 class Address(NamedTuple):
-    """One address on one interface: its identity, for the kernel and for flip.
+    """An IP address on an interface; the three fields identify it to the kernel and to flip.
 
-    :ivar interface: the name of the interface, not one of its alternative names.
-    :ivar ip: as `ipaddress` spells it.
-    :ivar prefix: the length of the network's part, in bits.
+    :ivar interface: the interface's primary name, not an alternative name.
+    :ivar ip: in the canonical form of `ipaddress`.
+    :ivar prefix: the prefix length in bits.
     """
 
     interface: str
@@ -38,7 +38,7 @@ class Address(NamedTuple):
 
     @property
     def version(self) -> int:
-        """4 or 6."""
+        """The IP version, 4 or 6."""
         return 6 if ":" in self.ip else 4
 
     def __str__(self) -> str:
@@ -46,16 +46,16 @@ class Address(NamedTuple):
 
 
 class Assigned(NamedTuple):
-    """How an address that is there was put there.
+    """The attributes of an address that is present on an interface.
 
-    :ivar until: when its lifetime ends, in seconds of the reactor; None: never. The kernel looks
-        at most once a second, so it may remove the address up to a second later; and it tells
-        whole seconds only, rounded up, so that this may itself be up to a second late. What a
-        `Renewal` has added to that is not told.
-    :ivar label: what follows ``INTERFACE:`` in an IPv4 address's label; IPv6 has none.
-    :ivar marked: whether it has flip's `PROTOCOL`; before Linux 5.18 none has.
-    :ivar serving: whether the kernel answers for it: it does not while duplicate address
-        detection runs, or has failed.
+    :ivar until: when its valid lifetime ends, in reactor seconds; None: never. The kernel checks at
+        most once a second, so it may remove the address up to a second later. It also reports
+        lifetimes rounded up to whole seconds, so this value can itself be up to a second late.
+        Extensions by a `Renewal` are not reflected.
+    :ivar label: the part of an IPv4 label after ``INTERFACE:``; IPv6 addresses have no label.
+    :ivar marked: whether it carries flip's `PROTOCOL`; always false before Linux 5.18.
+    :ivar serving: whether the kernel answers for it, which it does not while duplicate address
+        detection is running or after it has failed.
     """
 
     until: float | None = None
@@ -65,20 +65,21 @@ class Assigned(NamedTuple):
 
 
 class AddAddress(NamedTuple):
-    """Add an address, or give one that is there this lifetime.
+    """A request to add an address, or to set the valid lifetime of an existing one.
 
-    IPv6 gets no duplicate address detection; a /128 is never the source of this host's own
-    packets (it is born deprecated: preferred lifetime 0).
+    IPv6 addresses skip duplicate address detection. A /128 is added as deprecated (preferred
+    lifetime 0), so it is never selected as the source of this host's own packets.
 
-    :ivar valid: for how many seconds (1 ... 2**32 - 2) the kernel keeps it; None: for ever.
-    :ivar label: IPv4 only, see `label_fits`; one that is there keeps the label that it has.
-    :ivar by: when the lifetime has to end at the latest, in seconds of the reactor: it is cut down
-        to that when the kernel is told, however long others were told before. Where no whole
-        second is left, the change is refused with ``ETIME``; so it is when this process stood
-        still while the kernel was told, and then the address may be there, and has to go.
-    :ivar marked: whether with flip's `PROTOCOL`: what a hook puts is the hook's to remove.
-    :ivar anchor: an address of the loopback's network. Where the kernel can do that, it is the
-        anchor that gets the lifetime, and all that were put on the interface with it end with it.
+    :ivar valid: the valid lifetime in seconds (1 to 2**32 - 2); None: infinite.
+    :ivar label: IPv4 only, see `label_fits`. An existing address keeps its label.
+    :ivar by: the deadline by which the lifetime must end, in reactor seconds. The lifetime is
+        capped when the request is sent, however long it was queued. The change fails with ``ETIME``
+        if less than a second is left, or if this process stalled while sending it. In the latter
+        case the address may be present, and the caller must remove it.
+    :ivar marked: whether to set flip's `PROTOCOL`. Hooks do not, because they remove their own
+        addresses.
+    :ivar anchor: an address in 127.0.0.0/8. Where the kernel's settings allow it, the lifetime is
+        set on the anchor, and all addresses tied to it on this interface expire with it.
     """
 
     address: Address
@@ -90,11 +91,11 @@ class AddAddress(NamedTuple):
 
 
 class RemoveAddress(NamedTuple):
-    """Remove an address and nothing else; one that is not there is removed already.
+    """A request to remove exactly one address; it succeeds if the address is already absent.
 
-    :ivar resets: whether TCP connections to it are reset just before, so that who is at their
-        other end connects to the next owner; never where the address stays on another interface or
-        with another prefix length.
+    :ivar resets: whether to reset TCP connections to the address first, so that clients reconnect
+        to the next owner. Ignored if the IP stays on a different interface or with a different
+        prefix length.
     """
 
     address: Address
@@ -102,13 +103,14 @@ class RemoveAddress(NamedTuple):
 
 
 class Renewal(Sequence[AddAddress]):
-    """One lifetime that many addresses get anew together, time and again.
+    """A set of addresses whose valid lifetimes are repeatedly renewed together.
 
-    `Kernel.apply` takes it like any other changes; when it is given the same object again, and
-    nothing else has changed, most of the work is done already.
+    `Kernel.apply` accepts it like any sequence of changes. When it gets the same object again and
+    nothing else has changed, it reuses the packed messages.
 
-    :ivar valid: of all of them, whatever `puts` say, as `by`; both may change between two times.
-    :ivar packed: what the kernel's side has made of it, by lifetime.
+    :ivar valid: the lifetime of all addresses. Like `by`, it overrides the value in `puts`, and may
+        change between renewals.
+    :ivar packed: the kernel implementation's cache of packed messages, by lifetime.
     """
 
     def __init__(self, puts: Iterable[AddAddress]) -> None:
@@ -135,15 +137,16 @@ class Renewal(Sequence[AddAddress]):
 
 
 class Link(NamedTuple):
-    """An interface.
+    """A network interface.
 
-    :ivar number: its index; one that went and came back has another.
-    :ivar mac: its hardware address, 6 bytes for Ethernet; empty when it has none.
-    :ivar up: whether it is up and has a carrier: its addresses can be reached.
-    :ivar announces: whether it has neighbours to tell: Ethernet or InfiniBand, not ``lo``, not
-        NOARP.
-    :ivar broadcast: the hardware address of all of them.
-    :ivar port: the kind of device that receives its frames, such as "bridge" or "bond"; or None.
+    :ivar number: the interface index; a re-created interface gets a new one.
+    :ivar mac: the hardware address, 6 bytes for Ethernet; empty if there is none.
+    :ivar up: whether it is administratively up and has a carrier.
+    :ivar announces: whether it has neighbours to announce to: Ethernet or InfiniBand, and neither
+        loopback nor NOARP.
+    :ivar broadcast: the link-layer broadcast address.
+    :ivar port: the kind of its master device, such as "bridge" or "bond"; None if no master takes
+        over its frames.
     """
 
     number: int
@@ -156,85 +159,85 @@ class Link(NamedTuple):
 
 
 class AnnouncementKind(Enum):
-    """One kind of packet that tells the neighbours of an address; they differ in what they heed."""
+    """A kind of announcement packet; neighbours differ in which kinds they learn from."""
 
     REQUEST = "a gratuitous ARP request, or an unsolicited neighbour advertisement"
     REPLY = "a gratuitous ARP reply; nothing for IPv6"
-    QUESTION = "a question to each gateway, which comes from the address"
+    QUESTION = "an ARP request or neighbour solicitation from the address to each gateway"
 
 
 class AddressObserver(Protocol):
-    """Hears what changed, whoever changed it, after the kernel did.
+    """Receives address and link changes after they happen, whether or not flip made them.
 
-    Never called from inside a call to the kernel; what it raises is logged.
+    An observer is never called from inside a `Kernel` method. Its exceptions are logged.
     """
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
-        """An address is there that was not; a renewed lifetime is no news."""
+        """Handle a new address; lifetime renewals are not reported."""
 
     def vanished(self, address: Address) -> None:
-        """An address is gone: removed, run out, or its interface is gone."""
+        """Handle an address that was removed, has expired, or lost its interface."""
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        """An interface appeared, changed, or (None) is gone."""
+        """Handle an interface that was added, changed or (`link` is None) removed."""
 
 
 class Kernel(Protocol):
-    """Puts, removes, announces and watches the addresses of this host."""
+    """Adds, removes, announces and monitors the addresses of this host."""
 
     def start(self) -> Deferred[None]:
-        """Begin; fires when what is there now is known, of which no observer is told.
+        """Start, and fire once the initial state is known; observers are not notified of it.
 
-        Fails with `AddressError` when the kernel cannot be asked or a capability is missing; then
-        `addresses` and `links` are what was there just now, empty where not even that was told.
+        Fail with `AddressError` if netlink is unavailable or a capability is missing. `addresses`
+        and `links` then hold the last snapshot, or are empty if the dump failed too.
         """
 
     def stop(self) -> None:
-        """End; addresses stay, observers hear nothing more, what is under way fails."""
+        """Stop notifying observers and fail pending operations; addresses stay in place."""
 
     def apply(
         self, changes: Sequence[AddAddress | RemoveAddress]
     ) -> Deferred[list[AddressError | None]]:
-        """Make changes, in this order and after those of earlier calls, in batches.
+        """Apply changes in batches, in order and after those of earlier calls.
 
-        Fires with what became of each of them; None: it is so now. It never fails: where nothing
-        can be done, every change says why.
+        Fire with an error or None (success) for each change. The Deferred itself never fails: if
+        netlink is unavailable, every change gets that error.
         """
 
     def addresses(self) -> Mapping[Address, Assigned]:
-        """What is there now, as far as the kernel told; a view, do not keep it."""
+        """Return the addresses last reported by the kernel, as a view that must not be stored."""
 
     def places(self, ip: str) -> Collection[Address]:
-        """Where an address is, on whatever interface and with whatever prefix length."""
+        """Return every assignment of an IP address, on any interface and with any prefix."""
 
     def links(self) -> Mapping[str, Link]:
-        """The interfaces by name; a view, do not keep it."""
+        """Return the interfaces by name, as a view that must not be stored."""
 
     def announce(
         self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
     ) -> Deferred[None]:
-        """Tell all neighbours, once and now, that these addresses are here.
+        """Announce addresses to all neighbours, once and immediately.
 
-        With one kind of packet, or with all kinds: one after another, so that the first packet for
-        each address is not behind the second one for any.
-        Those on interfaces that are gone, are down or have no neighbours are left out:
-        announce again when the link comes up. Fails with `AddressError` when the kernel refuses.
+        Send one kind of packet, or by default all kinds in sequence, so that every address gets its
+        first packet before any gets its second. Skip interfaces that are missing, are down or have
+        no neighbours; the caller must announce again when the link comes up. Fail with
+        `AddressError` if sending fails.
         """
 
     def probe(self, address: Address) -> Deferred[str | None]:
-        """Ask the neighbours once whether somebody else has an address.
+        """Send one probe to find out whether another host has an address.
 
-        Fires with the MAC of the first who answers, or None at the end of the limit, or at once
-        where nobody can be asked. Fails with `AddressError` when the kernel refuses.
+        Fire with the MAC of the first responder, or with None on timeout. Fire with None at once if
+        the link cannot be probed. Fail with `AddressError` if sending fails.
         """
 
     def observe(self, observer: AddressObserver) -> None:
-        """Tell an observer of all later changes."""
+        """Register an observer for all later changes."""
 
     def supervise_order(self, changed: Callable[[], None]) -> None:
         """Add IPv4 /32 addresses behind the host's own from now on; see `flip.kernel.order`.
 
-        :param changed: must schedule a `AddAddress` of each `misplaced` address.
+        :param changed: must schedule an `AddAddress` for each `misplaced` address.
         """
 
     def misplaced(self) -> Collection[Address]:
@@ -244,17 +247,17 @@ class Kernel(Protocol):
         """Return why addresses on an interface cannot share this anchor's lifetime, or None."""
 
     def routing(self, removed: Callable[[], None]) -> Routing:
-        """What changes routes and rules, once this has started; see `flip.kernel.routing`.
+        """Return a `flip.kernel.routing.Routing` for routes and rules; call after `start`.
 
-        :raises AddressError: the kernel refuses.
+        :raises AddressError: the notification socket cannot be opened.
         """
 
 
 def room_for_label(interface: str) -> int:
-    """The most bytes that a label can have on this interface."""
+    """Return the maximum length of a label on this interface, in bytes."""
     return max(0, LONGEST_LABEL - len(os.fsencode(f"{interface}:")))
 
 
 def label_fits(interface: str, label: str) -> bool:
-    """Whether an IPv4 address on this interface can have this label."""
+    """Return whether an IPv4 address on this interface can have this label."""
     return "\0" not in label and 1 <= len(os.fsencode(label)) <= room_for_label(interface)

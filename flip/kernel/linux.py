@@ -1,4 +1,4 @@
-"""Linux: its netlink for addresses and interfaces, its packet sockets for the neighbours."""
+"""The Linux `Kernel`: netlink for addresses and links, packet sockets for ARP and NDP."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ from flip.kernel.table import Table
 from flip.kernel.watch import ChangeNotifier, KernelWatch
 
 PROBE_LIMIT = 0.2  # seconds; a neighbour on the same Ethernet answers within a few milliseconds
-PROBED = 6  # bytes of the hardware addresses where neighbours can be asked: Ethernet's
+PROBED = 6  # hardware address length of links that can be probed: Ethernet only
 
 
 class LinuxKernel:
-    """The kernel of this host; see `flip.kernel.interface.Kernel` for what it does.
+    """The Linux implementation of `flip.kernel.interface.Kernel`, which documents the methods.
 
-    :param probe_limit: how long a probe waits for an answer, in seconds.
-    :param missing: says which capabilities this process lacks.
+    :param probe_limit: how long a probe waits for a reply, in seconds.
+    :param missing: returns the capabilities that this process lacks.
     """
 
     def __init__(
@@ -58,30 +58,30 @@ class LinuxKernel:
         self._sockets = sockets or HostSockets()
         self._missing = missing
         pace = TimeSlicer(reactor)
-        self._table = Table(reactor.seconds, lambda what: self._telling.touched(what))
-        self._telling = ChangeNotifier(reactor, pace, self._table.addresses, self._table.links)
+        self._table = Table(reactor.seconds, lambda what: self._notifier.touched(what))
+        self._notifier = ChangeNotifier(reactor, pace, self._table.addresses, self._table.links)
         self._exchange = KernelRequests(
             reactor, pace, lambda: self._sockets.netlink(0), lambda: self._watch.doubt()
         )
         self._watch = KernelWatch(reactor, pace, self._table, self._exchange, self._sockets.netlink)
         connections = TcpConnections(self._sockets.diagnosis)
-        farewell = ConnectionResetter(self._table, self._exchange, connections, pace)
+        resetter = ConnectionResetter(self._table, self._exchange, connections, pace)
         self._changes = Changes(
-            reactor.seconds, pace, self._table, self._watch, self._exchange, farewell
+            reactor.seconds, pace, self._table, self._watch, self._exchange, resetter
         )
         self._packets = Packets(reactor, pace)
         self._gateways = Gateways(reactor.seconds)
-        self._asked = PendingProbes(reactor, self._table.links, probe_limit)
+        self._probes = PendingProbes(reactor, self._table.links, probe_limit)
         self._readers: list[Reader] = []
 
     def start(self) -> Deferred[None]:
-        """Open the sockets and learn what is there."""
+        """Open the sockets, and dump the current addresses and interfaces."""
         return Deferred.fromCoroutine(self._start())
 
     async def _start(self) -> None:
         complaint = capabilities.complaint(self._missing())
         try:
-            # Whoever may change nothing may still be told what there is: nothing to let go of.
+            # Dump even without capabilities, so that releasing an absent address can succeed.
             self._exchange.open()
             await self._watch.open()
             if not complaint:
@@ -93,14 +93,14 @@ class LinuxKernel:
         if complaint:
             self.stop()
             raise AddressError(f"{complaint}.", errno.EPERM)
-        self._telling.open()
+        self._notifier.open()
 
     def stop(self) -> None:
         """Close the sockets."""
-        self._telling.close()
+        self._notifier.close()
         self._watch.close()
         self._exchange.close()
-        self._asked.close()
+        self._probes.close()
         for reader in self._readers:
             reader.close()
         self._readers.clear()
@@ -109,31 +109,31 @@ class LinuxKernel:
     def apply(
         self, changes: Sequence[AddAddress | RemoveAddress]
     ) -> Deferred[list[AddressError | None]]:
-        """Make changes, in batches."""
+        """Apply changes in batches."""
         return self._changes.make(changes if isinstance(changes, Renewal) else tuple(changes))
 
     def addresses(self) -> Mapping[Address, Assigned]:
-        """What is there now."""
+        """Return the addresses that are present."""
         return self._table.addresses
 
     def places(self, ip: str) -> Collection[Address]:
-        """Where an address is."""
+        """Return every assignment of an IP address."""
         return self._table.places(ip)
 
     def links(self) -> Mapping[str, Link]:
-        """The interfaces by name."""
+        """Return the interfaces by name."""
         return self._table.links
 
     def announce(
         self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
     ) -> Deferred[None]:
-        """Tell all neighbours once."""
+        """Announce addresses to all neighbours once."""
         notices = AnnouncementKind if notice is None else (notice,)
         frames = announcement(addresses, self._table.links, notices, self._gateways)
         return Deferred.fromCoroutine(self._packets.send(frames))
 
     def probe(self, address: Address) -> Deferred[str | None]:
-        """Ask the neighbours once who has an address."""
+        """Probe once for another host that has an address."""
         return Deferred.fromCoroutine(self._probe(address))
 
     async def _probe(self, address: Address) -> str | None:
@@ -141,7 +141,7 @@ class LinuxKernel:
         if link is None or not link.up or not link.announces or len(link.mac) != PROBED:
             return None
         frame = question(address, link.mac)
-        answered = self._asked.wait(address)
+        answered = self._probes.wait(address)
         try:
             await self._packets.send([frame])
         except AddressError:
@@ -151,8 +151,8 @@ class LinuxKernel:
         return await answered
 
     def observe(self, observer: AddressObserver) -> None:
-        """Tell an observer of all later changes."""
-        self._telling.observe(observer)
+        """Register an observer for all later changes."""
+        self._notifier.observe(observer)
 
     def supervise_order(self, changed: Callable[[], None]) -> None:
         """Add IPv4 /32 addresses behind the host's own from now on."""
@@ -174,7 +174,7 @@ class LinuxKernel:
         return None
 
     def routing(self, removed: Callable[[], None]) -> Routing:
-        """What changes routes and rules."""
+        """Return an object that manages routes and rules."""
         return LinuxRouting(
             self._reactor, self._sockets, self._exchange, self._table.links, removed
         )
@@ -182,20 +182,20 @@ class LinuxKernel:
     def _open_packets(self) -> None:
         try:
             self._packets.open(self._sockets.packets(), self._sockets.headless)
-            arp = ArpReader(self._reactor, self._sockets.arp(), self._asked)
+            arp = ArpReader(self._reactor, self._sockets.arp(), self._probes)
             self._readers.append(arp)
         except OSError as error:
             raise AddressError(
-                f"There is no packet socket: {error.strerror}.", error.errno or 0
+                f"Cannot open a packet socket: {error.strerror}.", error.errno or 0
             ) from error
         try:
             sock = self._sockets.advertisements()
         except OSError as error:
             if error.errno != errno.EAFNOSUPPORT:
                 raise AddressError(
-                    f"There is no ICMPv6 socket: {error.strerror}.", error.errno or 0
+                    f"Cannot open an ICMPv6 socket: {error.strerror}.", error.errno or 0
                 ) from error
-            return  # this kernel has no IPv6, so no address of it is asked for
+            return  # this kernel has no IPv6, so there are no IPv6 addresses to probe
         self._readers.append(
-            AdvertisementReader(self._reactor, sock, self._asked, self._table.name)
+            AdvertisementReader(self._reactor, sock, self._probes, self._table.name)
         )

@@ -1,4 +1,4 @@
-"""The way out for frames: a few at a time, and again when a queue is full."""
+"""Paced transmission of frames, with retries while the transmit queue is full."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from flip.kernel.announcement import Frame
 from flip.kernel.readers import TimeSlicer
 from flip.kernel.sockets import FrameSockets, Sock
 
-PAUSE = 0.005  # seconds until a full queue is tried again
-LIMIT = 1.0  # seconds that one frame may wait for a place in it
+PAUSE = 0.005  # seconds between retries on a full queue
+LIMIT = 1.0  # seconds that one frame may wait for room in the queue
 FULL = {errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM}
 GONE = {errno.ENETDOWN, errno.ENODEV, errno.ENXIO, errno.ENETUNREACH}
 
 
 class Packets:
-    """Sends frames."""
+    """Sends frames without blocking the event loop."""
 
     def __init__(self, reactor: Any, pace: TimeSlicer) -> None:
         self._reactor = reactor
@@ -28,20 +28,20 @@ class Packets:
         self._sockets: FrameSockets | None = None
 
     def open(self, sock: Sock, opened: Callable[[], Sock]) -> None:
-        """Send with this socket; see `FrameSockets`."""
+        """Start sending on `sock`; see `FrameSockets` for `opened`."""
         self._sockets = FrameSockets(sock, opened)
 
     def close(self) -> None:
-        """Send nothing more; what waits for its turn fails."""
+        """Close the sockets, which fails all pending sends."""
         if self._sockets is not None:
             self._sockets.close()
             self._sockets = None
 
     async def send(self, frames: Iterable[Frame]) -> None:
-        """Send, in order; frames for interfaces that are down or gone by now are left out.
+        """Send frames in order, skipping those whose interface is down or missing.
 
-        :raises AddressError: the kernel refuses, or its queue stays full; what is for other
-            interfaces was sent.
+        :raises AddressError: sending failed on an interface, or its queue stayed full. The frames
+            for other interfaces were still sent.
         """
         failed: dict[str, AddressError] = {}
         for frame in frames:
@@ -65,14 +65,14 @@ class Packets:
                 return
             if self._reactor.seconds() >= deadline:
                 raise AddressError(
-                    f"{frame[0]} has taken no packet for {LIMIT} s: its queue is full.",
+                    f"Cannot send on {frame[0]}: its transmit queue stayed full for {LIMIT} s.",
                     errno.ENOBUFS,
                 )
 
     def _sent(self, frame: Frame) -> bool:
-        """Try to send; False: the queue is full."""
+        """Try to send a frame; return False if the queue is full."""
         if self._sockets is None:
-            raise AddressError("No packets are sent: this node has not started, or is stopping.")
+            raise AddressError("Packet not sent: this node is not started or is stopping.")
         try:
             self._sockets.send(*frame)
         except OSError as error:
@@ -80,6 +80,6 @@ class Packets:
                 return False
             if error.errno not in GONE:
                 raise AddressError(
-                    f"It sends no packet on {frame[0]}: {error.strerror}.", error.errno or 0
+                    f"Cannot send on {frame[0]}: {error.strerror}.", error.errno or 0
                 ) from error
         return True

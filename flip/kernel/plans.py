@@ -1,4 +1,4 @@
-"""What to ask the kernel for a change of one address, by what is there."""
+"""Translates an address change into netlink requests, based on the current address table."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ SUCCESS = RequestResult(0)
 
 
 class Plan(NamedTuple):
-    """What to ask for one change, on the interface of this number; maybe nothing.
+    """The requests, possibly none, that make one change on the interface with index `number`.
 
-    :ivar after: how many of the requests follow that for the change itself.
-    :ivar anchor: what the address is tied to afterwards.
-    :ivar anchoring: what gives that its lifetime. It goes first, in the same call to the kernel,
-        once for all who have it.
-    :ivar scope: of the address that is added, and of its anchor.
+    :ivar after: how many cleanup requests follow the main request.
+    :ivar anchor: the anchor that the address is tied to afterwards.
+    :ivar anchoring: the request that sets the anchor's lifetime. It is sent first in the same
+        batch, once for all addresses that share the anchor.
+    :ivar scope: the scope of the added address and of its anchor.
     """
 
     change: AddAddress | RemoveAddress
@@ -42,12 +42,12 @@ class Plan(NamedTuple):
     scope: int = UNIVERSE
 
     def ended(self, results: Sequence[RequestResult]) -> RequestResult:
-        """How the change ended; what prepares it has failed when the change itself fails."""
+        """Return the main request's result; a failed preparation matters only if that fails."""
         return [SUCCESS, *results][-1 - self.after]
 
 
 def planner(table: Table) -> Callable[[AddAddress | RemoveAddress], Plan]:
-    """`plan` for the changes of one moment: the settings of an interface are read once."""
+    """Return `plan` bound to a table for one batch, reading each interface's sysctls once."""
     return partial(plan, table=table, answers=cache(answers_for_host), promoting=cache(promotes))
 
 
@@ -57,16 +57,16 @@ def plan(
     answers: Callable[[str], bool],
     promoting: Callable[[str], bool] = promotes,
 ) -> Plan:
-    """Plan a change.
+    """Return the plan for a change.
 
     :param answers: `flip.kernel.scope.answers_for_host`.
-    :raises AddressError: it cannot be, or must not be any more.
+    :raises AddressError: the change is impossible, or its deadline is too close.
     """
     numbers = _numbers(change, table)
     if isinstance(change, AddAddress):
         if not numbers:
             raise no_interface(change.address, table.links)
-        return _putting(change, numbers[-1], table, answers, promoting)
+        return _plan_add(change, numbers[-1], table, answers, promoting)
     requests: list[Request] = []
     for number in numbers:
         requests += _promoting(change.address, number, table)
@@ -75,7 +75,7 @@ def plan(
 
 
 def misplaced(table: Table) -> Iterator[Address]:
-    """Yield the addresses that a `AddAddress` would move to their place in `flip.kernel.order`."""
+    """Yield the addresses that an `AddAddress` would reposition; see `flip.kernel.order`."""
     order = table.order
     for link in table.links.values():
         if claimed := order.claimed(link.number):
@@ -86,14 +86,14 @@ def misplaced(table: Table) -> Iterator[Address]:
 
 
 def _numbers(change: AddAddress | RemoveAddress, table: Table) -> list[int]:
-    """The interfaces to make a change on: what has to go may have another one's name by now."""
+    """Return the interface indexes for a change; a removal also follows a renamed interface."""
     link = table.links.get(change.address.interface)
     here = link.number if link is not None else None
     moved = table.moved.get(change.address) if isinstance(change, RemoveAddress) else None
     return [number for number in dict.fromkeys((moved, here)) if number is not None]
 
 
-def _putting(
+def _plan_add(
     change: AddAddress,
     number: int,
     table: Table,
@@ -115,7 +115,7 @@ def _putting(
             anchor = _usable_anchor(change.anchor, number, scope, table)
     valid = None if anchor else change.valid
     add = new_address(address, number, valid, change.label, scope, change.marked, anchor)
-    if there:  # what an earlier configuration had; IPv6 has an address once on an interface
+    if there:  # from an earlier configuration; an interface can have an IPv6 address only once
         return Plan(change, number, [delete_address(there, number), add])
     requests, after = _replacing(change, number, table, add, anchor, scope)
     if anchor is None:
@@ -139,12 +139,12 @@ def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | 
 def _replacing(
     change: AddAddress, number: int, table: Table, add: Request, anchor: str | None, scope: int
 ) -> tuple[list[Request], int]:
-    """`add` with what makes it take the place of what is there; and how many follow it."""
+    """Return `add` with the requests that replace the present address, and how many follow it."""
     address = change.address
     assigned = table.addresses.get(address)
     if assigned and (not assigned.serving or address in table.deaf):
-        # Its detection of duplicates has failed or runs, or it was to be removed, and the kernel
-        # refused: only a new one answers.
+        # Duplicate address detection is running or has failed, or the address stopped receiving for
+        # a removal that then failed. It only answers again if it is deleted and re-added.
         return [*_deleting(address, number, table), add], 0
     others = [one for one in table.anchors(number, address.ip, address.prefix) if one != anchor]
     if others and (assigned or any(others)):
@@ -165,7 +165,7 @@ def _deleting(address: Address, number: int, table: Table) -> list[Request]:
 
 
 def _promoting(address: Address, number: int, table: Table) -> list[Request]:
-    """What keeps other addresses here when this one goes, or runs out: once per interface."""
+    """Return a request, once per interface, to keep secondaries when their primary is deleted."""
     if address.version == 6 or address.prefix == 32 or number not in table.unpromoted:
         return []
     table.unpromoted.discard(number)

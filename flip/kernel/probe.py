@@ -1,8 +1,8 @@
-"""Asks the neighbours who has an address, without saying that it could be here.
+"""Probes for another host that has an address, without claiming the address.
 
-IPv4: an ARP probe, whose sender has no address (RFC 5227, 2.1.1). IPv6: a neighbour
-solicitation from the unspecified address (RFC 4862, 5.4.2). Both leave the neighbours'
-tables as they are, and whoever has the address answers.
+IPv4 uses an ARP probe with an all-zero sender address (RFC 5227, 2.1.1). IPv6 uses a neighbour
+solicitation from the unspecified address (RFC 4862, 5.4.2). Neither changes the neighbours' caches,
+and any host that has the address replies.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from flip.kernel.readers import Reader
 from flip.kernel.rtnetlink import pack
 from flip.kernel.sockets import Sock, listen_to_advertisements, listen_to_arp
 
-READ = 256  # frames read in one turn of the reactor
-SIZE = 256  # bytes of a frame or message that are read; all that matters is in the first 100
-ARP = struct.Struct("!14x HHBBH 6s4s6s4s")  # an Ethernet header, then what RFC 826 says
-ARP_START = (1, 0x0800, 6, 4)  # Ethernet and IPv4, with addresses of these sizes
+READ = 256  # frames read per event-loop iteration
+SIZE = 256  # bytes read per frame or message; all relevant fields are in the first 100
+ARP = struct.Struct("!14x HHBBH 6s4s6s4s")  # an Ethernet header, then an ARP packet (RFC 826)
+ARP_START = (1, 0x0800, 6, 4)  # Ethernet, IPv4, and their address lengths
 ADVERTISEMENT = struct.Struct("!BBH I 16s")  # kind, code, checksum, flags, target
 HOP_LIMIT, PACKET_INFO = 52, 50  # IPV6_HOPLIMIT, IPV6_PKTINFO
-PLACE = struct.Struct("=16xI")  # of PACKET_INFO: the interface's number, after an address
-_Place = tuple[str, bytes]  # an interface, and an address
-LINK_LOCAL_HOPS = 255  # what came over a router has fewer (RFC 4861, 7.1.2)
+PLACE = struct.Struct("=16xI")  # in6_pktinfo: an address (skipped), then the interface index
+_Place = tuple[str, bytes]  # an interface name and a packed IP address
+LINK_LOCAL_HOPS = 255  # a routed packet has a lower hop limit (RFC 4861, 7.1.2)
 
 
 def question(address: Address, mac: bytes) -> Frame:
-    """The frame that asks who has an address.
+    """Return the probe frame for an address.
 
-    :raises AddressError: there is no such address.
+    :raises AddressError: the address is invalid.
     """
     asked = pack(address.ip)
     if address.version == 4:
@@ -47,7 +47,7 @@ def question(address: Address, mac: bytes) -> Frame:
 
 
 def read_arp(frame: bytes) -> tuple[bytes, bytes] | None:
-    """Who says that it has which IPv4 address, (MAC, address), in an ARP frame of any kind."""
+    """Return the sender's MAC and IPv4 address from any ARP frame, or None if it has none."""
     if len(frame) < ARP.size:
         return None
     *start, _, mac, sender, _, _ = ARP.unpack_from(frame)
@@ -55,7 +55,7 @@ def read_arp(frame: bytes) -> tuple[bytes, bytes] | None:
 
 
 def read_advertisement(message: bytes) -> tuple[bytes, bytes] | None:
-    """Who says that it has which IPv6 address, (MAC, address), in an ICMPv6 message."""
+    """Return the MAC and target address from a neighbour advertisement, or None."""
     if len(message) < ADVERTISEMENT.size:
         return None
     kind, code, _, _, target = ADVERTISEMENT.unpack_from(message)
@@ -66,14 +66,14 @@ def read_advertisement(message: bytes) -> tuple[bytes, bytes] | None:
         if message[at] == frames.TARGET_LINK_LAYER:
             return message[at + 2 : at + 8], target
         at += 8 * message[at + 1]
-    return None  # the answer to a multicast solicitation has it (RFC 4861, 7.2.4)
+    return None  # a reply to a multicast solicitation has the option (RFC 4861, 7.2.4)
 
 
 class PendingProbes:
-    """The questions that wait for an answer.
+    """The probes that are waiting for a reply.
 
     :param links: the interfaces by name.
-    :param limit: how long a question waits, in seconds.
+    :param limit: the probe timeout in seconds.
     """
 
     def __init__(self, reactor: Any, links: Mapping[str, Link], limit: float) -> None:
@@ -81,12 +81,12 @@ class PendingProbes:
         self._links = links
         self._limit = limit
         self._waiting: dict[_Place, list[Deferred[str | None]]] = {}
-        self._asked: deque[tuple[float, _Place, Deferred[str | None]]] = deque()  # until when
-        self._timer: IDelayedCall | None = None  # for the first of them
-        self.listen: list[Callable[[bool], None]] = []  # what to call with whether one waits
+        self._asked: deque[tuple[float, _Place, Deferred[str | None]]] = deque()  # by deadline
+        self._timer: IDelayedCall | None = None  # for the earliest deadline
+        self.listen: list[Callable[[bool], None]] = []  # called with whether any probe is pending
 
     def wait(self, address: Address) -> Deferred[str | None]:
-        """Wait for an answer until the limit."""
+        """Return a Deferred that fires with the responder's MAC, or with None on timeout."""
         key = address.interface, pack(address.ip)
         answered: Deferred[str | None] = Deferred(lambda _: self._forget(key, answered))
         if not self._waiting:
@@ -94,18 +94,18 @@ class PendingProbes:
         self._waiting.setdefault(key, []).append(answered)
         self._asked.append((self._reactor.seconds() + self._limit, key, answered))
         if self._timer is None:
-            self._timer = self._reactor.callLater(self._limit, self._give_up)
+            self._timer = self._reactor.callLater(self._limit, self._expire)
         return answered
 
     def hear(self, interface: str, mac: bytes, ip: bytes) -> None:
-        """Somebody on an interface says that it has an address."""
+        """Complete the probes for an address that a neighbour claims; ignore this host's MACs."""
         waiting = self._waiting.get((interface, ip))
         if waiting is None or any(link.mac == mac for link in self._links.values()):
             return
         self._end((interface, ip), waiting, mac.hex(":"))
 
     def close(self) -> None:
-        """Nobody will answer any more; whoever listened is closed next."""
+        """Complete all probes with None; the caller closes the readers next."""
         for key, waiting in list(self._waiting.items()):
             self._end(key, waiting, None)
         self._asked.clear()
@@ -114,8 +114,8 @@ class PendingProbes:
             self._timer = None
         self.listen.clear()
 
-    def _give_up(self) -> None:
-        """Nobody has answered within the limit."""
+    def _expire(self) -> None:
+        """Complete the probes that have timed out."""
         self._timer, now = None, self._reactor.seconds()
         while self._asked and self._asked[0][0] <= now:
             _, key, answered = self._asked.popleft()
@@ -123,7 +123,7 @@ class PendingProbes:
                 self._forget(key, answered)
                 answered.callback(None)
         if self._asked and self._timer is None:
-            self._timer = self._reactor.callLater(self._asked[0][0] - now, self._give_up)
+            self._timer = self._reactor.callLater(self._asked[0][0] - now, self._expire)
 
     def _end(self, key: _Place, waiting: list[Deferred[str | None]], mac: str | None) -> None:
         for answered in list(waiting):
@@ -144,7 +144,7 @@ class PendingProbes:
 
 
 class ArpReader(Reader):
-    """Reads what neighbours say in ARP, while a question waits."""
+    """Reads ARP frames while a probe is pending."""
 
     def __init__(self, reactor: Any, sock: Sock, asked: PendingProbes) -> None:
         self._asked = asked
@@ -152,19 +152,19 @@ class ArpReader(Reader):
         super().__init__(reactor, sock)
 
     def read(self) -> None:
-        """Read what is there."""
+        """Read up to `READ` queued frames."""
         for _ in range(READ):
             try:
                 frame, _, _, sender = self.sock.recvmsg(SIZE, 0)
             except BlockingIOError:
                 return
-            said = read_arp(frame)
-            if said is not None:
-                self._asked.hear(sender[0], *said)
+            claim = read_arp(frame)
+            if claim is not None:
+                self._asked.hear(sender[0], *claim)
 
 
 class AdvertisementReader(Reader):
-    """Reads what neighbours say in neighbour discovery, while a question waits."""
+    """Reads neighbour advertisements while a probe is pending."""
 
     def __init__(
         self, reactor: Any, sock: Sock, asked: PendingProbes, names: Callable[[int], str | None]
@@ -175,16 +175,16 @@ class AdvertisementReader(Reader):
         super().__init__(reactor, sock)
 
     def read(self) -> None:
-        """Read what is there."""
+        """Read up to `READ` queued messages."""
         for _ in range(READ):
             try:
                 message, ancillary, _, _ = self.sock.recvmsg(SIZE, SIZE)
             except BlockingIOError:
                 return
             about = {kind: data for _, kind, data in ancillary}
-            said, place = read_advertisement(message), about.get(PACKET_INFO, b"")
-            if said is None or about.get(HOP_LIMIT) != struct.pack("=i", LINK_LOCAL_HOPS):
+            claim, place = read_advertisement(message), about.get(PACKET_INFO, b"")
+            if claim is None or about.get(HOP_LIMIT) != struct.pack("=i", LINK_LOCAL_HOPS):
                 continue
             name = self._names(PLACE.unpack(place)[0]) if len(place) == PLACE.size else None
             if name is not None:
-                self._asked.hear(name, *said)
+                self._asked.hear(name, *claim)

@@ -1,4 +1,4 @@
-"""What the kernel is asked over netlink, until its answer is whole."""
+"""State of netlink queries in progress: request batches and dumps."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ T = TypeVar("T")
 
 
 class NetlinkQuery(Protocol):
-    """A question whose answer comes in several messages."""
+    """A netlink query whose reply can span several messages."""
 
     lost: bool
 
     @property
     def over(self) -> bool:
-        """Whether nothing more is to come."""
+        """True once no more messages are expected."""
 
     def take(self, message: Message) -> None:
-        """The kernel says something, perhaps to another question."""
+        """Process a message from the kernel, ignoring it if it belongs to a different query."""
 
 
 class Batch:
-    """Requests that are acknowledged one by one.
+    """A batch of requests that the kernel acknowledges individually.
 
-    :ivar awaited: the position of each by its sequence number, until it is answered.
-    :param verdicts: takes how they ended, by position.
+    :ivar awaited: the position of each unacknowledged request, by sequence number.
+    :param verdicts: receives the results, by position.
     """
 
     def __init__(self, awaited: dict[int, int], verdicts: dict[int, RequestResult]) -> None:
@@ -54,12 +54,12 @@ class Batch:
 
 
 class UnacknowledgedBatch:
-    """Requests of which the kernel says only what fails.
+    """A batch of requests for which the kernel reports only errors.
 
-    :ivar refused: whether one has.
+    :ivar refused: whether any request has failed.
     """
 
-    over = True  # the kernel carries out what it is sent before it takes anything else
+    over = True  # the kernel executes the requests before send() returns
 
     def __init__(self) -> None:
         self.lost = self.refused = False
@@ -69,9 +69,9 @@ class UnacknowledgedBatch:
 
 
 class Listing(Generic[T]):
-    """One request that is answered by many messages.
+    """A netlink dump: one request with a multipart reply.
 
-    :ivar interrupted: what was listed changed meanwhile, so that entries may be missing.
+    :ivar interrupted: whether the data changed during the dump, so that entries may be missing.
     """
 
     def __init__(self, sequence: int, read: Callable[[Message], T | None]) -> None:

@@ -1,4 +1,4 @@
-"""How the reactor reads the sockets of this layer, in small turns."""
+"""Reactor integration for this package's sockets, with time-sliced reading."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from flip.descriptors import free
 from flip.kernel.sockets import LARGEST, Sock
 from flip.log import Logger
 
-SLICE = 0.004  # seconds; one batch more than that may have been begun
+SLICE = 0.004  # seconds of work per event-loop iteration; the last batch may overrun it
 
 _log = Logger()
 
 
 @implementer(IReadDescriptor)
 class Reader:
-    """A socket that the reactor reads; whatever a datagram brings to light, it goes on."""
+    """A socket that the reactor reads; an exception while reading is logged and is not fatal."""
 
     def __init__(self, reactor: Any, sock: Sock) -> None:
         self._reactor = reactor
@@ -39,17 +39,17 @@ class Reader:
         return "addresses"
 
     def doRead(self) -> None:
-        """Read what is there."""
+        """Call `read`, and log any exception."""
         maybeDeferred(self.read).addErrback(
-            lambda failure: _log.failure("an error in reading what the kernel says", failure)
+            lambda failure: _log.failure("unexpected error while reading a kernel socket", failure)
         )
 
     def read(self) -> None:
-        """Read until nothing is left, or time is up."""
+        """Read until the socket is empty or the time slice is used up."""
         raise NotImplementedError
 
     def connectionLost(self, reason: Failure) -> None:
-        """The reactor takes an error with nothing to read beside it for the end: go on."""
+        """Resume reading if the reactor mistook a socket error without data for end of file."""
         if reason.check(ConnectionDone):
             self._reactor.addReader(self)
             self.doRead()
@@ -57,15 +57,16 @@ class Reader:
             self.close()
 
     def close(self) -> None:
-        """Read no more."""
+        """Stop reading, and close the socket."""
         free(self._reactor, self, self.sock.close)
 
 
 class NetlinkReader(Reader):
     """Reads a netlink socket.
 
-    :param received: is given each datagram of the kernel's, a view that is valid during the call.
-    :param lost: is called when datagrams were lost.
+    :param received: called with each datagram from the kernel, as a view that is valid only during
+        the call.
+    :param lost: called when datagrams were lost.
     """
 
     def __init__(
@@ -83,12 +84,12 @@ class NetlinkReader(Reader):
         super().__init__(reactor, sock)
 
     def read(self) -> None:
-        """Read until nothing is left, or this turn has had its share; the reactor comes again."""
+        """Read until the socket is empty or the time slice is used up; the reactor calls again."""
         while self._read_one() and not self._pace.exhausted:
             pass
 
     def drain(self) -> None:
-        """Read until nothing is left."""
+        """Read until the socket is empty."""
         while self._read_one():
             pass
 
@@ -104,26 +105,26 @@ class NetlinkReader(Reader):
             return True
         if size > LARGEST:
             self._lost()
-        elif sender[0] == 0:  # the kernel, not a process
+        elif sender[0] == 0:  # from the kernel, not from a process
             self._received(self._buffer[:size])
         return True
 
 
 class TimeSlicer:
-    """Shared by all that the layer does: long work goes on in the next turn of the reactor.
+    """A shared time budget that spreads long work over several event-loop iterations.
 
-    However many callers there are, they take about one `SLICE` of each turn together, so that
-    pings are answered and leases renewed in between.
+    All callers together use about one `SLICE` per iteration, so that the node can answer pings and
+    renew leases in between.
     """
 
     def __init__(self, reactor: IReactorTime) -> None:
         self._reactor = reactor
-        self._began: float | None = None  # the first work in this turn
+        self._began: float | None = None  # when work began in this iteration
         self._waiting: deque[Deferred[None]] = deque()
 
     @property
     def exhausted(self) -> bool:
-        """Whether this turn has had its share."""
+        """True if this iteration's time slice is used up."""
         now = self._reactor.seconds()
         if self._began is None:
             self._began = now
@@ -131,14 +132,14 @@ class TimeSlicer:
         return now - self._began >= SLICE
 
     async def turn(self) -> None:
-        """Wait until there is time for more work: not at all, or until a later turn."""
+        """Return at once if time is left in this iteration; otherwise wait for a later one."""
         if self.exhausted:
             waiting: Deferred[None] = Deferred()
             self._waiting.append(waiting)
             await waiting
 
     def _next_turn(self) -> None:
-        """Wake those who wait, one after the other, as long as there is time."""
+        """Start a new time slice, and wake waiters in order until it is used up."""
         self._began = None
         while self._waiting and not self.exhausted:
             self._waiting.popleft().callback(None)

@@ -1,4 +1,4 @@
-"""Lifetimes that are renewed again and again: packed once, as long as nothing changes."""
+"""Fast path for periodic lifetime renewals: messages are packed once and reused while valid."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from flip.kernel.scope import promotes
 from flip.kernel.table import Table
 from flip.kernel.watch import KernelWatch
 
-TOLD_WITHIN = 0.1  # seconds from reading the clock until the kernel has been told
-AT_ONCE = 100  # addresses that are packed without a look at the clock
-LIFETIMES = 6  # for which messages are kept: what is left of grants is a second more or less
+TOLD_WITHIN = 0.1  # seconds allowed between reading the clock and sending the request
+AT_ONCE = 100  # addresses packed between checks of the time slice
+LIFETIMES = 6  # lifetimes cached per renewal: the time left on grants varies by a second or so
 
 
 @dataclass(slots=True)
 class _Packed:
-    """The messages of a renewal, as long as the table has this revision and these addresses.
+    """A renewal's packed messages, valid while the table has this revision and these addresses.
 
-    :ivar losses: the table's when all of them were last seen there.
-    :ivar promoting: `promotes` of the interfaces where an anchor was asked for.
+    :ivar losses: the table's `losses` when all addresses were last confirmed present.
+    :ivar promoting: the result of `promotes` for each interface where an anchor was requested.
     """
 
     revision: int
@@ -38,7 +38,7 @@ class _Packed:
     promoting: dict[str, bool] = field(default_factory=dict)
 
     def holds(self, table: Table) -> bool:
-        """Whether nothing has changed that another plan would follow from."""
+        """Return whether the messages are still valid: no change calls for a different plan."""
         if self.losses != table.losses and not table.has_all(self.addresses):
             return False
         self.losses = table.losses
@@ -50,9 +50,9 @@ class _Packed:
 
 
 class BulkRenewer:
-    """Carries out a `Renewal` where all is as it should be.
+    """Executes a `Renewal` from cached messages if no address needs anything but a new lifetime.
 
-    :param now: the time in seconds.
+    :param now: returns the time in seconds.
     """
 
     def __init__(
@@ -70,9 +70,9 @@ class BulkRenewer:
         self._exchange = exchange
 
     async def renewed(self, renewal: Renewal) -> bool:
-        """Do it; False: each address has to be looked at."""
+        """Try to renew; return False if the caller must plan each address individually."""
         try:
-            self._watch.drain()  # the numbers of interfaces may have changed
+            self._watch.drain()  # interface indexes may have changed
             packed = renewal.packed.get(renewal.valid)
             if not isinstance(packed, _Packed) or not packed.holds(self._table):
                 if len(renewal.packed) >= LIFETIMES:
@@ -83,9 +83,9 @@ class BulkRenewer:
             return False
 
     async def _repeated(self, messages: Sequence[bytes], latest: float) -> bool:
-        """Ask again for what was packed; False: the kernel refuses some, or it was told too late.
+        """Send packed messages; return False if any failed or was sent too late.
 
-        :param latest: when it has to be, in seconds.
+        :param latest: the deadline for sending, in seconds.
         """
         at = 0
         while at < len(messages) and self._now() <= latest:
@@ -97,7 +97,7 @@ class BulkRenewer:
         return at == len(messages)
 
     async def _packed(self, renewal: Renewal) -> _Packed | None:
-        """What renews addresses; None where something else has to be done about one."""
+        """Pack a renewal; return None if any address needs more than a new lifetime."""
         table = self._table
         packed, planned = _Packed(table.revision, table.losses), planner(table)
         for at in range(0, len(renewal), AT_ONCE):
@@ -116,7 +116,7 @@ class BulkRenewer:
                 packed.messages += [
                     repeated(one) for plan in plans for one in plan.anchoring or plan.requests
                 ]
-        packed.messages = list(dict.fromkeys(packed.messages))  # an anchor once
+        packed.messages = list(dict.fromkeys(packed.messages))  # renew each anchor only once
         return packed
 
     def _only_renews(self, plan: Plan) -> bool:
@@ -125,5 +125,5 @@ class BulkRenewer:
 
 
 def _latest(renewal: Renewal) -> float:
-    """Until when the kernel can be told of these lifetimes."""
+    """Return the latest time at which a renewal can be sent without exceeding its deadline."""
     return math.inf if renewal.valid is None or renewal.by is None else renewal.by - renewal.valid

@@ -46,16 +46,16 @@ from flip.kernel.sockets import (
 
 GET_ROUTE, GET_RULE = 26, 34
 APPEND = 0x800  # NLM_F_APPEND
-EXCLUSIVE = 0x200  # the flag of a request that fails where there is one already
-# The groups that hear of routes and rules, for IPv4 and for IPv6.
+EXCLUSIVE = 0x200  # NLM_F_EXCL: fail if the entry exists
+# Multicast groups for IPv4 and IPv6 routes and rules.
 GROUPS = 0x40 | 0x400 | 0x80 | 0x40000
-# Attributes of routes and rules; those of destination, table and priority are the same.
+# Attributes of routes and rules; destination, table and priority have the same number in both.
 SOURCE_NETWORK, INTERFACE, GATEWAY, METRIC, SOURCE, TABLE, ORIGIN = 2, 4, 5, 6, 7, 15, 21
 UNICAST, TO_TABLE = 1, 1  # a route's type, a rule's action
 BLACKHOLE = 6  # a route type that needs no next hop
 SUPPRESS_PREFIX, UNSET = 14, 0xFFFFFFFF  # FRA_SUPPRESS_PREFIXLEN, and its default
-UNIVERSE, LINK = 0, 253  # scopes: what is behind a gateway, what is not
-ON_LINK = 4  # the flag of a gateway that no route leads to
+UNIVERSE, LINK = 0, 253  # scopes of routes with and without a gateway
+ON_LINK = 4  # RTNH_F_ONLINK: use the gateway even though no route leads to it
 MARK = bytes((PROTOCOL,))
 ABSENT = {errno.ESRCH, errno.ENOENT, errno.ENODEV, errno.EAFNOSUPPORT}
 
@@ -68,7 +68,7 @@ class LinuxRouting:
     :param links: the interfaces by name.
     :param removed: called when a route or rule was removed or added. Linux does not report every
         route that disappears with an address or an interface.
-    :raises AddressError: the kernel gives no socket.
+    :raises AddressError: the notification socket cannot be opened.
     """
 
     def __init__(
@@ -86,10 +86,10 @@ class LinuxRouting:
             listen_to_routing(sock)
         except OSError as error:
             raise AddressError(
-                f"It gives no news of routes: {error.strerror}.", error.errno or 0
+                f"Cannot subscribe to route notifications: {error.strerror}.", error.errno or 0
             ) from error
         self._reader = NetlinkReader(
-            reactor, sock, TimeSlicer(reactor), lambda news: removed(), removed
+            reactor, sock, TimeSlicer(reactor), lambda datagram: removed(), removed
         )
 
     def read(self, routes: Sequence[Route]) -> Deferred[RoutingState]:
@@ -117,13 +117,13 @@ class LinuxRouting:
             raise
 
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
-        """Make changes."""
+        """Apply changes in order."""
         return Deferred.fromCoroutine(self._change(changes))
 
     async def _change(self, changes: Sequence[Reroute]) -> list[bool | AddressError]:
         try:
             ended = await self._carry_out([self._request(change) for change in changes])
-        except AddressError as error:  # the kernel cannot be asked
+        except AddressError as error:  # netlink is unavailable
             return [error] * len(changes)
         return list(map(_result, changes, ended))
 
@@ -134,7 +134,7 @@ class LinuxRouting:
         return results
 
     def close(self) -> None:
-        """Hear nothing more."""
+        """Stop receiving notifications."""
         self._reader.close()
 
     def _request(self, change: Reroute) -> Request:
@@ -147,7 +147,7 @@ class LinuxRouting:
         payload = _route(what, link.number if link is not None else 0, there)
         if not there:
             return Request(DELETE_ROUTE, ACK, payload)
-        # IPv6 would make one route to two gateways of both.
+        # Without EXCLUSIVE, IPv6 would merge both routes into one multipath route.
         position = EXCLUSIVE if what.version == 6 else APPEND if last else 0
         return Request(NEW_ROUTE, ACK | CREATE | position, payload)
 

@@ -1,4 +1,4 @@
-"""Routes and rules, and what the rest of flip asks of the kernel for them."""
+"""Routes, policy routing rules, and the interface for changing them in the kernel."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ANYWHERE = {4: "0.0.0.0/0", 6: "::/0"}
 
 
 class Route(NamedTuple):
-    """A route, in the words of `ip route`."""
+    """A route, with the field names of `ip route`."""
 
     to: str
     dev: str
@@ -28,7 +28,7 @@ class Route(NamedTuple):
 
     @property
     def version(self) -> int:
-        """4 or 6."""
+        """The IP version, 4 or 6."""
         return 6 if ":" in self.to else 4
 
     def normalized(self) -> Route:
@@ -44,7 +44,7 @@ class Route(NamedTuple):
 
 
 class Rule(NamedTuple):
-    """A rule, in the words of `ip rule`, but that "from" is `source`; one of both is there."""
+    """A rule, with the field names of `ip rule` (`source` is "from"); `source` or `to` is set."""
 
     source: str | None
     to: str | None
@@ -53,7 +53,7 @@ class Rule(NamedTuple):
 
     @property
     def version(self) -> int:
-        """4 or 6."""
+        """The IP version, 4 or 6."""
         return 6 if ":" in (self.source or self.to or "") else 4
 
     def normalized(self) -> Rule:
@@ -74,6 +74,7 @@ Entry = Route | Rule
 class Reroute(NamedTuple):
     """One change: add a route or rule, or delete it.
 
+    :ivar there: True to add, False to delete.
     :ivar last: add it behind the entries of the same metric or priority; rules always are.
     """
 
@@ -106,7 +107,7 @@ class Routing(Protocol):
         """
 
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
-        """Make changes, in this order; fires with whether each changed anything, or why not."""
+        """Apply changes in order; fire with whether each changed anything, or with its error."""
 
     def close(self) -> None:
-        """Hear nothing more; what is there stays."""
+        """Stop receiving notifications; routes and rules stay in place."""

@@ -1,19 +1,19 @@
-"""The settings of an interface that decide how an IPv4 address is put there."""
+"""The per-interface sysctls that determine how flip adds an IPv4 address."""
 
 from __future__ import annotations
 
 CONF = "/proc/sys/net/ipv4/conf"
-NOT_OF_THE_HOST = 3  # of arp_ignore: answer for no address of the scope "host"
+NOT_OF_THE_HOST = 3  # arp_ignore value: do not answer for addresses of scope "host"
 
 
 def answers_for_host(interface: str) -> bool:
-    """Whether neighbours get an answer for an address of the scope "host"."""
-    # The kernel goes by the greater of the two.
+    """Return whether an interface answers ARP for addresses of scope "host"."""
+    # The kernel uses the greater of the two values.
     return max(map(_arp_ignore, ("all", interface))) != NOT_OF_THE_HOST
 
 
 def promotes(interface: str) -> bool:
-    """Whether secondary addresses stay when their primary one goes, or that is not known."""
+    """Return whether secondary addresses survive their primary; True if that is unknown."""
     return any(_setting(name, "promote_secondaries", 1) for name in ("all", interface))
 
 
@@ -30,8 +30,8 @@ def _setting(name: str, setting: str, unknown: int) -> int:
 
 
 def answers_elsewhere(interface: str) -> bool:
-    """Whether neighbours on an interface get an answer for what is on another one.
+    """Return whether an interface answers ARP for addresses on other interfaces.
 
-    Servers behind LVS are told not to (arp_ignore 1): they have the service's address on `lo`.
+    LVS real servers disable this (arp_ignore 1), because they have the service address on `lo`.
     """
     return max(map(_arp_ignore, ("all", interface))) in (0, NOT_OF_THE_HOST)

@@ -1,4 +1,4 @@
-"""The sockets of this layer, as Linux opens them."""
+"""Opens and configures the netlink, packet and ICMPv6 sockets that this package uses."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ from flip.kernel.rtnetlink import REPEATED
 NETLINK_ROUTE, NETLINK_SOCK_DIAG = 0, 4
 SOL_NETLINK, NETLINK_CAP_ACK, NETLINK_EXT_ACK = 270, 10, 11
 SO_PRIORITY, SO_ATTACH_FILTER, SO_RCVBUFFORCE = 12, 26, 33
-INTERNETWORK_CONTROL = 6  # the priority that CS6 means on a VLAN or in a queueing discipline
+INTERNETWORK_CONTROL = 6  # the socket priority that corresponds to CS6 on a VLAN or in a qdisc
 NETLINK_GET_STRICT_CHK = 12
 NEW_ROUTE, DELETE_ROUTE, NEW_RULE, DELETE_RULE = 24, 25, 32, 33
-HOST_PROTOCOLS = (2, 3, 4, 16)  # of routes: kernel, boot, static, dhcp
+HOST_PROTOCOLS = (2, 3, 4, 16)  # route protocols: kernel, boot, static, dhcp
 ICMPV6_FILTER, IPV6_RECVPKTINFO, IPV6_RECVHOPLIMIT = 1, 49, 51
 
-# The kernel drops news when its queue is full: this one holds about 10,000 (measured), for the
-# time in which this process stands still.
+# The kernel drops notifications when the receive buffer is full. This size holds about 10,000
+# (measured), to cover a stall of this process.
 RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; the kernel doubles it
-LARGEST = 256 * 1024  # bytes of one datagram; the kernel's own limit is smaller
+LARGEST = 256 * 1024  # bytes per datagram; the kernel's own limit is smaller
 
-# Berkeley's packet filters, for SO_ATTACH_FILTER.
+# Classic BPF opcodes, for SO_ATTACH_FILTER.
 LOAD, EQUAL, GIVE = 0x20, 0x15, 0x06  # BPF_LD|W|ABS, BPF_JMP|JEQ|K, BPF_RET|K
 LOAD_HALF, LOAD_BYTE = 0x28, 0x30  # BPF_LD|H|ABS, BPF_LD|B|ABS
-WHOLE = 0xFFFFFFFF  # bytes to give: all there are
+WHOLE = 0xFFFFFFFF  # filter result: accept the whole packet
 
 
 class Sock(Protocol):
-    """What is used of a `socket.socket`."""
+    """The subset of `socket.socket` that this package uses."""
 
     def fileno(self) -> int: ...
     def close(self) -> None: ...
@@ -49,29 +49,29 @@ class Sock(Protocol):
 
 
 class Sockets(Protocol):
-    """Opens sockets; each call raises `OSError` where the kernel does not give one."""
+    """A socket factory; each method raises `OSError` if the socket cannot be opened."""
 
     def netlink(self, groups: int) -> Sock:
-        """To the kernel's routing tables, member of these groups."""
+        """Open a NETLINK_ROUTE socket that is subscribed to these multicast groups."""
 
     def diagnosis(self) -> Sock:
-        """To what the kernel tells of sockets."""
+        """Open a NETLINK_SOCK_DIAG socket."""
 
     def packets(self) -> Sock:
-        """Sends Ethernet frames, receives none."""
+        """Open a send-only packet socket for Ethernet frames."""
 
     def headless(self) -> Sock:
-        """Sends packets for which the kernel makes the link's header, receives none."""
+        """Open a send-only packet socket for which the kernel builds the link-layer header."""
 
     def arp(self) -> Sock:
-        """Receives the ARP frames of all interfaces, once `listen_to_arp` says so."""
+        """Open a socket that receives ARP on all interfaces once `listen_to_arp` enables it."""
 
     def advertisements(self) -> Sock:
-        """Receives ICMPv6, once `listen_to_advertisements` says so."""
+        """Open a socket that receives ICMPv6 once `listen_to_advertisements` enables it."""
 
 
 class HostSockets:
-    """The sockets of this host, all non-blocking."""
+    """The factory for real sockets, all of them non-blocking."""
 
     def netlink(self, groups: int) -> socket.socket:
         return self._netlink(NETLINK_ROUTE, groups)
@@ -88,10 +88,10 @@ class HostSockets:
             _enlarge(opened)
             opened.setsockopt(SOL_NETLINK, NETLINK_EXT_ACK, 1)
             opened.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
-            with suppress(OSError):  # since Linux 4.20: the kernel filters route listings
+            with suppress(OSError):  # since Linux 4.20: the kernel filters route dumps
                 opened.setsockopt(SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1)
             if groups:
-                _pass_over_renewals(opened)
+                _ignore_renewals(opened)
             opened.bind((0, groups))
         except OSError:
             opened.close()
@@ -127,9 +127,9 @@ class HostSockets:
 
 
 class FrameSockets:
-    """Sends frames at once.
+    """Sends frames synchronously, on a raw or a cooked packet socket.
 
-    :param opened: opens a socket for those whose link's header is left to the kernel.
+    :param opened: opens the socket for `frames.CookedFrame`s, on first use.
     """
 
     def __init__(self, sock: Sock, opened: Callable[[], Sock]) -> None:
@@ -138,9 +138,9 @@ class FrameSockets:
         self._headless: Sock | None = None
 
     def send(self, interface: str, frame: bytes) -> None:
-        """Send one.
+        """Send one frame.
 
-        :raises OSError: the interface is gone or down, or the queue is full.
+        :raises OSError: the interface is missing or down, or the transmit queue is full.
         """
         if isinstance(frame, frames.CookedFrame):
             from flip.kernel import cooked_socket
@@ -151,18 +151,18 @@ class FrameSockets:
             self._sock.sendto(frame, (interface, 0))
 
     def close(self) -> None:
-        """Send nothing more."""
+        """Close the sockets."""
         self._sock.close()
         if self._headless is not None:
             self._headless.close()
 
 
 def listen_to_arp(sock: Sock, listening: bool) -> None:
-    """Let the kernel drop all ARP here, or all that names no sender's address.
+    """Filter a socket to receive ARP with a non-zero sender address, or nothing at all.
 
-    A socket that is closed costs 8 to 28 ms of waiting for the kernel's readers, so it is kept.
+    Closing a packet socket blocks for 8 to 28 ms in the kernel, so the socket stays open.
     """
-    sender = 14 + 14  # the sender's IPv4 address, after Ethernet's header
+    sender = 14 + 14  # offset of the sender's IPv4 address, including the Ethernet header
     _filter(
         sock,
         [(LOAD, 0, 0, sender), (EQUAL, 1, 0, 0), (GIVE, 0, 0, WHOLE), (GIVE, 0, 0, 0)]
@@ -171,14 +171,14 @@ def listen_to_arp(sock: Sock, listening: bool) -> None:
     )
 
 
-def _pass_over_renewals(sock: Sock) -> None:
-    """Let the kernel keep the news of what flip renews, and of what it changes in bulk.
+def _ignore_renewals(sock: Sock) -> None:
+    """Filter out the notifications caused by flip's own renewals and bulk changes.
 
-    A thousand of them would be a thousand datagrams each second. Those of IPv6 come all the same:
-    Linux gives them no number.
+    A thousand addresses would cause a thousand datagrams per second. IPv6 notifications still
+    arrive, because Linux does not set their sequence number.
     """
-    sequence = 8  # where a message of netlink has its sequence number; this one reads alike
-    _filter(  # in either order of bytes
+    sequence = 8  # offset of the netlink sequence number; REPEATED is the same in either byte order
+    _filter(
         sock,
         [(LOAD, 0, 0, sequence), (EQUAL, 0, 1, REPEATED), (GIVE, 0, 0, 0), (GIVE, 0, 0, WHOLE)],
     )
@@ -189,7 +189,7 @@ def listen_to_routing(sock: Sock) -> None:
 
     A router has hundreds of thousands of routes, and some that change all the time.
     """
-    kind, origin = 4, 16 + 5  # where a message has its kind, and that of a route its protocol
+    kind, origin = 4, 16 + 5  # offsets of the message type and of a route's protocol
     wanted = (PROTOCOL, *HOST_PROTOCOLS)
     _filter(
         sock,
@@ -205,7 +205,7 @@ def listen_to_routing(sock: Sock) -> None:
     )
 
 
-listen_to_removals = listen_to_routing  # its released name
+listen_to_removals = listen_to_routing  # alias kept for backward compatibility
 
 
 def _filter(sock: Sock, program: Sequence[tuple[int, int, int, int]]) -> None:
@@ -215,7 +215,7 @@ def _filter(sock: Sock, program: Sequence[tuple[int, int, int, int]]) -> None:
 
 
 def listen_to_advertisements(sock: Sock, listening: bool) -> None:
-    """Let the kernel drop all ICMPv6 here, or all but neighbours' advertisements."""
+    """Filter an ICMPv6 socket to receive only neighbour advertisements, or nothing at all."""
     blocked = [0xFFFFFFFF] * 8
     if listening:
         word, bit = divmod(frames.NEIGHBOUR_ADVERTISEMENT, 32)

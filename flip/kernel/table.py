@@ -1,4 +1,4 @@
-"""The addresses and interfaces that are there, as far as the kernel has told."""
+"""An in-memory mirror of the kernel's addresses and interfaces."""
 
 from __future__ import annotations
 
@@ -22,25 +22,25 @@ from flip.kernel.rtnetlink import (
     LinkMessage,
 )
 
-Content = dict[tuple[str, int], Assigned]  # of an interface: (ip, prefix): how
+Content = dict[tuple[str, int], Assigned]  # one interface's addresses, by (ip, prefix)
 
 
 class Table:
-    """Takes news in the order in which the kernel tells it.
+    """The host's addresses and interfaces, updated from notifications in the kernel's order.
 
-    :ivar addresses: what is where; a view.
-    :ivar links: the interfaces by name; a view.
-    :ivar unpromoted: the interfaces, by number, where IPv4 addresses go with the first one of
-        their subnet.
+    :ivar addresses: a read-only view of the addresses that are present.
+    :ivar links: a read-only view of the interfaces, by name.
+    :ivar unpromoted: the indexes of interfaces that delete secondary IPv4 addresses together with
+        their primary.
     :ivar order_changed: called when addresses may have become misplaced in `order`.
-    :ivar deaf: the addresses that receive nothing any more, since they were about to be removed.
-    :ivar revision: goes up with each change from which another plan may follow for an address that
-        is there before and after it; lifetimes are none.
-    :ivar losses: goes up with each address that is gone.
-    :ivar moved: what was on an interface when that got another name: by the old name, the
-        interface's number. Whoever put an address knows no other name for it.
-    :param now: the time in seconds.
-    :param touched: is called with each address and interface's name that may have changed.
+    :ivar deaf: addresses that have stopped receiving in preparation for their removal.
+    :ivar revision: incremented by each change that may alter the plan for an address that stays
+        present. Lifetime changes do not count.
+    :ivar losses: incremented for each address that disappears.
+    :ivar moved: the interface index of each address whose interface was renamed, keyed under the
+        old name, which is the only name that the caller who added the address knows.
+    :param now: returns the time in seconds.
+    :param touched: called with each address or interface name that may have changed.
     """
 
     def __init__(self, now: Callable[[], float], touched: Callable[[Address | str], None]) -> None:
@@ -49,7 +49,7 @@ class Table:
         self._addresses: dict[Address, Assigned] = {}
         self._links: dict[str, Link] = {}
         self._names: dict[int, str] = {}
-        self._orphans: dict[int, Content] = {}  # of interfaces that have not been heard of yet
+        self._orphans: dict[int, Content] = {}  # addresses of interfaces that are not known yet
         self.addresses: Mapping[Address, Assigned] = MappingProxyType(self._addresses)
         self.links: Mapping[str, Link] = MappingProxyType(self._links)
         self.unpromoted: set[int] = set()
@@ -59,14 +59,14 @@ class Table:
         self.moved: dict[Address, int] = {}
         self.anchor_index = AnchorIndex()
         self.revision = self.losses = 0
-        self._places: dict[str, tuple[Address, ...]] = {}  # by IP address; mostly one each
+        self._places: dict[str, tuple[Address, ...]] = {}  # by IP address; usually one each
 
     def _reordered(self) -> None:
         self.revision += 1
         self.order_changed()
 
     def replace(self, links: Iterable[LinkMessage], addresses: Iterable[AddressMessage]) -> None:
-        """Forget everything but this."""
+        """Replace the whole table with the result of a dump."""
         for address in list(self._addresses):
             self._drop(address)
         for link in list(self._links.values()):
@@ -74,13 +74,13 @@ class Table:
             self.order.forget(link.number)
         self._orphans.clear()
         self.anchor_index.clear()
-        for link_news in links:
-            self.link_there(link_news)
-        for address_news in addresses:
-            self.address_there(address_news)
+        for link_message in links:
+            self.link_there(link_message)
+        for address_message in addresses:
+            self.address_there(address_message)
 
     def link_there(self, news: LinkMessage) -> None:
-        """An interface is there, or has changed, perhaps its name."""
+        """Record a new, changed or renamed interface."""
         old_name = self._names.get(news.number)
         name = news.name or old_name
         if name is None:
@@ -91,7 +91,7 @@ class Table:
             self.moved |= {Address(old_name, *place): news.number for place in left}
             content |= left
         if name in self._links and self._links[name].number != news.number:
-            self._forget(self._links[name].number)  # the news of its end was lost, or comes late
+            self._forget(self._links[name].number)  # its deletion was missed, or is reported late
         self._names[news.number] = name
         self.revision += 1
         self._links[name] = self._link(name, news, self._links.get(name))
@@ -102,25 +102,25 @@ class Table:
             self._set(Address(name, ip, prefix), assigned)
 
     def link_gone(self, news: LinkMessage) -> None:
-        """An interface is gone, and all that was on it."""
+        """Remove an interface and all its addresses."""
         self._forget(news.number)
         self.order.forget(news.number)
         self._orphans.pop(news.number, None)
         self.moved = {one: number for one, number in self.moved.items() if number != news.number}
 
     def address_there(self, news: AddressMessage) -> None:
-        """An address is there, or has another lifetime."""
+        """Record a new or updated address."""
         until = None if news.valid is None else self.now() + news.valid
         flagged = news.flags & (TENTATIVE | DETECTION_FAILED)
         serving = not flagged or bool(news.flags & OPTIMISTIC and flagged == TENTATIVE)
-        label = news.label.partition(":")[2] or None  # without one it is the interface's name
+        label = news.label.partition(":")[2] or None  # the default label is the interface name
         if news.prefix == 32 and (news.anchor or self.anchor_index):
-            self._tied(news)
+            self._record_anchor(news)
         self.put(news.number, news.ip, news.prefix, Assigned(until, label, news.marked, serving))
         self.revision += self.order.add(news)
 
     def address_gone(self, news: AddressMessage) -> None:
-        """An address is gone."""
+        """Record a deletion; the address stays if it is still present with a different anchor."""
         anchors = self.anchors(news.number, news.ip, news.prefix)
         if others := tuple(anchor for anchor in anchors if anchor != news.anchor):
             if news.anchor is None:
@@ -130,7 +130,7 @@ class Table:
         else:
             self.remove(news.number, news.ip, news.prefix)
 
-    def _tied(self, news: AddressMessage) -> None:
+    def _record_anchor(self, news: AddressMessage) -> None:
         known = (
             self.anchor_index.of(news.number, news.ip) if self.has(news.number, news.ip, 32) else ()
         )
@@ -142,11 +142,11 @@ class Table:
             self.anchor_index.broken.add(news.anchor)
 
     def anchors(self, number: int, ip: str, prefix: int) -> Anchors:
-        """With which anchors an address is on the interface of this number, if it is."""
+        """Return the anchors of an address on the interface with this index."""
         return self.anchor_index.of(number, ip) if prefix == 32 else UNTIED
 
     def treats_alike(self, number: int, addresses: Sequence[Address]) -> bool:
-        """Whether one plan suits all of these IPv4 addresses of one interface, each a /32."""
+        """Return whether one plan suits all of these IPv4 /32 addresses on one interface."""
         special = (self.deaf, self.moved.keys())
         return (
             all(some.isdisjoint(addresses) for some in special if some)
@@ -158,11 +158,11 @@ class Table:
         )
 
     def has_all(self, addresses: Iterable[Address]) -> bool:
-        """Whether each of these is there."""
+        """Return whether all of these addresses are present."""
         return all(map(self._addresses.__contains__, addresses))
 
     def put(self, number: int, ip: str, prefix: int, assigned: Assigned) -> None:
-        """An address is there: on the interface of this number, if that is there still."""
+        """Record an address by interface index; hold it back while that interface is unknown."""
         name = self._names.get(number)
         if name is None:
             self._orphans.setdefault(number, {})[ip, prefix] = assigned
@@ -170,7 +170,7 @@ class Table:
             self._set(Address(name, ip, prefix), assigned)
 
     def remove(self, number: int, ip: str, prefix: int) -> None:
-        """An address is not there."""
+        """Remove an address from the table."""
         self.order.remove(number, ip, prefix)
         if prefix == 32:
             self.anchor_index.note(number, ip, ())
@@ -183,7 +183,7 @@ class Table:
     def put_all(
         self, number: int, addresses: Iterable[Address], assigned: Assigned, anchor: str | None
     ) -> None:
-        """These were put, with this anchor alone; one that was there keeps its label."""
+        """Record added addresses with this anchor only; an existing address keeps its label."""
         name, anchors, tied = self._names.get(number), (anchor,), bool(anchor or self.anchor_index)
         for address in addresses:
             if tied and address.prefix == 32:
@@ -196,27 +196,27 @@ class Table:
                 self.put(number, address.ip, address.prefix, how)
 
     def remove_all(self, number: int, addresses: Iterable[Address]) -> None:
-        """These were removed."""
+        """Remove these addresses from the table."""
         for _, ip, prefix in addresses:
             self.remove(number, ip, prefix)
 
     def has(self, number: int, ip: str, prefix: int) -> bool:
-        """Whether an address is on the interface of this number."""
+        """Return whether an address is on the interface with this index."""
         name = self._names.get(number)
         if name is None:
             return (ip, prefix) in self._orphans.get(number, {})
         return Address(name, ip, prefix) in self._addresses
 
     def name(self, number: int) -> str | None:
-        """The name of an interface, None when it is not known."""
+        """Return the name of the interface with this index, or None if it is unknown."""
         return self._names.get(number)
 
     def places(self, ip: str) -> tuple[Address, ...]:
-        """Where an address is, on whatever interface and with whatever prefix length."""
+        """Return every assignment of an IP address, on any interface and with any prefix."""
         return self._places.get(ip, ())
 
     def other_prefix(self, address: Address) -> Address | None:
-        """The same IPv6 address with another prefix length, if that is on the interface."""
+        """Return the same IPv6 address with a different prefix length on its interface, if any."""
         if address.version == 4 or address in self._addresses:
             return None
         others = self.places(address.ip)
@@ -244,7 +244,7 @@ class Table:
         return assigned
 
     def _forget(self, number: int) -> Content:
-        """Forget an interface; what was on it."""
+        """Forget an interface, and return the addresses that it had."""
         name = self._names.pop(number, None)
         if name is None:
             return {}

@@ -1,7 +1,8 @@
-"""Addresses on this host that somebody else put there, and that the cluster gives to one server.
+"""Detection of VIPs that something other than flip has added to this host.
 
-flip adds `192.0.2.10/32`; a network file may have brought `192.0.2.10/24`. To the kernel these are
-two addresses, and it answers for both: also when another server has the address.
+flip adds `192.0.2.10/32`, but the host's network configuration may have added `192.0.2.10/24`. The
+kernel treats these as two addresses, so the host keeps answering for the VIP while a different node
+owns it.
 """
 
 from __future__ import annotations
@@ -12,29 +13,28 @@ from flip.kernel.interface import Address, Assigned
 from flip.kernel.scope import answers_elsewhere
 from flip.log import few
 
-LISTED = 3  # addresses in a sentence; the others are counted
+LISTED = 3  # addresses named in a message; the rest are counted
 
 
 def is_strange(address: Address, assigned: Assigned, interface: str, label: str | None) -> bool:
-    """Whether neighbours get an answer for an address that is here and not flip's.
+    """Return whether a present address is not flip's, and this host answers neighbours for it.
 
-    :param interface: where flip would put it, with this `label`.
+    :param interface: the interface on which flip would add the address, with this `label`.
     """
     if assigned.marked or (assigned.label is not None and assigned.label == label):
         return False
     if address.interface == interface:
         return True
     if address.version == 6:
-        return address.interface != "lo"  # IPv6 answers for what is on the same interface only
+        return address.interface != "lo"  # IPv6 only answers on the address's own interface
     return answers_elsewhere(interface)
 
 
 def complaint(strangers: Sequence[Address]) -> str:
-    """What to tell the operator about them."""
+    """Return the warning about unmanaged addresses, with a command that removes the first."""
     first = strangers[0]
     return (
-        f"{few(strangers, LISTED)}: not put there by flip, which leaves it alone, so this host"
-        " answers for it although another server may have it. Take it out of the network's"
-        " configuration, and"
-        f" remove it: ip addr del {first.ip}/{first.prefix} dev {first.interface}"
+        f"{few(strangers, LISTED)}: not added by flip and left in place, so this host answers for"
+        " it even when another node owns it. Delete it from the host's network configuration, then"
+        f" run: ip addr del {first.ip}/{first.prefix} dev {first.interface}"
     )

@@ -1,6 +1,6 @@
-"""Keeps the table of addresses and interfaces true, and tells observers what has changed.
+"""Keeps the address table in sync with the kernel, and notifies observers of changes.
 
-By the kernel's news, or by asking again.
+The table follows netlink notifications, and is rebuilt from a dump if any are lost.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ from flip.kernel.table import Table
 from flip.log import Logger
 
 GROUPS = LINKS | IPV4_ADDRESSES | IPV6_ADDRESSES
-AGAIN = 1.0  # seconds until the kernel is asked again that could not be
-AT_ONCE = 20  # changes that are told without a look at the clock
+AGAIN = 1.0  # seconds before a failed dump is retried
+AT_ONCE = 20  # changes reported between checks of the time slice
 
 _log = Logger()
 
 
 class KernelWatch:
-    """Listens; whenever news were lost, lists everything and makes up the difference.
+    """Applies netlink notifications to the table, and resynchronizes it when some are lost.
 
-    :param opened: opens a socket that is a member of these groups.
-    :ivar heard: how many news there were so far.
+    :param opened: opens a socket that is subscribed to the given multicast groups.
+    :ivar heard: the number of notifications received so far.
     """
 
     def __init__(
@@ -66,102 +66,104 @@ class KernelWatch:
         self._opened = opened
         self.heard = 0
         self._reader: NetlinkReader | None = None
-        self._later: list[Callable[[], None]] | None = None  # changes while all is being listed
-        self._stale = False  # news were lost
-        self._asking = False
+        self._replay: list[Callable[[], None]] | None = None  # changes to replay after a dump
+        self._stale = False  # notifications were lost
+        self._dumping = False
 
     @property
     def sure(self) -> bool:
-        """Whether the table shows all that the kernel has told, and nothing was lost."""
-        return self._reader is not None and not self._stale and not self._asking
+        """True if the table reflects every notification, with no resynchronization pending."""
+        return self._reader is not None and not self._stale and not self._dumping
 
     async def open(self) -> None:
-        """Listen, and list what is there.
+        """Subscribe to notifications, and dump the current state.
 
-        :raises AddressError: it cannot be.
+        :raises AddressError: subscribing or the dump fails.
         """
         try:
             sock = self._opened(GROUPS)
         except OSError as error:
-            raise AddressError(f"It gives no news: {error.strerror}.", error.errno or 0) from error
+            raise AddressError(
+                f"Cannot subscribe to netlink notifications: {error.strerror}.", error.errno or 0
+            ) from error
         self._reader = NetlinkReader(self._reactor, sock, self._pace, self._received, self.doubt)
-        self._asking = self._stale = True
+        self._dumping = self._stale = True
         try:
             while self._stale:
                 await self._list()
         finally:
-            self._asking = False
+            self._dumping = False
 
     def close(self) -> None:
-        """Listen no more."""
+        """Stop receiving notifications."""
         if self._reader:
             self._reader.close()
             self._reader = None
 
     def drain(self) -> None:
-        """Hear what the kernel has told by now."""
+        """Process all queued notifications."""
         if self._reader:
             self._reader.drain()
 
     def change(self, change: Callable[[], None]) -> None:
-        """Make a change of the table: now, and again on top of a listing that is under way."""
-        if self._later is not None:
-            self._later.append(change)
+        """Apply a change to the table immediately, and again after any dump in progress."""
+        if self._replay is not None:
+            self._replay.append(change)
         change()
 
     def doubt(self) -> None:
-        """News were lost: list everything again."""
+        """Mark the table as stale after lost notifications, and start a new dump."""
         if not self._reader:
             return
         self._stale = True
-        if not self._asking:
-            self._asking = True
-            Deferred.fromCoroutine(self._ask_again()).addErrback(
-                lambda failure: _log.failure("an error in listing the addresses", failure)
+        if not self._dumping:
+            self._dumping = True
+            Deferred.fromCoroutine(self._resync()).addErrback(
+                lambda failure: _log.failure("unexpected error while listing addresses", failure)
             )
 
-    async def _ask_again(self) -> None:
+    async def _resync(self) -> None:
         try:
             while self._stale and self._reader:
-                _log.warn("some of the kernel's news of addresses were lost: all are listed again")
+                _log.warn("netlink notifications were lost; listing all addresses again")
                 try:
                     await self._list()
                 except AddressError as error:
                     self._stale = True
                     _log.error(
-                        "this host's addresses cannot be listed, tried again in {again} s: {error}",
+                        "cannot list this host's addresses, retrying in {again} s: {error}",
                         again=AGAIN,
                         error=error,
                     )
                     await deferLater(self._reactor, AGAIN)
         finally:
-            self._asking = False
+            self._dumping = False
 
     async def _list(self) -> None:
-        # When the queue runs over, the kernel drops news until it has been read to its end. Its
-        # older news are part of the list: on top of that they would bring back what is gone.
+        # After an overflow, the kernel drops notifications until the queue is empty. The queued
+        # ones predate the dump, and replaying them on top of it would resurrect deleted addresses.
         self.drain()
-        self._stale, self._later = False, []
+        self._stale, self._replay = False, []
         try:
             links = await self._exchange.listing(all_links(), read_new_link)
             addresses = await self._exchange.listing(all_addresses(), read_new_address)
-            # What happened meanwhile may be in the lists or not: it is done again, in order.
+            # The dumps may or may not include concurrent changes, so replay those in order.
             self.drain()
             self._table.replace(links, addresses)
-            for change in self._later:
+            for change in self._replay:
                 change()
         finally:
-            self._later = None
+            self._replay = None
 
     def _received(self, datagram: memoryview) -> None:
         try:
             for message in split(datagram):
-                self._hear(message)
+                self._dispatch(message)
         except MalformedMessage as error:
-            _log.warn("the kernel's news of an address cannot be understood: {error}", error=error)
+            _log.warn("malformed netlink notification: {error}", error=error)
             self.doubt()
 
-    def _hear(self, message: Message) -> None:
+    def _dispatch(self, message: Message) -> None:
         table = self._table
         self.heard += 1
         if message.kind in (NEW_ADDRESS, DELETE_ADDRESS):
@@ -173,15 +175,15 @@ class KernelWatch:
         elif message.kind in (NEW_LINK, DELETE_LINK):
             link = read_link(message.payload)
             if link is not None:
-                heed = table.link_there if message.kind == NEW_LINK else table.link_gone
-                self.change(lambda: heed(link))
+                update = table.link_there if message.kind == NEW_LINK else table.link_gone
+                self.change(lambda: update(link))
 
 
 class ChangeNotifier:
-    """Remembers what was told; in a turn of the reactor of its own it tells the difference.
+    """Notifies observers of the net change since the last report, in a later event-loop iteration.
 
-    So an address that went and came back meanwhile is no news, and nobody is told of old news
-    that was read late.
+    An address that disappeared and came back in between is not reported, and neither is an outdated
+    notification that was read late.
     """
 
     def __init__(
@@ -196,71 +198,71 @@ class ChangeNotifier:
         self._addresses = addresses
         self._links = links
         self._observers: list[AddressObserver] = []
-        self._told_addresses: set[Address] = set()
-        self._told_links: dict[str, Link] = {}
-        self._touched: dict[Address | str, None] = {}  # in the order of the news
-        self._telling = self._open = False
+        self._reported_addresses: set[Address] = set()
+        self._reported_links: dict[str, Link] = {}
+        self._touched: dict[Address | str, None] = {}  # in notification order
+        self._notifying = self._open = False
 
     def observe(self, observer: AddressObserver) -> None:
-        """Tell this one, too."""
+        """Register an observer."""
         self._observers.append(observer)
 
     def open(self) -> None:
-        """Tell of all that changes from now on; what is there is known."""
+        """Start reporting changes, with the current state as the baseline."""
         self._touched.clear()
-        self._told_addresses = set(self._addresses)
-        self._told_links = dict(self._links)
+        self._reported_addresses = set(self._addresses)
+        self._reported_links = dict(self._links)
         self._open = True
 
     def close(self) -> None:
-        """Tell nothing more."""
+        """Stop reporting changes."""
         self._open = False
         self._touched.clear()
 
     def touched(self, what: Address | str) -> None:
-        """An address, or the interface of a name, may have changed."""
+        """Schedule a check of an address or interface name that may have changed."""
         if self._open:
             self._touched[what] = None
-            if not self._telling:
-                self._telling = True
+            if not self._notifying:
+                self._notifying = True
                 self._reactor.callLater(0, self._begin)
 
     def _begin(self) -> None:
-        Deferred.fromCoroutine(self._tell()).addErrback(
-            lambda failure: _log.failure("an error in telling what changed", failure)
+        Deferred.fromCoroutine(self._notify()).addErrback(
+            lambda failure: _log.failure("unexpected error while reporting changes", failure)
         )
 
-    async def _tell(self) -> None:
+    async def _notify(self) -> None:
         while self._touched:
             await self._pace.turn()
             for what in list(islice(self._touched, AT_ONCE)):
                 if what not in self._touched:
-                    break  # it was closed meanwhile
+                    break  # an observer has closed this notifier
                 del self._touched[what]
                 self._compare(what)
-        self._telling = False
+        self._notifying = False
 
     def _compare(self, what: Address | str) -> None:
         if isinstance(what, str):
             link = self._links.get(what)
-            if link == self._told_links.get(what):
+            if link == self._reported_links.get(what):
                 return
             if link is None:
-                del self._told_links[what]
+                del self._reported_links[what]
             else:
-                self._told_links[what] = link
+                self._reported_links[what] = link
             self._each(lambda observer: observer.link_changed(what, link))
         elif (assigned := self._addresses.get(what)) is None:
-            if what in self._told_addresses:
-                self._told_addresses.discard(what)
+            if what in self._reported_addresses:
+                self._reported_addresses.discard(what)
                 self._each(lambda observer: observer.vanished(what))
-        elif what not in self._told_addresses:
-            self._told_addresses.add(what)
+        elif what not in self._reported_addresses:
+            self._reported_addresses.add(what)
             self._each(lambda observer: observer.appeared(what, assigned))
 
-    def _each(self, tell: Callable[[AddressObserver], None]) -> None:
+    def _each(self, notify: Callable[[AddressObserver], None]) -> None:
         for observer in self._observers:
             try:
-                tell(observer)
-            except Exception:  # noqa: BLE001 - the others have to hear of it all the same
-                _log.failure("an error in hearing of an address")
+                notify(observer)
+            except Exception:  # noqa: BLE001 - the other observers must still be notified
+                _log.failure("unexpected error in an address observer")

@@ -56,5 +56,5 @@ class ComplaintTests(SynchronousTestCase):
         """Other systems have the hooks."""
         self.patch(sys, "platform", "freebsd14")
         assert_that(
-            capabilities.complaint(()) or "", contains_string("the hooks ip_up and ip_down")
+            capabilities.complaint(()) or "", contains_string("the ip_up and ip_down hooks")
         )

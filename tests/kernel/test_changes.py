@@ -233,7 +233,7 @@ class PutTests(ChangesTestCase):
         """What the kernel says is told in an operator's words, with its number."""
         for number, text, word in (
             (errno.EPERM, "", "CAP_NET_ADMIN is missing: run flip as root"),
-            (errno.ENOBUFS, "", "no memory for it just now (No buffer space available)"),
+            (errno.ENOBUFS, "", "temporarily out of memory (No buffer space available)"),
             (errno.EINVAL, "ipv4: Invalid scope value", "10.0.0.1/32 on eth0: ipv4: Invalid scope"),
         ):
             self.host.refuse[PLACE[1]] = number, text
@@ -260,7 +260,7 @@ class PutTests(ChangesTestCase):
         """IPv6 has an address once: the kernel would say yes and do nothing."""
         self.host.put((*PLACE6[:2], 64))
         error = self.one_error(AddAddress(ADDRESS6))
-        assert_that(str(error), contains_string("fd00::1/64 on eth0 is in the way"))
+        assert_that(str(error), contains_string("conflicts with fd00::1/64 on eth0"))
         assert_that(self.host.requests, empty())
 
     def test_former_prefix(self) -> None:
@@ -290,7 +290,13 @@ class PutTests(ChangesTestCase):
             AddAddress(OTHER),
         ]
         *errors, last = self.apply(*changes)
-        words = ["is no address", "prefix length", "lifetime of 0", "lifetime of", "15 bytes"]
+        words = [
+            "not a valid IP address",
+            "prefix length",
+            "lifetime of 0",
+            "lifetime of",
+            "15 bytes",
+        ]
         for error, word in zip(errors, words, strict=True):
             assert_that(str(error), contains_string(word))
         assert_that(last, equal_to(None))
@@ -359,14 +365,14 @@ class InterfaceTests(ChangesTestCase):
         """It is said which ones there are."""
         error = self.one_error(AddAddress(Address("eth7", "10.0.0.1", 32)))
         assert_that(error.errno, equal_to(errno.ENODEV))
-        assert_that(str(error), contains_string("no such interface here, only: eth0, eth1, lo"))
+        assert_that(str(error), contains_string("no such interface (available: eth0, eth1, lo)"))
 
     def test_vanished_unheard(self) -> None:
         """It goes while it is asked about: the kernel refuses."""
         del self.host.links[2]  # and its news have not come
         error = self.one_error(AddAddress(ADDRESS))
         assert_that(error.errno, equal_to(errno.ENODEV))
-        assert_that(str(error), contains_string("eth0 has gone away"))
+        assert_that(str(error), contains_string("eth0 no longer exists"))
         assert_that(self.apply(RemoveAddress(ADDRESS)), equal_to([None]))
 
     def test_returned(self) -> None:

@@ -167,7 +167,9 @@ class AnnounceTests(NeighboursTestCase):
         for _ in range(120):
             self.bench.turn(0.01)
         failure = self.failureResultOf(announced, AddressError)
-        assert_that(str(failure.value), contains_string("eth0 has taken no packet for 1.0 s"))
+        assert_that(
+            str(failure.value), contains_string("eth0: its transmit queue stayed full for 1.0 s")
+        )
 
     def test_one_interface_hangs(self) -> None:
         """One that takes nothing keeps nobody from being told on the others."""
@@ -182,7 +184,9 @@ class AnnounceTests(NeighboursTestCase):
         for _ in range(120):
             self.bench.turn(0.01)
         failure = self.failureResultOf(announced, AddressError)
-        assert_that(str(failure.value), contains_string("eth0 has taken no packet for 1.0 s"))
+        assert_that(
+            str(failure.value), contains_string("eth0: its transmit queue stayed full for 1.0 s")
+        )
         assert_that([name for name, _ in self.sent()], equal_to(["eth1", "eth1"]))
 
     def test_gone_meanwhile(self) -> None:
@@ -199,7 +203,8 @@ class AnnounceTests(NeighboursTestCase):
         assert_that(failure.value.errno, equal_to(errno.EPERM))
         bad = self.kernel.announce([Address("eth0", "192.0.2", 32)])
         assert_that(
-            str(self.failureResultOf(bad, AddressError).value), contains_string("no address")
+            str(self.failureResultOf(bad, AddressError).value),
+            contains_string("not a valid IP address"),
         )
 
     def test_stopped(self) -> None:

@@ -108,7 +108,7 @@ class RoutesTests(ChangesTestCase):
     def test_no_socket(self) -> None:
         """Why there is none is said."""
         self.host.unopenable["news"] = OSError(errno.EMFILE, "Too many open files")
-        reason = "gives no news of routes: Too many open files"
+        reason = "Cannot subscribe to route notifications: Too many open files"
         assert_that(calling(self.kernel.routing).with_args(self.hear), raises(AddressError, reason))
 
     def test_stopped(self) -> None:
