@@ -1,1 +1,1 @@
-"""The provider "address": data points that are IP addresses, kept by flip itself, without hooks."""
+"""The "address" provider: manages VIPs directly in the kernel, without hooks."""

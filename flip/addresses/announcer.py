@@ -1,9 +1,8 @@
-"""Tells the neighbours where addresses are: at once, and again for a minute.
+"""Schedules gratuitous ARP and unsolicited neighbour advertisements: at once, then for a minute.
 
-The first announcement is for whoever listens. The later ones are for what did not hear it: a
-switch port that forwards only seconds after its link came up (spanning tree takes 15 to 30 s),
-one that lets so many ARP packets a second pass, and drops the others, a router that was busy.
-So they come slowly, in another order each time, and first one packet for each address.
+The repeats reach devices that missed the first announcement: a switch port that starts forwarding
+late (spanning tree takes 15 to 30 s), a switch that rate-limits ARP, or a busy router. They are
+therefore paced and shuffled, and every address gets one packet before any gets a second.
 """
 
 from __future__ import annotations
@@ -21,19 +20,19 @@ from flip.config import System
 from flip.kernel.interface import Address, AnnouncementKind, Kernel
 from flip.log import Logger
 
-# Seconds after an address was put: as long as any switch takes to forward, and some.
+# Late repeats, in seconds after an address is added; they outlast any switch's forwarding delay.
 LATE = (10.0, 15.0, 20.0, 25.0, 30.0, 35.0, 45.0, 60.0)
-PAUSE, AT_ONCE = 0.2, 10  # seconds, and packets after each: half of what strict switches let pass
-QUIET = 60.0  # seconds between two reports that the kernel refuses
+PAUSE, AT_ONCE = 0.2, 10  # seconds, and packets per pause: half a strict switch's rate limit
+QUIET = 60.0  # minimum seconds between two logged send failures
 
 _log = Logger()
 
 
 class _Series:
-    """Rounds of announcements of the same addresses.
+    """Repeated rounds of announcements for one set of addresses.
 
-    :ivar times: when the rounds to come begin.
-    :ivar round: what is still to be said in this one.
+    :ivar times: the start times of the remaining rounds.
+    :ivar round: the packets still to send in the current round.
     """
 
     def __init__(self, addresses: Sequence[Address], times: Iterable[float]) -> None:
@@ -43,12 +42,13 @@ class _Series:
 
 
 class Announcer:
-    """Announces what is kept.
+    """Announces the addresses that this node holds.
 
-    :param systems: by name, those with this provider.
-    :param kept: whether an address is still kept here.
-    :param disputed: whether another member claims it as well, after a partition, say. Then nothing
-        is repeated: whoever keeps it has the last word (R6), and the other one must not spoil it.
+    :param systems: the systems that use this provider, by name.
+    :param kept: returns whether this node still holds an address.
+    :param disputed: returns whether a peer also claims an address, for example after a network
+        partition. Repeats are then suppressed, so that they cannot override the remaining owner's
+        re-announcement (R6).
     """
 
     def __init__(
@@ -65,23 +65,23 @@ class Announcer:
         self._kept = kept
         self._disputed = disputed
         self._latest: dict[Address, _Series] = {}
-        self._waiting: list[tuple[float, int, _Series]] = []  # a heap, by their next round
-        self._speaking: deque[_Series] = deque()  # those in a round, who take turns
+        self._waiting: list[tuple[float, int, _Series]] = []  # a heap, by time of the next round
+        self._active: deque[_Series] = deque()  # series with a round in progress, round-robin
         self._rounds = 0
         self._call: IDelayedCall | None = None
-        self._spoke = -PAUSE
+        self._last_sent = -PAUSE
         self._reported = -QUIET
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Go by another configuration; series that have begun go on as they are."""
+        """Apply a new configuration; running series keep their schedule."""
         self._times = {
-            name: _with_late_ones(system.addressing.announcements)
+            name: _with_late_repeats(system.addressing.announcements)
             for name, system in systems.items()
             if system.addressing is not None
         }
 
     def tell(self, kept: Iterable[ManagedPoint]) -> None:
-        """Begin a series for these, as their systems have it, in one announcement for each."""
+        """Start announcing these data points, with one series per system on its schedule."""
         addresses: dict[str, list[Address]] = {}
         for one in kept:
             addresses.setdefault(one.point[0], []).extend(one.assignment.addresses)
@@ -89,9 +89,9 @@ class Announcer:
             self.begin(some, self._times[system])
 
     def begin(self, addresses: Iterable[Address], times: Sequence[float]) -> None:
-        """Announce these at `times`, in seconds from now; what was planned for them is dropped.
+        """Announce addresses at `times`, in seconds from now, replacing their previous schedule.
 
-        What is for now is said at once, whatever else is being said.
+        An announcement at time 0 is sent immediately, without pacing.
         """
         announced = tuple(addresses)
         if 0.0 in times:
@@ -99,16 +99,16 @@ class Announcer:
         self._plan(announced, [after for after in times if after])
 
     def remind(self, addresses: Iterable[Address]) -> None:
-        """Announce these once more, in good time; not those that are announced again anyway."""
+        """Queue one paced announcement for each address that has none scheduled."""
         self._plan([address for address in addresses if address not in self._latest], [0.0])
 
     def stop(self) -> None:
-        """Say nothing more."""
+        """Cancel all scheduled announcements."""
         if self._call is not None:
             self._call.cancel()
             self._call = None
         self._waiting.clear()
-        self._speaking.clear()
+        self._active.clear()
         self._latest.clear()
 
     def _plan(self, addresses: Sequence[Address], times: Iterable[float]) -> None:
@@ -122,7 +122,7 @@ class Announcer:
                 self._latest.pop(address, None)
 
     def _wait(self, series: _Series) -> None:
-        """Wait for the next round of a series, if there is one, and something to say."""
+        """Queue the next round of a series, or retire it if no rounds or addresses are left."""
         if series.addresses and series.times:
             self._rounds += 1
             heappush(self._waiting, (series.times.popleft(), self._rounds, series))
@@ -133,47 +133,47 @@ class Announcer:
                 del self._latest[address]
 
     def _rearm(self) -> None:
-        """Wake up for the next round, or to go on with one."""
-        if not self._speaking and not self._waiting:
+        """Set the timer for the next round, or for the next burst of the current one."""
+        if not self._active and not self._waiting:
             return
-        due = self._spoke + PAUSE
-        if not self._speaking:
+        due = self._last_sent + PAUSE
+        if not self._active:
             due = max(due, self._waiting[0][0])
         if self._call is not None:
             if self._call.getTime() <= due:
                 return
             self._call.cancel()
-        self._call = self._clock.callLater(max(0.0, due - self._clock.seconds()), self._speak)
+        self._call = self._clock.callLater(max(0.0, due - self._clock.seconds()), self._send_burst)
 
-    def _speak(self) -> None:
-        """Say a little of each series whose round it is, in turn."""
+    def _send_burst(self) -> None:
+        """Send one burst of packets, shared round-robin among the active series."""
         self._call = None
-        self._spoke = now = self._clock.seconds()
+        self._last_sent = now = self._clock.seconds()
         while self._waiting and self._waiting[0][0] <= now:
             _, number, series = heappop(self._waiting)
-            series.addresses = self._left(series)
+            series.addresses = self._remaining(series)
             series.round = _round(series.addresses, Random(number))
-            self._speaking.append(series)
-        said: dict[AnnouncementKind, list[Address]] = {}
+            self._active.append(series)
+        burst: dict[AnnouncementKind, list[Address]] = {}
         left = AT_ONCE
-        while self._speaking and left:
-            series = self._speaking.popleft()
+        while self._active and left:
+            series = self._active.popleft()
             notice, address = next(series.round, (None, None))
             if notice is None or address is None:
                 while series.times and series.times[0] <= now:
-                    series.times.popleft()  # this round took too long for that one
+                    series.times.popleft()  # skip a round that this one has overrun
                 self._wait(series)
                 continue
             left -= 1
-            self._speaking.append(series)
+            self._active.append(series)
             if self._latest.get(address) is series and not self._disputed(address):
-                said.setdefault(notice, []).append(address)
-        for notice, addresses in said.items():
+                burst.setdefault(notice, []).append(address)
+        for notice, addresses in burst.items():
             self._announce(addresses, notice)
         self._rearm()
 
-    def _left(self, series: _Series) -> list[Address]:
-        """Those of a series that are kept still, and in no newer one."""
+    def _remaining(self, series: _Series) -> list[Address]:
+        """Return the addresses of a series that are still held and are not in a newer series."""
         own = [address for address in series.addresses if self._latest.get(address) is series]
         for address in own:
             if not self._kept(address):
@@ -192,14 +192,14 @@ class Announcer:
         if now - self._reported >= QUIET:
             self._reported = now
             _log.error(
-                "addresses cannot be announced, so neighbours may look for them where they were:"
+                "cannot announce addresses, so neighbours may keep sending to the previous owner:"
                 " {error}",
                 error=failure.getErrorMessage(),
             )
 
 
 def _round(addresses: Sequence[Address], rng: Random) -> Iterator[tuple[AnnouncementKind, Address]]:
-    """All that is to be said, one kind after another, each in an order of its own."""
+    """Yield the packets of one round, kind by kind, shuffling the addresses for each kind."""
     for notice in AnnouncementKind:
         order = [
             one for one in addresses if notice is not AnnouncementKind.REPLY or one.version == 4
@@ -209,7 +209,7 @@ def _round(addresses: Sequence[Address], rng: Random) -> Iterator[tuple[Announce
             yield notice, address
 
 
-def _with_late_ones(times: Sequence[float]) -> tuple[float, ...]:
-    """The configured times, and `LATE`; whoever wants one announcement gets one."""
+def _with_late_repeats(times: Sequence[float]) -> tuple[float, ...]:
+    """Return the configured times plus later ones from `LATE`; a single time is not extended."""
     late = [time for time in LATE if time > times[-1]] if len(times) > 1 else []
     return *times, *late

@@ -1,8 +1,9 @@
-"""Asks the neighbours whether somebody else has an address that this node is about to take.
+"""Address conflict detection: probes for other hosts that answer for this node's VIPs.
 
-The question is sent at the first vote against an owner, so that the answer is in before the
-quorum. A server that is down should not answer; its kernel does if only its flip was killed.
-What was taken without a vote is asked for a little later: who answers then has it, too.
+The probe is sent at the first failure vote against the owner, so that the reply arrives before the
+votes reach a quorum. A node that is down should not reply, but its kernel does if only the daemon
+was killed. An address acquired without a vote is probed shortly afterwards, and a reply then means
+that it is a duplicate.
 """
 
 from __future__ import annotations
@@ -23,22 +24,22 @@ from flip.log import Logger, few
 from flip.membership.roster import Change, Roster, State
 
 DOUBTED = (State.PROBABLY_DOWN, State.DOWN)
-FRESH = 5.0  # seconds for which an answer counts
-AGAIN = 1.0  # seconds until somebody who answered is asked again
-AFTERWARDS = 3.0  # seconds after an address was taken
-PAUSE, AT_ONCE = 0.2, 10  # seconds, and how many data points are asked for after each
-OFTEN = 3.0  # seconds until somebody is asked again who answers for what is held here
-STILL = 30.0  # seconds until the neighbours are told again of what somebody else answers for, too
-TOGETHER = 0.3  # seconds in which what is found is one event
+FRESH = 5.0  # seconds for which a probe result is valid
+AGAIN = 1.0  # seconds between probes while waiting for a conflict to clear
+AFTERWARDS = 3.0  # seconds between acquiring an address and probing it
+PAUSE, AT_ONCE = 0.2, 10  # seconds, and data points probed per pause
+OFTEN = 3.0  # minimum seconds between probes of a held address that has a conflict
+STILL = 30.0  # seconds between re-announcements of a held address that has a conflict
+TOGETHER = 0.3  # seconds over which findings are combined into one event
 
 _log = Logger()
 
 
 @dataclass(slots=True, eq=False)
-class _Question:
-    """About all addresses of one data point.
+class _Probe:
+    """The pending probes for all addresses of one data point.
 
-    :ivar left: how many answers are still to come.
+    :ivar left: how many probes have not completed yet.
     """
 
     left: int
@@ -46,18 +47,20 @@ class _Question:
 
 
 class ConflictDetector:
-    """Who answers for which addresses.
+    """Tracks which other hosts answer for this node's current and prospective VIPs.
 
-    :param systems: by name, those with this provider.
-    :param inherited: the data points of a system that this node would get, were a member down.
-    :param pending: whether this node wants a data point and has not got it.
-    :param configured: the configuration of a data point, as JSON, and its members.
-    :param mark: called with what may be taken from now on.
-    :param held: whether this node has a data point.
-    :param remind: called with a data point that is held here while somebody else answers for it.
-    :param note: called with what an operator may ask about: a kind, and a sentence.
-    :param ended: called, in the same way, when that is over.
-    :ivar answered: by data point, who answered last: a MAC; nobody is in here who is silent.
+    :param systems: the systems that use this provider, by name.
+    :param inherited: returns the data points of a system that fail over to this node if a given
+        peer is down.
+    :param pending: returns whether this node wants a data point but does not hold it yet.
+    :param configured: returns a data point's members and its config as JSON.
+    :param mark: schedules reconciliation of a data point that may have become acquirable.
+    :param held: returns whether this node holds a data point.
+    :param remind: re-announces a held data point that another host also answers for.
+    :param note: records an event for operators, given its kind and message.
+    :param ended: records the end of such a condition, with the same arguments.
+    :ivar answered: the address and the responder's MAC for each data point whose last probe got a
+        reply.
     """
 
     def __init__(
@@ -89,143 +92,149 @@ class ConflictDetector:
         self._ended = ended
         self._held = held
         self._remind = remind
-        self._taken: dict[Point, None] = {}  # in this order, to be asked for
-        self._asking: IDelayedCall | None = None
-        self._asked: dict[Point, _Question] = {}
-        self._looked: dict[Point, float] = {}  # when the last answers were in
-        self._owners: dict[Point, str] = {}  # whose death is expected
-        self._news: list[Point] = []
-        self._told: dict[Point, float] = {}  # of whose conflicts, and when the neighbours last were
-        self._over: list[Point] = []
+        self._taken: dict[Point, None] = {}  # acquired data points, in the order to probe them
+        self._sweep: IDelayedCall | None = None
+        self._probes: dict[Point, _Probe] = {}
+        self._probed_at: dict[Point, float] = {}  # when the last probe completed
+        self._owners: dict[Point, str] = {}  # the suspected or down owner of each data point
+        self._unreported: list[Point] = []
+        self._announced_at: dict[
+            Point, float
+        ] = {}  # open conflicts, and when each was last announced
+        self._resolved: list[Point] = []
         self._calls: dict[Point | None, IDelayedCall] = {}
         self.ready = False
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Go by another configuration."""
+        """Apply a new configuration."""
         self._systems = systems
-        self._patient = {
+        self._waiting_systems = {
             name
             for name, system in systems.items()
             if system.addressing is not None and system.addressing.on_conflict == "wait"
         }
 
     def learn(self, change: Change) -> None:
-        """Another member changed: ask when it is doubted, tell when it is down."""
+        """Probe a peer's addresses when it is suspected, and report conflicts once it is down."""
         member = change.member
         if member == self._roster.me or not self.ready:
             return
-        doubted = change.state in DOUBTED
-        if doubted and change.state_before not in DOUBTED:
+        suspected = change.state in DOUBTED
+        if suspected and change.state_before not in DOUBTED:
             for name in self._systems:
                 inherited = [(name, datum) for datum in self._inherited(name, member)]
                 self._owners.update(dict.fromkeys(inherited, member))
-                # Where nobody waits for the answers, taking over goes before asking a thousand
-                # times. All are asked for when they are here.
-                for point in inherited if name in self._patient else inherited[:AT_ONCE]:
-                    self._ask(point)
+                # Unless acquisition waits for the replies, do not delay the failover with thousands
+                # of probes. Every address is probed after it is acquired.
+                for point in inherited if name in self._waiting_systems else inherited[:AT_ONCE]:
+                    self._probe(point)
         if change.state is State.DOWN and change.state_before is not State.DOWN:
             for point in self._of(member):
-                self._tell(point)
-        if not doubted:
+                self._report(point)
+        if not suspected:
             for point in self._of(member):
                 self._forget(point)
 
     def concerns(self, system: str) -> bool:
-        """Whether any data point of a system may have to wait."""
-        return system in self._patient
+        """Return whether a system's data points can be blocked by a conflict."""
+        return system in self._waiting_systems
 
     def obstacle(self, system: str, datum: str) -> str | None:
-        """Why a data point must not be taken yet; it is asked for, if that was not done."""
+        """Return why a data point must not be acquired yet, or None; start a probe if needed."""
         point = system, datum
-        if system not in self._patient or not self.ready or not self._pending(system, datum):
+        if (
+            system not in self._waiting_systems
+            or not self.ready
+            or not self._pending(system, datum)
+        ):
             return None
         if point in self.answered:
             address, mac = self.answered[point]
             return f"{mac} answers for {address.ip} (on_conflict: wait)"
-        if point not in self._asked and self._old(point):
-            self._ask(point)
-        return "its neighbours are asked whether they have it" if point in self._asked else None
+        if point not in self._probes and self._is_stale(point):
+            self._probe(point)
+        return "probing for an address conflict" if point in self._probes else None
 
     def taken(self, points: Iterable[Point]) -> None:
-        """These are here now: somebody else may have them, too."""
+        """Schedule a probe of newly acquired data points, to detect duplicates."""
         self._taken.update(dict.fromkeys(points))
-        if self._taken and self._asking is None and self.ready:
-            self._asking = self._clock.callLater(AFTERWARDS, self._ask_afterwards)
+        if self._taken and self._sweep is None and self.ready:
+            self._sweep = self._clock.callLater(AFTERWARDS, self._probe_acquired)
 
     def stop(self) -> None:
-        """Ask nobody any more."""
+        """Stop probing, and cancel all timers."""
         self.ready = False
-        if self._asking is not None:
-            self._asking.cancel()
-            self._asking = None
+        if self._sweep is not None:
+            self._sweep.cancel()
+            self._sweep = None
         for call in self._calls.values():
             call.cancel()
         self._calls.clear()
-        self._asked.clear()  # what is answered from now on is heard by nobody
+        self._probes.clear()  # late replies are ignored
 
-    def _ask_afterwards(self) -> None:
-        self._asking = None
+    def _probe_acquired(self) -> None:
+        self._sweep = None
         for point in list(islice(self._taken, AT_ONCE)):
             del self._taken[point]
             if not self._held(point):
-                continue  # whoever wants it again asks by itself
-            if point in self.answered:  # the kernel of a server whose flip has died, say
-                self._look_later(point)
+                continue  # `obstacle` probes it if it is wanted again
+            if point in self.answered:  # for example, the kernel of a node whose daemon died
+                self._schedule_held_check(point)
             else:
-                self._ask(point)
+                self._probe(point)
         if self._taken:
-            self._asking = self._clock.callLater(PAUSE, self._ask_afterwards)
+            self._sweep = self._clock.callLater(PAUSE, self._probe_acquired)
 
-    def _old(self, point: Point) -> bool:
-        return self._clock.seconds() - self._looked.get(point, -FRESH) >= FRESH
+    def _is_stale(self, point: Point) -> bool:
+        return self._clock.seconds() - self._probed_at.get(point, -FRESH) >= FRESH
 
-    def _ask(self, point: Point) -> None:
-        if point in self._asked:
+    def _probe(self, point: Point) -> None:
+        if point in self._probes:
             return
         try:
             addresses = assignment(*self._configured(*point)).addresses
         except HookFailed as error:
             _log.warn("{error}", error=error)
             return
-        question = self._asked[point] = _Question(len(addresses))
+        probe = self._probes[point] = _Probe(len(addresses))
         for address in addresses:
             self._kernel.probe(address).addErrback(self._refused).addCallback(
-                self._heard, point, address, question
+                self._completed, point, address, probe
             )
 
     def _refused(self, failure: Failure) -> None:
         _log.warn(
-            "neighbours cannot be asked who has an address: {error}",
+            "cannot probe for address conflicts: {error}",
             error=failure.getErrorMessage(),
         )
 
-    def _heard(self, mac: str | None, point: Point, address: Address, question: _Question) -> None:
-        if self._asked.get(point) is not question:
-            return  # it does not matter any more
+    def _completed(self, mac: str | None, point: Point, address: Address, probe: _Probe) -> None:
+        if self._probes.get(point) is not probe:
+            return  # the probe was cancelled or superseded
         if mac is not None:
-            question.found = address, mac
-        question.left -= 1
-        if not question.left:
-            del self._asked[point]
-            self._looked[point] = self._clock.seconds()
-            self._learn_of(point, question.found)
+            probe.found = address, mac
+        probe.left -= 1
+        if not probe.left:
+            del self._probes[point]
+            self._probed_at[point] = self._clock.seconds()
+            self._record(point, probe.found)
 
-    def _learn_of(self, point: Point, found: tuple[Address, str] | None) -> None:
+    def _record(self, point: Point, found: tuple[Address, str] | None) -> None:
         before = self.answered.pop(point, None)
         if found is not None:
             self.answered[point] = found
             if before is None and self._owner_state(point) in (None, State.DOWN):
-                self._tell(point)
-            if point[0] in self._patient:
-                self._put_off(point)  # another member that had it may have failed meanwhile
-                self._calls[point] = self._clock.callLater(AGAIN, self._look_again, point)
+                self._report(point)
+            if point[0] in self._waiting_systems:
+                self._cancel_timer(point)  # a second owner may have failed in the meantime
+                self._calls[point] = self._clock.callLater(AGAIN, self._recheck, point)
             elif self._held(point):
-                self._look_later(point)
-        elif self._told.pop(point, None) is not None:
-            self._put_off(point)
-            self._over.append(point)
-            self._tell_soon()
-        if point[0] in self._patient:
+                self._schedule_held_check(point)
+        elif self._announced_at.pop(point, None) is not None:
+            self._cancel_timer(point)
+            self._resolved.append(point)
+            self._report_soon()
+        if point[0] in self._waiting_systems:
             self._mark(*point)
 
     def _owner_state(self, point: Point) -> State | None:
@@ -233,77 +242,77 @@ class ConflictDetector:
         owner = self._owners.get(point)
         return self._roster.state(owner) if owner is not None and owner in self._roster else None
 
-    def _look_again(self, point: Point) -> None:
+    def _recheck(self, point: Point) -> None:
         del self._calls[point]
-        doubted = self._owner_state(point) is State.PROBABLY_DOWN
-        if doubted or self._pending(*point):
-            self._ask(point)
+        suspected = self._owner_state(point) is State.PROBABLY_DOWN
+        if suspected or self._pending(*point):
+            self._probe(point)
         else:
             self.answered.pop(point, None)
-            self._looked.pop(point, None)
+            self._probed_at.pop(point, None)
 
-    def _look_later(self, point: Point) -> None:
-        self._put_off(point)
-        self._told.setdefault(point, self._clock.seconds())
-        often = max(OFTEN, len(self._told) * PAUSE / AT_ONCE)
-        self._calls[point] = self._clock.callLater(often, self._look_still, point)
+    def _schedule_held_check(self, point: Point) -> None:
+        self._cancel_timer(point)
+        self._announced_at.setdefault(point, self._clock.seconds())
+        interval = max(OFTEN, len(self._announced_at) * PAUSE / AT_ONCE)
+        self._calls[point] = self._clock.callLater(interval, self._check_held, point)
 
-    def _look_still(self, point: Point) -> None:
-        """Neighbours that ask may get the other one's answer: tell them again."""
+    def _check_held(self, point: Point) -> None:
+        """Probe a held conflict again, and periodically re-announce to win back the neighbours."""
         if not self._held(point):
-            self._told.pop(point, None)
-            self._look_again(point)  # it may be wanted again
+            self._announced_at.pop(point, None)
+            self._recheck(point)  # this node may want it again
             return
         del self._calls[point]
         now = self._clock.seconds()
-        if now - self._told[point] >= STILL:
-            self._told[point] = now
+        if now - self._announced_at[point] >= STILL:
+            self._announced_at[point] = now
             self._remind(point)
-        self._ask(point)
+        self._probe(point)
 
     def _of(self, member: str) -> list[Point]:
         return [point for point, owner in self._owners.items() if owner == member]
 
-    def _tell(self, point: Point) -> None:
-        """Gather what is found: a thousand addresses may have one other owner."""
+    def _report(self, point: Point) -> None:
+        """Queue a conflict for a combined event, because one host may answer for thousands."""
         if point in self.answered:
-            self._news.append(point)
-            self._tell_soon()
+            self._unreported.append(point)
+            self._report_soon()
 
-    def _tell_soon(self) -> None:
+    def _report_soon(self) -> None:
         if None not in self._calls:
-            self._calls[None] = self._clock.callLater(TOGETHER, self._tell_all)
+            self._calls[None] = self._clock.callLater(TOGETHER, self._report_all)
 
-    def _tell_all(self) -> None:
+    def _report_all(self) -> None:
         del self._calls[None]
-        news, self._news = self._news, []
+        unreported, self._unreported = self._unreported, []
         found: dict[tuple[str, str, str | None, bool], list[str]] = {}
-        for point in news:
+        for point in unreported:
             if point in self.answered:
                 (address, mac), owner = self.answered[point], self._owners.get(point)
                 both = owner is None and self._held(point)
                 found.setdefault((point[0], mac, owner, both), []).append(address.ip)
         for (system, mac, owner, both), ips in found.items():
             whose = f" although {owner} is down" if owner is not None else ""
-            done = "waits" if system in self._patient else "takes over all the same"
+            done = "is waiting" if system in self._waiting_systems else "takes over anyway"
             if both:
-                done = "has that, too: neighbours reach one or the other"
+                done = "also holds it, so neighbours may reach either host"
             text = f"{system}: {mac} answers for {few(ips)}{whose}"
             self._note("address-conflict", f"{text}; this node {done}")
-        over, self._over = self._over, []
-        for system in dict.fromkeys(system for system, _ in over):
-            data = few([datum for name, datum in over if name == system])
-            self._ended("address-conflict", f"{system}: nobody else answers for {data} any more")
+        resolved, self._resolved = self._resolved, []
+        for system in dict.fromkeys(system for system, _ in resolved):
+            data = few([datum for name, datum in resolved if name == system])
+            self._ended("address-conflict", f"{system}: no other host answers for {data} any more")
 
     def _forget(self, point: Point) -> None:
         self._owners.pop(point, None)
-        self._asked.pop(point, None)
+        self._probes.pop(point, None)
         self.answered.pop(point, None)
-        self._looked.pop(point, None)
-        self._told.pop(point, None)
-        self._put_off(point)
+        self._probed_at.pop(point, None)
+        self._announced_at.pop(point, None)
+        self._cancel_timer(point)
 
-    def _put_off(self, point: Point) -> None:
+    def _cancel_timer(self, point: Point) -> None:
         call = self._calls.pop(point, None)
         if call is not None:
             call.cancel()

@@ -1,4 +1,4 @@
-"""Finds out whether this host's kernel takes addresses, without touching anybody's."""
+"""Tests whether the kernel accepts new addresses, without touching any real VIP."""
 
 from __future__ import annotations
 
@@ -10,19 +10,20 @@ from flip.addresses.managed import assignment
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
 
-# Nobody asks the neighbours for these: ARP ignores the loopback's network, and the other is of
-# the prefix that stands for nothing (RFC 6666).
+# Test addresses that no neighbour resolves: ARP ignores the loopback network, and 100::/64 is the
+# discard prefix (RFC 6666).
 STAND_INS = {4: Address("", "127.241.102.108", 32), 6: Address("", "100::f11b", 128)}
-VALID = 1  # seconds, should this process die before it takes them back
+VALID = 1  # seconds of valid lifetime, in case this process dies before removing them
 
 
 class AddressDryRun:
-    """Puts a stand-in beside each place where a data point's addresses belong, and removes it.
+    """Adds and removes a test address for each interface and IP version of a data point.
 
-    What the kernel refuses for all addresses (IPv6 is off, a capability is missing) shows; what
-    is wrong with one address does not.
+    This detects errors that affect all addresses (IPv6 is disabled, a capability is missing), but
+    not errors specific to one address.
 
-    :param configured: a data point's members and its configuration as JSON, by system and datum.
+    :param configured: returns a data point's members and its config as JSON, given the system and
+        the data point.
     """
 
     def __init__(
@@ -32,7 +33,7 @@ class AddressDryRun:
         self._configured = configured
 
     def run(self, system: str, datum: str) -> Deferred[None]:
-        """Try it; fails with `HookFailed` where the kernel refuses."""
+        """Run the test; fail with `HookFailed` if the kernel rejects a test address."""
         return Deferred.fromCoroutine(self._run(system, datum))
 
     async def _run(self, system: str, datum: str) -> None:

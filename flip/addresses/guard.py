@@ -1,4 +1,4 @@
-"""The guard of exclusive systems of addresses: the kernel, which counts down their lifetimes."""
+"""The guard for exclusive address systems: the kernel itself, which expires their VIPs."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from flip.programs.call import HookCall, HookResult
 
 
 class KernelGuard:
-    """A `flip.guard.interface.Guard` without a process.
+    """A `flip.guard.interface.Guard` that relies on valid lifetimes instead of a process.
 
-    It never says that it let go: while this process runs, the keeper does so in time, and when
-    it does not, nobody is there to be told.
+    It never reports a forced release: while the daemon runs, the reconciler releases in time, and
+    otherwise there is no daemon to report to.
     """
 
     def __init__(
@@ -28,19 +28,19 @@ class KernelGuard:
         self._renewals = renewals
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
-        """Run a call; `alive` fails when less than a second is left until its deadline."""
+        """Run a call; `alive` fails if less than a second is left until its deadline."""
         return self._provider.run(call)
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
-        """The same for many: with `doubtful` this is a `flip.programs.runner.Provider`."""
+        """Run several calls; with `doubtful`, this implements `flip.programs.runner.Provider`."""
         return self._provider.run_all(calls)
 
     def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
-        """Which of these may not be here."""
+        """Return the data points whose addresses may be missing."""
         return self._provider.doubtful(system, data)
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
-        """The lifetimes of what is here are renewed by these from now on."""
+        """Set the deadlines that bound these data points' lifetimes; restore expired addresses."""
         if isinstance(deadlines, CommonDeadline):
             self._lifetimes.arm(deadlines.system, deadlines.downs, deadlines.at)
         else:
@@ -49,31 +49,31 @@ class KernelGuard:
         self._renewals.extend(deadlines)
 
     def disarm(self, points: Iterable[Point]) -> None:
-        """Nothing of these is here any more."""
+        """Drop the deadlines of released data points."""
         for point in points:
             self._lifetimes.disarm(point)
 
     def kill(self, point: Point) -> None:
-        """Fail an `alive` that waits; what the kernel has been told cannot be stopped."""
+        """Fail a queued `alive`; a request already sent to the kernel cannot be cancelled."""
         self._provider.cancel(point)
 
     def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
-        """There is never anything to tell."""
+        """Ignore the observer, because this guard never reports a forced release."""
 
     def on_trouble(self, observer: Callable[[str | None], None]) -> None:
-        """The kernel dies with its addresses."""
+        """Ignore the observer, because the addresses cannot outlive the kernel."""
 
     def on_absence(self, observer: Callable[[bool], None]) -> None:
-        """The kernel is always there."""
+        """Ignore the observer, because the kernel is never absent."""
 
     @property
     def condition(self) -> GuardHealth:
-        """How it is."""
+        """The guard's current health."""
         return GuardHealth(None, self._provider.ready, self._lifetimes.armed, 0, None)
 
     def start(self) -> None:
-        """It is there already."""
+        """Do nothing, because there is no process to start."""
 
     def stop(self) -> Deferred[None]:
-        """It goes on by itself."""
+        """Succeed at once; the kernel keeps counting down the lifetimes."""
         return succeed(None)

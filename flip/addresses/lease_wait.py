@@ -1,7 +1,7 @@
-"""`wait_for_lease`: what a server that is down may still have, because its kernel does not know.
+"""The `wait_for_lease` setting: delays failover until a failed node's VIPs have expired.
 
-A daemon that was killed renews nothing. Its kernel serves its addresses until their lifetimes
-end; who took them before would be the second to have them.
+A killed daemon stops renewing, but its kernel serves the addresses until their valid lifetimes end.
+Acquiring them earlier would create duplicates.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from flip.membership.roster import Change, Roster, State
 
 
 class LeaseWait:
-    """Knows until when the addresses of servers that are down must be left alone.
+    """Tracks how long the addresses of each down node must not be acquired.
 
-    :param systems: by name, those with this provider.
-    :param mark: called with a system of which something may be taken from now on.
+    :param systems: the systems that use this provider, by name.
+    :param mark: schedules reconciliation of a system when a wait has ended.
     """
 
     def __init__(
@@ -34,12 +34,12 @@ class LeaseWait:
         self._clock = clock
         self._roster = roster
         self._mark = mark
-        self._down: dict[str, float] = {}  # from when its lease counts
+        self._down: dict[str, float] = {}  # when the wait starts, by node
         self._calls: dict[tuple[str, str], IDelayedCall] = {}
         self.switch(config, systems)
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
-        """Go by another configuration."""
+        """Apply a new configuration."""
         self._waits: dict[str, float] = {}
         for name, system in systems.items():
             addressing = system.addressing
@@ -52,10 +52,10 @@ class LeaseWait:
         self._down = {id: since for id, since in self._down.items() if id in self._roster}
 
     def learn(self, change: Change) -> None:
-        """Another member changed.
+        """Start the wait when a peer is declared down, and cancel it on any other state.
 
-        One that left let go of everything first. Of one that was down when this node came to
-        know of it nobody says since when.
+        A peer that left has released its addresses first. A peer that was already down when this
+        node learned of it gets the full wait, because the time of its failure is unknown.
         """
         member = change.member
         if change.state is not State.DOWN:
@@ -69,11 +69,11 @@ class LeaseWait:
                     self._calls[key] = self._clock.callLater(removing + wait, self._over, *key)
 
     def concerns(self, system: str) -> bool:
-        """Whether any data point of a system may have to wait."""
+        """Return whether a system's data points may currently have to wait."""
         return bool(self._down) and system in self._waits
 
     def obstacle(self, system: str, datum: str) -> str | None:
-        """Why a data point must not be taken yet."""
+        """Return why a data point must not be acquired yet, or None."""
         wait = self._waits.get(system)
         if wait is None:
             return None
@@ -86,7 +86,7 @@ class LeaseWait:
             ):
                 return (
                     f"{member} is down, and its kernel may keep the address for"
-                    f" {left:.1f} s more (wait_for_lease)"
+                    f" another {left:.1f} s (wait_for_lease)"
                 )
         return None
 

@@ -1,6 +1,7 @@
-"""For how long the kernel may keep an address if nothing is heard of flip any more.
+"""Computes valid lifetimes, which bound how long a VIP survives once flip stops renewing it.
 
-docs/guides/virtual-ips.md has the arithmetic, docs/internals/leases.md the argument for exclusive systems.
+See docs/guides/virtual-ips.md for the arithmetic, and docs/internals/leases.md for the safety
+argument for exclusive systems.
 """
 
 from __future__ import annotations
@@ -16,24 +17,24 @@ from flip.config.address_settings import KERNEL_DELAY, sweep
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 
-# How late the kernel may be to end a lifetime. It looks again no sooner than 1 s after its last
-# look (ADDRCONF_TIMER_FUZZ_MAX), and rounds that up to a jiffy that suits it; any other address
-# that is put or ends makes it look. 0.1 s is left for our own way to the kernel (`AddAddress.by`).
+# How late the kernel may expire an address. It checks no sooner than 1 s after its previous check
+# (ADDRCONF_TIMER_FUZZ_MAX), rounded up to a convenient jiffy, and any other address that is added
+# or expires triggers a check. 0.1 s is reserved for sending the request (`AddAddress.by`).
 LATENESS = KERNEL_DELAY / 1000
-LEAD = 0.05  # seconds before a second is over, for a timer that is not to miss it
+LEAD = 0.05  # seconds by which a timer fires early, so as not to miss a whole-second boundary
 SHORTEST = 1  # second; 0 would be invalid
-RENEWALS = 3  # within a kernel lease
-GRANTED = 4  # renewals within the time for which a grant permits to serve, as of the grants
-SPREAD = 0.25  # seconds between the deadlines of data points that are renewed as one
+RENEWALS = 3  # per kernel lease
+GRANTED = 4  # renewals per period that a grant covers, the same rate as for the grants
+SPREAD = 0.25  # maximum seconds between the deadlines of data points that are renewed together
 ANCHORS = IPv4Network("127.128.0.0/10")
 
 
 class Lifetimes:
-    """The lifetimes of all data points' addresses.
+    """The valid lifetimes and deadlines of all data points' addresses.
 
-    :param systems: by name, those with this provider.
-    :param rng: picks anchors. What an earlier process has left must not be renewed by this one,
-        nor what is another cluster's.
+    :param systems: the systems that use this provider, by name.
+    :param rng: picks anchors. They are random so that this process does not renew addresses of an
+        earlier run or of a different cluster.
     :ivar anchors: the anchor address of each system with `shared_lease`.
     """
 
@@ -42,11 +43,11 @@ class Lifetimes:
         self.anchors: dict[str, str] = {}
         self._parted: set[str] = set()  # systems whose anchor cannot be renewed: see `look`
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
-        self._distinct: dict[str, list[float]] = {}  # in order, until one of them changes
+        self._distinct: dict[str, list[float]] = {}  # cache of sorted distinct deadlines
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Go by another configuration."""
+        """Apply a new configuration."""
         self._leases = {
             name: system.addressing.kernel_lease
             for name, system in systems.items()
@@ -64,25 +65,25 @@ class Lifetimes:
         }
 
     def arm(self, system: str, data: Iterable[str], deadline: float) -> None:
-        """When the right to these has to be given up; `LATENESS` later others may be granted it."""
+        """Set the release deadline of data points; `LATENESS` later a peer may be granted them."""
         self._deadlines[system].update(dict.fromkeys(data, deadline))
         self._distinct.pop(system, None)
 
     def disarm(self, point: Point) -> None:
-        """Nothing of it is here any more."""
+        """Drop the deadline of a released data point."""
         self._deadlines[point[0]].pop(point[1], None)
         self._distinct.pop(point[0], None)
 
     @property
     def armed(self) -> int:
-        """How many data points have a deadline."""
+        """The number of data points that have a deadline."""
         return sum(map(len, self._deadlines.values()))
 
     def look(self, now: float) -> None:
-        """See which lifetimes can be shared, before the kernel is told of any.
+        """Decide which systems can share a lifetime; call before sending lifetimes to the kernel.
 
-        An anchor cannot be renewed while the grants of one address end within a second. So that
-        the others do not end with that one, each has a lifetime of its own meanwhile.
+        An anchor cannot be renewed while the grants of one of its addresses end within a second.
+        Each address then gets its own lifetime, so that the others do not expire with it.
         """
         self._parted = {
             system
@@ -94,7 +95,7 @@ class Lifetimes:
         return None if system in self._parted else self.anchors.get(system)
 
     def ends(self, system: str) -> set[float]:
-        """When the addresses of an exclusive system have to end."""
+        """Return the distinct times by which an exclusive system's addresses must expire."""
         return {deadline - self._sweep(system) for deadline in self._in_order(system)}
 
     def _in_order(self, system: str) -> list[float]:
@@ -103,7 +104,7 @@ class Lifetimes:
         return self._distinct[system]
 
     def _end(self, point: Point) -> float:
-        """Where they have one lifetime, that is the shortest of all that may be here."""
+        """Return when a data point must expire; a shared lifetime uses the earliest deadline."""
         system, datum = point
         deadline = self._deadlines[system].get(datum)
         if deadline is None:
@@ -115,15 +116,15 @@ class Lifetimes:
         return sweep(len(self._deadlines[system]))
 
     def pause(self, system: str) -> float:
-        """Seconds from one renewal of a system's lifetimes to the next; 0: they never end."""
+        """Return a system's renewal interval in seconds, or 0 if its lifetimes are infinite."""
         return self._pauses.get(system, 0.0)
 
     def exclusive(self, system: str) -> bool:
-        """Whether a system's lifetimes follow from its grants."""
+        """Return whether a system's lifetimes are derived from its grants."""
         return system in self._exclusive
 
     def valid(self, point: Point, now: float) -> int | None:
-        """The whole seconds that an address may have that is put now; None: it stays for ever.
+        """Return the valid lifetime, in whole seconds, for an address added now; None: infinite.
 
         :raises HookFailed: an exclusive data point's grants end too soon.
         """
@@ -132,20 +133,22 @@ class Lifetimes:
         left = self._end(point) - now
         if left < SHORTEST:
             raise HookFailed(
-                "address: its grants end within a second" if left > 0 else "address: not granted"
+                "address: the lease expires in less than 1 s"
+                if left > 0
+                else "address: no valid lease"
             )
         return math.floor(left)
 
     def by(self, point: Point) -> float | None:
-        """When its addresses have to end, however late the kernel is told; None: whenever."""
+        """Return the time by which a data point's addresses must expire, or None if unbounded."""
         return self._end(point) if point[0] in self._exclusive else None
 
     def bounds(self, point: Point) -> tuple[float | None, str | None]:
-        """`by` and `anchor` of what puts its addresses."""
+        """Return the `by` and `anchor` values for adding a data point's addresses."""
         return self.by(point), self._anchor(point[0])
 
     def first(self, system: str, points: Iterator[Point]) -> Point | None:
-        """Of data points of a system the one that speaks for all; None: they differ too much."""
+        """Return the data point whose deadline bounds a joint renewal; None: renew separately."""
         if system in self._parted:
             return None
         if system in self.anchors or len(self._in_order(system)) <= 1:
@@ -154,10 +157,10 @@ class Lifetimes:
         return ends[min(ends)] if max(ends) - min(ends) <= SPREAD else None
 
     def exact(self, deadline: float, now: float) -> float | None:
-        """When to renew what ends at a deadline so that no part of a second is lost.
+        """Return when to renew so that the lifetime ends just before a deadline.
 
-        The kernel's whole seconds end up to one before the deadline; they end just before it
-        when they are counted from this moment on. None: it is so, until a new deadline.
+        Lifetimes are whole seconds, so they can end up to a second early unless they are set at the
+        returned time. Return None if `now` is already such a time, or it is too late to renew.
         """
         left = deadline - now
         if left < SHORTEST:

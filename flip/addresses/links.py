@@ -14,7 +14,7 @@ from flip.wire.eligibility import UnhealthyReason
 
 
 class EligibilityReporter(Protocol):
-    """Of `flip.reconciler.eligibility.Eligibility` what is needed here."""
+    """The subset of `flip.reconciler.eligibility.Eligibility` that `LinkMonitor` uses."""
 
     def exclude(
         self,
@@ -24,20 +24,20 @@ class EligibilityReporter(Protocol):
         *,
         ailment: UnhealthyReason = ...,
     ) -> None:
-        """Become ineligible."""
+        """Make this node ineligible for systems because of `cause`."""
 
     def admit(self, cause: str | None = None, system: str | None = None) -> None:
-        """Take that back."""
+        """Withdraw an exclusion."""
 
 
 class LinkMonitor:
-    """An observer of the kernel (`flip.kernel.interface.AddressObserver`).
+    """A `flip.kernel.interface.AddressObserver` that derives eligibility from link state.
 
-    :param systems: by name, those with this provider.
-    :param recovered: called with a system that an interface is back for: what failed meanwhile
-        says nothing any more.
-    :param note: called with what is wrong with an interface: a kind, and a sentence.
-    :param ended: called, in the same way, when that is over.
+    :param systems: the systems that use this provider, by name.
+    :param recovered: called with a system whose interface has recovered, so that failures during
+        the outage no longer count.
+    :param note: records an interface problem for operators, given the event kind and message.
+    :param ended: records the end of such a problem, with the same arguments.
     :param alarm: raises and clears the alarm about a bridge or bond port.
     """
 
@@ -64,38 +64,39 @@ class LinkMonitor:
         self._note = note
         self._ended = ended
         self._known: dict[str, Link] = {}
-        self._looked = False
+        self._initialized = False
         self._causes: dict[tuple[str, str], str] = {}  # by system and interface
-        self._troubles: dict[str, tuple[str, float]] = {}  # by interface, and since when
+        self._problems: dict[str, tuple[str, float]] = {}  # problem and its start, by interface
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Go by another configuration."""
+        """Apply a new configuration."""
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
         self._systems = systems
         for name in list(self._ports):
             self._report_port(name)
         for system, name in list(self._causes):
             if name not in self._interfaces.get(system, ()):
-                self._judge((system, name), None)
+                self._update_eligibility((system, name), None)
 
     def look(self) -> None:
-        """Judge all interfaces by what was there at first, and what was told since.
+        """Evaluate all interfaces from the initial snapshot and the changes reported since.
 
-        Not by what is there now: of a link that is back a moment later observers are told nothing.
+        The kernel's current state is not used: after a brief link flap observers get no
+        notification, so a link seen as down here would never be reported as up again.
         """
-        if not self._looked:
-            self._known, self._looked = dict(self._kernel.links()), True
+        if not self._initialized:
+            self._known, self._initialized = dict(self._kernel.links()), True
         for name in sorted({one for some in self._interfaces.values() for one in some}):
             self.link_changed(name, self._known.get(name))
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
-        """It says nothing about links."""
+        """Ignore the new address; only links matter here."""
 
     def vanished(self, address: Address) -> None:
-        """It says nothing about links."""
+        """Ignore the removed address; only links matter here."""
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        """An interface appeared, went, came up or went down."""
+        """Update eligibility after an interface was added, removed, came up or went down."""
         if link is None:
             self._known.pop(name, None)
         else:
@@ -106,11 +107,11 @@ class LinkMonitor:
         elif not link.up:
             cause = f"link down: {name}"
         if self._is_used(name):
-            self._tell(name, cause)
+            self._report_link(name, cause)
         self._report_port(name)
         for system, names in self._interfaces.items():
             if name in names:
-                self._judge((system, name), cause or self._port_cause(system, link))
+                self._update_eligibility((system, name), cause or self._port_cause(system, link))
 
     def _is_used(self, name: str) -> bool:
         return any(name in names for names in self._interfaces.values())
@@ -134,19 +135,19 @@ class LinkMonitor:
             self._ports.remove(name)
             self._alarm(AlarmCode.INTERFACE_IS_PORT, None, name)
 
-    def _tell(self, name: str, trouble: str | None) -> None:
-        """A cable that is out for a second may move data: the log has to say why."""
-        before, since = self._troubles.get(name, (None, self._clock.seconds()))
-        if trouble is None:
+    def _report_link(self, name: str, problem: str | None) -> None:
+        """Record link failures and recoveries, because even a brief flap can cause a failover."""
+        before, since = self._problems.get(name, (None, self._clock.seconds()))
+        if problem is None:
             if before is not None:
-                del self._troubles[name]
+                del self._problems[name]
                 seconds = self._clock.seconds() - since
                 self._ended("link", f"link up again: {name}, after {seconds:.1f} s")
-        elif trouble != before:
-            self._troubles[name] = trouble, since
-            self._note("link", trouble)
+        elif problem != before:
+            self._problems[name] = problem, since
+            self._note("link", problem)
 
-    def _judge(self, key: tuple[str, str], cause: str | None) -> None:
+    def _update_eligibility(self, key: tuple[str, str], cause: str | None) -> None:
         before = self._causes.pop(key, None)
         if cause is not None:
             self._causes[key] = cause

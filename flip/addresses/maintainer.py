@@ -1,4 +1,4 @@
-"""Keeps addresses there: renews their lifetimes, and puts back what is missing."""
+"""Renews the valid lifetimes of held addresses, and restores missing ones."""
 
 from __future__ import annotations
 
@@ -17,21 +17,22 @@ from flip.guard.interface import Point
 from flip.kernel.interface import Kernel, RemoveAddress, Renewal
 from flip.log import LISTED, Logger
 
-RETRY = 0.5  # seconds until what the kernel refused is tried again
-EARLY = 0.05  # seconds by which the kernel may end a lifetime early
+RETRY = 0.5  # seconds before a failed renewal is retried
+EARLY = 0.05  # seconds by which the kernel may expire an address early
 
+_RENEWAL_ERROR = "addresses: unexpected error while processing renewal results"
 _log = Logger()
 
 
 class AddressMaintainer:
-    """Renews and repairs what is kept.
+    """Renews and restores the addresses that this node holds.
 
-    :param restored: called with addresses that are there again, to be announced.
-    :param lost: called with the data points whose lifetime has run out meanwhile: this process
-        stood still, and whether they may come back is not for it to say.
-    :param trouble: called with what is wrong, None when it is well again.
-    :param refused: called with each data point of which something is missing that the kernel
-        does not put back.
+    :param restored: called with data points whose addresses are back and must be announced.
+    :param lost: called with data points whose lifetime expired while this process was stalled. The
+        reconciler decides whether to acquire them again.
+    :param trouble: called with a description of failing renewals, or None when there are none.
+    :param refused: called with each data point that has a missing address which the kernel refuses
+        to add again.
     """
 
     def __init__(
@@ -48,7 +49,7 @@ class AddressMaintainer:
     ) -> None:
         self._clock = clock
         self._kernel = kernel
-        self._keeping = keeping
+        self._managed = keeping
         self._lifetimes = lifetimes
         self._restored = restored
         self._lost = lost
@@ -58,31 +59,31 @@ class AddressMaintainer:
         self._retry: IDelayedCall | None = None
 
     def stop(self) -> None:
-        """Try nothing again."""
+        """Cancel the pending retry."""
         if self._retry is not None and self._retry.active():
             self._retry.cancel()
         self._retry = None
 
     def renew(self, points: Iterable[Point]) -> Deferred[None]:
-        """Give these their lifetimes anew, in one batch; what is missing is put back by that."""
+        """Renew data points in one batch, which also restores their missing addresses."""
         now = self._clock.seconds()
         self._lifetimes.look(now)
         renewed: list[tuple[ManagedPoint, int | None]] = []
         lost: list[Point] = []
         for point in points:
-            kept = self._keeping.by_point.get(point)
+            kept = self._managed.by_point.get(point)
             if kept is None:
                 continue
             if self.has_run_out(kept, now) and not self._lifetimes.exclusive(point[0]):
-                lost.append(point)  # one that is granted still may be put back at any time
+                lost.append(point)  # an exclusive one may be restored while its grants last
                 continue
             try:
                 renewed.append((kept, self._lifetimes.valid(point, now)))
             except HookFailed:
-                continue  # too late: the kernel ends it, and the keeper lets go of it, too
+                continue  # too late: the kernel expires it, and the reconciler releases it
         self.expire(lost)
         for kept, valid in renewed:
-            self._keeping.part(kept)
+            self._managed.part(kept)
             kept.term = LifetimeTerm(kept.term.ends, -math.inf if valid is None else now + valid)
         puts = [
             kept.assignment.puts(valid, *self._lifetimes.bounds(kept.point))
@@ -94,12 +95,12 @@ class AddressMaintainer:
         return applied.addCallbacks(
             lambda errors: self._renewed(errors, renewed, now),
             lambda failure: self._broken(renewed, failure),
-        ).addErrback(lambda failure: _log.failure("addresses: renewals were lost", failure))
+        ).addErrback(lambda failure: _log.failure(_RENEWAL_ERROR, failure))
 
     def renew_together(self, kept: LifetimeGroup, first: Point) -> None:
-        """Give what has one lifetime that anew, in one batch.
+        """Renew a group of data points that share a lifetime, in one batch.
 
-        :param first: the data point whose right ends first.
+        :param first: the data point with the earliest deadline.
         """
         now = self._clock.seconds()
         valid, (by, anchor) = self._lifetimes.valid(first, now), self._lifetimes.bounds(first)
@@ -114,57 +115,57 @@ class AddressMaintainer:
             if any(errors):
                 for one in kept.each:
                     if one.term is term:
-                        self._keeping.part(one)
+                        self._managed.part(one)
                         one.term = LifetimeTerm(term.ends)
                 self._renewed(errors, [(one, valid) for one in kept.each], now)
             else:
                 term.ends, term.asked = ends, -math.inf
 
         self._kernel.apply(renewal).addCallback(renewed).addErrback(
-            lambda failure: _log.failure("addresses: renewals were lost", failure)
+            lambda failure: _log.failure(_RENEWAL_ERROR, failure)
         )
 
     def is_well(self, kept: ManagedPoint, now: float) -> bool:
-        """Whether nothing is the matter with one, so that it can be renewed with others."""
+        """Return whether a data point is intact and idle, so that it can join a group renewal."""
         idle = kept.term.asked == -math.inf and kept.point not in self._failing
         return idle and not kept.missing and not self.has_run_out(kept, now)
 
     def expire(self, points: Iterable[Point]) -> None:
-        """The kernel has ended these: ordinary ones are lost, exclusive ones wait for grants."""
+        """Handle expired data points: ordinary ones are lost, exclusive ones wait for grants."""
         lost = [point for point in points if not self._lifetimes.exclusive(point[0])]
         for point in lost:
-            self._keeping.forget(point)
+            self._managed.forget(point)
         if lost:
             self._lost(lost)
 
     def has_run_out(self, kept: ManagedPoint | LifetimeGroup, now: float) -> bool:
-        """Whether the kernel may have ended a lifetime that nobody renewed in time."""
+        """Return whether the kernel may have expired a lifetime that was not renewed in time."""
         return kept.term.ends is not None and now >= kept.term.ends - EARLY
 
     def _renewed(
         self,
         errors: Sequence[AddressError | None],
         renewed: Sequence[tuple[ManagedPoint, int | None]],
-        told: float,
+        sent_at: float,
     ) -> None:
         at = 0
         back: list[ManagedPoint] = []
         for kept, valid in renewed:
             addresses = kept.assignment.addresses
             own, at = errors[at : at + len(addresses)], at + len(addresses)
-            if self._keeping.by_point.get(kept.point) is not kept:
-                # It was let go of meanwhile; that followed this batch into the kernel.
+            if self._managed.by_point.get(kept.point) is not kept:
+                # Released in the meantime; the removal was queued behind this batch.
                 continue
             kept.term.asked = -math.inf
             if any(error and error.errno == ETIME for error in own):
-                self._take_back(kept)
+                self._roll_back(kept)
                 continue
             refused = {one: error for one, error in zip(addresses, own, strict=True) if error}
-            if not refused:  # else the first of them ends when it was to end before
-                kept.term.ends = None if valid is None else told + valid
+            if not refused:  # otherwise the failed address keeps its previous expiry
+                kept.term.ends = None if valid is None else sent_at + valid
             if kept.missing - refused.keys():
                 back.append(kept)
-            self._keeping.miss(kept, kept.missing & refused.keys())
+            self._managed.miss(kept, kept.missing & refused.keys())
             if refused:
                 address, error = next(iter(refused.items()))
                 self._failing[kept.point] = f"{address}: {error}"
@@ -176,17 +177,19 @@ class AddressMaintainer:
         if back:
             self._restored(back)
 
-    def _take_back(self, kept: ManagedPoint) -> None:
-        """The kernel was told too late: what it was told, if anything, may be too much.
+    def _roll_back(self, kept: ManagedPoint) -> None:
+        """Remove addresses whose renewal was sent too late and may exceed the deadline.
 
-        With the next answer of the voters it is put again.
+        They are added again when the lease voters next extend the grants.
         """
         self._failing.pop(kept.point, None)
         kept.term.ends = self._clock.seconds()
-        self._keeping.miss(kept, kept.assignment.addresses)
+        self._managed.miss(kept, kept.assignment.addresses)
         self._kernel.apply(
             [RemoveAddress(address) for address in kept.assignment.addresses]
-        ).addErrback(lambda failure: _log.failure("addresses cannot be taken back", failure))
+        ).addErrback(
+            lambda failure: _log.failure("unexpected error while rolling back addresses", failure)
+        )
 
     def _broken(self, renewed: Sequence[tuple[ManagedPoint, int | None]], failure: Failure) -> None:
         for kept, _ in renewed:
@@ -195,7 +198,7 @@ class AddressMaintainer:
         self._report()
 
     def _report(self) -> None:
-        for point in [point for point in self._failing if point not in self._keeping]:
+        for point in [point for point in self._failing if point not in self._managed]:
             del self._failing[point]
         if not self._failing:
             self._trouble(None)
@@ -204,11 +207,11 @@ class AddressMaintainer:
         more = (
             f"; and {len(self._failing) - len(few)} more" if len(self._failing) > len(few) else ""
         )
-        self._trouble(f"the kernel does not renew {'; '.join(few)}{more}")
+        self._trouble(f"cannot renew {'; '.join(few)}{more}")
         if self._retry is None or not self._retry.active():
             self._retry = self._clock.callLater(RETRY, self._try_again)
 
     def _try_again(self) -> None:
         self.renew(list(self._failing))
-        if not any(point in self._keeping for point in self._failing):
-            self._report()  # this node let go of all of it: no renewal will say that it is well
+        if not any(point in self._managed for point in self._failing):
+            self._report()  # all were released, so no renewal will clear the alarm

@@ -1,4 +1,4 @@
-"""From data points to the kernel's addresses, and back: which ones this node keeps, and why."""
+"""Maps data points to kernel addresses, and tracks which of them this node holds."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from flip.errors import HookFailed
 from flip.guard.interface import Point
 from flip.kernel.interface import AddAddress, Address, Assigned, Renewal, label_fits, room_for_label
 
-REMEMBERED = 10_000  # assignments; to read one takes longer than to have it carried out
+REMEMBERED = 10_000  # cached assignments; parsing one takes longer than applying it
 _BYTE = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
-_PLAIN = re.compile(r"\.".join([_BYTE] * 4))  # an IPv4 address as `ipaddress` spells it
+_PLAIN = re.compile(r"\.".join([_BYTE] * 4))  # an IPv4 address in canonical form
 
 
 @dataclass(slots=True, eq=False)
 class LifetimeTerm:
-    """The lifetime that the kernel was told of addresses, together.
+    """The valid lifetime last set for one or more addresses.
 
-    :ivar ends: when it may have removed them, unless they are renewed; None: never.
-    :ivar asked: when that will be, when the kernel has done what it was asked to; -inf: it has.
+    :ivar ends: the earliest time at which the kernel may expire them; None: never.
+    :ivar asked: the value of `ends` after the renewal in flight; -inf: none is in flight.
     """
 
     ends: float | None = None
@@ -37,9 +37,9 @@ class LifetimeTerm:
 
 @dataclass(slots=True)
 class ManagedPoint:
-    """One data point whose addresses are here, or have to be put back.
+    """A held data point, whose addresses are present or must be restored.
 
-    :ivar missing: those that are not there although they should be.
+    :ivar missing: the addresses that should be present but are not.
     """
 
     point: Point
@@ -50,10 +50,10 @@ class ManagedPoint:
 
 @dataclass(slots=True)
 class LifetimeGroup:
-    """What is kept of one system and has one lifetime.
+    """Held data points of one system that share a lifetime and are renewed together.
 
-    :ivar whole: whether all of them are kept still, and none is `ManagedAddresses.apart`.
-    :ivar renewal: the last one.
+    :ivar whole: whether all of them are still held, and none is in `ManagedAddresses.apart`.
+    :ivar renewal: the last renewal, for reuse.
     """
 
     each: tuple[ManagedPoint, ...]
@@ -63,11 +63,11 @@ class LifetimeGroup:
 
 
 class ManagedAddresses:
-    """All that is kept. Two data points never keep the same address: the later one has it.
+    """All held data points. Each address belongs to only one: the one acquired last.
 
-    :ivar together: by system, the lifetimes that several data points have in common.
-    :ivar apart: by system, the data points that are renewed one by one.
-    :ivar incomplete: of which something is missing.
+    :ivar together: the groups of data points that share a lifetime, by system.
+    :ivar apart: the data points that are renewed individually, by system.
+    :ivar incomplete: the data points that have a missing address.
     """
 
     def __init__(self) -> None:
@@ -91,11 +91,11 @@ class ManagedAddresses:
 
     @property
     def by_point(self) -> Mapping[Point, ManagedPoint]:
-        """All of it."""
+        """The held data points, keyed by system and name."""
         return self._points
 
     def keep(self, kept: ManagedPoint) -> None:
-        """From now on this is kept; an earlier life of the same data point is forgotten."""
+        """Track a data point as held, replacing any earlier record of it."""
         if kept.point in self._points:
             self.forget(kept.point)
         self.apart[kept.point[0]][kept.point] = None
@@ -104,7 +104,7 @@ class ManagedAddresses:
             self._owners[address] = kept.point
 
     def forget(self, point: Point) -> None:
-        """It is not kept any more."""
+        """Stop tracking a data point."""
         kept = self._points.pop(point, None)
         if kept is not None:
             self._leave(kept)
@@ -115,7 +115,7 @@ class ManagedAddresses:
                 del self._owners[address]
 
     def miss(self, kept: ManagedPoint, addresses: Iterable[Address]) -> None:
-        """These of its addresses are not there although they should be."""
+        """Set which of a data point's addresses are missing."""
         kept.missing = frozenset(addresses)
         if kept.missing:
             self.part(kept)
@@ -124,7 +124,7 @@ class ManagedAddresses:
             self.incomplete.discard(kept.point)
 
     def join(self, system: str, each: tuple[ManagedPoint, ...]) -> LifetimeGroup:
-        """Give these one lifetime from now on: the one that ends first."""
+        """Group data points under one lifetime, the earliest of theirs."""
         ends = [one.term.ends for one in each if one.term.ends is not None]
         joined = LifetimeGroup(each, LifetimeTerm(min(ends, default=None)))
         for one in each:
@@ -135,7 +135,7 @@ class ManagedAddresses:
         return joined
 
     def merge(self, system: str) -> None:
-        """Give all that have lifetimes in common a single one: the one that ends first."""
+        """Merge all groups of a system into one, with the earliest of their lifetimes."""
         parts = self.together[system]
         ends = [part.term.ends for part in parts if part.term.ends is not None]
         merged = LifetimeGroup(
@@ -149,14 +149,14 @@ class ManagedAddresses:
         self.together[system] = [merged]
 
     def rest(self, joined: LifetimeGroup) -> LifetimeGroup | None:
-        """What is left of it, with the same lifetime."""
+        """Return a group without its released and separated data points, or None if empty."""
         apart = self.apart[joined.each[0].point[0]]
         each = (one for one in joined.each if self._points.get(one.point) is one)
         left = tuple(one for one in each if one.point not in apart)
         return LifetimeGroup(left, joined.term) if left else None
 
     def part(self, kept: ManagedPoint) -> None:
-        """Have a data point renewed by itself."""
+        """Take a data point out of its group, to be renewed individually."""
         self._leave(kept)
         self.apart[kept.point[0]][kept.point] = None
 
@@ -166,19 +166,19 @@ class ManagedAddresses:
                 joined.whole = False
 
     def owner(self, address: Address) -> ManagedPoint | None:
-        """The data point that keeps an address."""
+        """Return the held data point that an address belongs to, or None."""
         point = self._owners.get(address)
         return None if point is None else self._points.get(point)
 
     def amiss(self, there: Mapping[Address, Assigned]) -> set[Point]:
-        """The data points of which an address is not there, or does not answer."""
+        """Return the data points that have an address which is absent or does not answer."""
         found = zip(self._owners.values(), map(there.get, self._owners), strict=True)
         return {point for point, assigned in found if assigned is None or not assigned.serving}
 
     def lasts(self, address: Address, now: float) -> bool:
-        """Whether an address is kept, and the kernel cannot have ended its lifetime by `now`.
+        """Return whether an address is held and cannot have expired by `now`.
 
-        After this process stood still, what it kept may serve elsewhere for long.
+        After a stall of this process, a peer may long since have taken the address over.
         """
         kept = self.owner(address)
         return kept is not None and (kept.term.ends is None or now < kept.term.ends)
@@ -187,8 +187,8 @@ class ManagedAddresses:
 class Assignment(NamedTuple):
     """The addresses of one data point, in order.
 
-    :ivar label: of those of IPv4; None: they have none.
-    :ivar resets: whether connections to them are reset when they move.
+    :ivar label: the label of the IPv4 addresses, or None.
+    :ivar resets: whether to reset TCP connections to the addresses when they are released.
     """
 
     addresses: tuple[Address, ...]
@@ -197,11 +197,11 @@ class Assignment(NamedTuple):
 
     @property
     def interface(self) -> str:
-        """Where all of them belong."""
+        """The interface of all the addresses."""
         return self.addresses[0].interface
 
     def puts(self, valid: int | None, by: float | None, anchor: str | None) -> list[AddAddress]:
-        """What puts all of them, or renews them; `by` when they have to end at last."""
+        """Return the changes that add or renew all addresses, to expire no later than `by`."""
         return [
             AddAddress(
                 address, valid, self.label if address.version == 4 else None, by, True, anchor
@@ -219,11 +219,14 @@ class _Place(NamedTuple):
 
 @lru_cache(maxsize=REMEMBERED)
 def assignment(members: tuple[str, ...], config: str) -> Assignment:
-    """Read what `flip.config.address_provider` has checked, or an earlier configuration's.
+    """Parse a data point's members and config into an `Assignment`.
+
+    The input was validated by `flip.config.address_provider`, or comes from an earlier
+    configuration.
 
     :param config: JSON text.
-    :raises HookFailed: these are no addresses, or there is no interface for them: what the
-        journal names may be of another flip.
+    :raises HookFailed: a member is not an IP address, or the config has no interface. A journal
+        entry may have been written by a different flip.
     """
     place = _place(config)
     addresses = tuple(placed(one, place.interface, place.prefix) for one in members)
@@ -231,12 +234,12 @@ def assignment(members: tuple[str, ...], config: str) -> Assignment:
 
 
 def placed(member: str, interface: str, prefix: int | None) -> Address:
-    """Where an address belongs.
+    """Return the kernel address for a member of a data point.
 
-    :param prefix: the length of the network's part where `member` has none.
-    :raises HookFailed: it is no address.
+    :param prefix: the prefix length to use if `member` has none.
+    :raises HookFailed: the member is not an IP address.
     """
-    if _PLAIN.fullmatch(member):  # most are; `ipaddress` takes ten times as long
+    if _PLAIN.fullmatch(member):  # the common case; `ipaddress` takes ten times as long
         return Address(interface, member, min(prefix or 32, 32))
     try:
         ip, own = _read(member)
@@ -247,7 +250,7 @@ def placed(member: str, interface: str, prefix: int | None) -> Address:
 
 
 def _read(member: str) -> tuple[IPv4Address | IPv6Address, int | None]:
-    if "/" not in member:  # to look for a network takes four times as long
+    if "/" not in member:  # `ip_interface` takes four times as long
         return ip_address(member), None
     read = ip_interface(member)
     return read.ip, read.network.prefixlen
@@ -259,9 +262,9 @@ def _place(config: str) -> _Place:
         read = json.loads(config)
         interface, prefix, label = (read.get(key) for key in ("interface", "prefix", "label"))
     except (ValueError, AttributeError):
-        raise HookFailed(f"address: the config is no JSON object: {config!r:.200}") from None
+        raise HookFailed(f"address: the config is not a JSON object: {config!r:.200}") from None
     if not isinstance(interface, str) or not interface:
-        raise HookFailed("address: the config names no interface")
+        raise HookFailed("address: the config does not specify an interface")
     name = label if isinstance(label, str) else default_label(interface) or ""
     return _Place(
         interface,
@@ -272,5 +275,5 @@ def _place(config: str) -> _Place:
 
 
 def default_label(interface: str) -> str | None:
-    """The label of an IPv4 address that is given none; None: there is no room for any."""
+    """Return the default IPv4 label, or None if the interface name leaves no room for one."""
     return DEFAULT_LABEL[: room_for_label(interface)] or None

@@ -23,7 +23,7 @@ class OrderRepair:
     ) -> None:
         self._clock = clock
         self._kernel = kernel
-        self._keeping = keeping
+        self._managed = keeping
         self._maintainer = maintainer
         self._call: IDelayedCall | None = None
         self._renewing = self._due = self._stopped = False
@@ -47,7 +47,7 @@ class OrderRepair:
 
     def _repair(self) -> None:
         if misplaced := self._kernel.misplaced():
-            owners = filter(None, map(self._keeping.owner, misplaced))
+            owners = filter(None, map(self._managed.owner, misplaced))
             self._renewing, self._due = True, False
             renewed = self._maintainer.renew(dict.fromkeys(kept.point for kept in owners))
             renewed.addCallback(lambda _: self._repaired())

@@ -1,7 +1,7 @@
-"""Runs `alive`, `down` and `check` of data points that are IP addresses, without any process.
+"""Runs `alive`, `down` and `check` for VIPs without spawning a process.
 
-All that is asked for within one turn of the reactor is one batch for the kernel: a thousand
-addresses are taken over in one go.
+All calls made within one event-loop iteration reach the kernel as one batch, so a thousand
+addresses fail over at once.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ Results = list[HookResult | HookFailed]
 _log = Logger()
 
 
-class _Order:
-    """Calls that were made together, and end together."""
+class _Batch:
+    """A batch of calls whose results are delivered together."""
 
     def __init__(self, count: int, began: float) -> None:
         self.done: Deferred[Results] = Deferred()
@@ -55,28 +55,28 @@ class _Order:
 
 @dataclass(slots=True, eq=False)
 class _Job:
-    """A call that is under way."""
+    """A call in progress."""
 
     call: HookCall
     point: Point
     assignment: Assignment
-    order: _Order
-    place: int  # in its order
-    ends: float | None = None  # the lifetime that the kernel was told
+    batch: _Batch
+    place: int  # index within its batch
+    ends: float | None = None  # when the requested lifetime ends
     changes: Sequence[AddAddress | RemoveAddress] = ()
-    before: Sequence[Address] = ()  # what was there already
+    before: Sequence[Address] = ()  # addresses that were already present
 
     def fail(self, reason: str) -> None:
-        self.order.end(self.place, HookFailed(reason))
+        self.batch.end(self.place, HookFailed(reason))
 
 
 class AddressProvider:
-    """Puts and removes the addresses of data points; a `flip.programs.runner.Provider`.
+    """A `flip.programs.runner.Provider` that adds and removes the addresses of data points.
 
-    :param recorded: the data points that an earlier life of this node held, by its journal.
-    :param together: a context for many results at once: what they write becomes one write.
-    :param taken: called with what is here now.
-    :ivar ready: whether the kernel can be asked; until then calls wait.
+    :param recorded: the data points that the previous run held, according to the journal.
+    :param together: returns a context in which the journal writes of many results become one.
+    :param taken: called with newly acquired data points.
+    :ivar ready: whether the kernel is available. Calls are queued until `open`.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class AddressProvider:
         self._taken = taken
         self._clock = clock
         self._kernel = kernel
-        self._keeping = keeping
+        self._managed = keeping
         self._lifetimes = lifetimes
         self._announcer = announcer
         self._ours = set(recorded)
@@ -105,50 +105,50 @@ class AddressProvider:
         self._flushing: IDelayedCall | None = None
 
     def open(self, refusal: str | None = None) -> None:
-        """The kernel can be asked from now on; or not, and why."""
+        """Start processing calls; if `refusal` is given, fail them with that reason."""
         self.ready, self._refusal = refusal is None, refusal
         self._flush_soon()
 
     def stop(self) -> None:
-        """Do nothing more; what waits fails."""
-        self.ready, self._refusal = False, "address: flip ends"
+        """Stop, and fail the queued calls."""
+        self.ready, self._refusal = False, "address: flip is shutting down"
         if self._flushing is not None:
             self._flushing.cancel()
             self._flushing = None
         self._flush()
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
-        """Do what a call asks for; fails with `HookFailed`."""
+        """Run one call; fail with `HookFailed`."""
         if call.event == "check":
-            # In a turn of its own: thousands may be looked after one after another.
+            # Use a separate event-loop iteration, because thousands of checks may run in a row.
             return deferLater(self._clock, 0, self._check, call)
         return self.run_all([call]).addCallback(_only)
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
-        """Do what several calls ask for; fires with how each of them ended."""
-        order, links = _Order(len(calls), self._clock.seconds()), self._kernel.links()
+        """Run several calls; fire with the result or error of each."""
+        batch, links = _Batch(len(calls), self._clock.seconds()), self._kernel.links()
         for place, call in enumerate(calls):
             try:
                 what = assignment(call.members, call.config)
             except HookFailed as error:
-                order.end(place, _unplaced(call, error))
+                batch.end(place, _invalid_call_result(call, error))
                 continue
-            job = _Job(call, (call.system, call.datum), what, order, place)
+            job = _Job(call, (call.system, call.datum), what, batch, place)
             if what.interface not in links and self._waits_for_interface(job):
-                order.end(place, HookResult(0.0))
+                batch.end(place, HookResult(0.0))
             else:
                 self._jobs.append(job)
         if self.ready or self._refusal is not None:
             self._flush_soon()
-        return order.done
+        return batch.done
 
     def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
-        """Which of these are not kept, or not here as they should be."""
-        amiss, kept = self._keeping.amiss(self._kernel.addresses()), self._keeping.by_point
+        """Return the data points that are not held, or have a missing or unusable address."""
+        amiss, kept = self._managed.amiss(self._kernel.addresses()), self._managed.by_point
         return [one for one in data if (system, one) not in kept or (system, one) in amiss]
 
     def cancel(self, point: Point) -> None:
-        """Fail an `alive` of which the kernel has not been told yet."""
+        """Fail an `alive` that has not been sent to the kernel yet."""
         for job in self._jobs:
             if job.point == point and job.call.event == "alive":
                 self._jobs.remove(job)
@@ -156,21 +156,22 @@ class AddressProvider:
                 return
 
     def _waits_for_interface(self, job: _Job) -> bool:
-        """Whether this is kept already, and is put back by itself when its interface returns.
+        """Return whether a job is an `alive` for a held data point, given a missing interface.
 
-        Until then there is nobody to be told, and nothing that has failed.
+        Such a job succeeds: the addresses are restored when the interface returns, and until then
+        there are no neighbours to announce to.
         """
-        return self.ready and job.call.event == "alive" and job.point in self._keeping
+        return self.ready and job.call.event == "alive" and job.point in self._managed
 
     def _check(self, call: HookCall) -> HookResult:
-        """Whether everything is here, by what the kernel tells."""
+        """Verify against the address table that all addresses are present and usable."""
         there = self._kernel.addresses()
         for address in assignment(call.members, call.config).addresses:
             found = there.get(address)
             if found is None:
-                raise HookFailed(f"address: {address} is not there")
+                raise HookFailed(f"address: {address} is missing")
             if not found.serving:
-                raise HookFailed(f"address: {address} is a duplicate, by the kernel's word")
+                raise HookFailed(f"address: {address} has not passed duplicate address detection")
         return HookResult(0.0)
 
     def _flush_soon(self) -> None:
@@ -185,39 +186,43 @@ class AddressProvider:
             return
         now, there = self._clock.seconds(), self._kernel.addresses()
         self._lifetimes.look(now)
-        told = []
+        prepared = []
         for job in jobs:
             try:
                 self._prepare(job, now, there)
             except HookFailed as error:
-                job.order.end(job.place, error)
+                job.batch.end(job.place, error)
             else:
-                told.append(job)
-        changes = [change for job in told for change in job.changes]
-        if told:
+                prepared.append(job)
+        changes = [change for job in prepared for change in job.changes]
+        if prepared:
             self._kernel.apply(changes).addCallbacks(
-                lambda errors: self._applied(told, errors),
-                lambda failure: self._broken(told, failure),
-            ).addErrback(lambda failure: _log.failure("addresses: results were lost", failure))
+                lambda errors: self._applied(prepared, errors),
+                lambda failure: self._broken(prepared, failure),
+            ).addErrback(
+                lambda failure: _log.failure(
+                    "addresses: unexpected error while processing results", failure
+                )
+            )
 
     def _refuse(self, jobs: list[_Job], reason: str) -> None:
-        """Fail what cannot be done; to let go of what is not here nothing has to be done."""
+        """Fail jobs, except releases of absent addresses, which need no kernel change."""
         over = [job for job in jobs if job.call.event == "down" and self._is_gone(job)]
         with self._together():
             for job in over:
-                self._keeping.forget(job.point)
-                job.order.end(job.place, HookResult(0.0))
+                self._managed.forget(job.point)
+                job.batch.end(job.place, HookResult(0.0))
         self._fail_all([job for job in jobs if job not in over], reason)
 
     def _is_gone(self, job: _Job) -> bool:
-        if not self._kernel.links():  # not even the loopback: the kernel has told nothing
+        if not self._kernel.links():  # not even the loopback: the dump never succeeded
             return job.point not in self._ours
         there = self._kernel.addresses()
         here = [address for address in job.assignment.addresses if address in there]
         return not any(self._is_ours(job, address, there) for address in here)
 
     def _prepare(self, job: _Job, now: float, there: Collection[Address]) -> None:
-        """What the kernel has to be told."""
+        """Compute the address changes for a job."""
         addresses = job.assignment.addresses
         if job.call.event == "alive":
             valid = self._lifetimes.valid(job.point, now)
@@ -225,48 +230,48 @@ class AddressProvider:
             if job.call.undo is not None:
                 job.before = [one for one in addresses if one in there]
             puts = job.assignment.puts(valid, *self._lifetimes.bounds(job.point))
-            job.changes = [*puts, *self._likenesses(job)]
+            job.changes = [*puts, *self._stale_copies(job)]
             self._ours.add(job.point)
             return
-        # What this life has not held has its clients elsewhere by now.
-        resets = job.assignment.resets and job.point in self._keeping
-        self._keeping.forget(job.point)  # or what vanishes now would be put back
+        # If this run never held the data point, its clients have already moved elsewhere.
+        resets = job.assignment.resets and job.point in self._managed
+        self._managed.forget(job.point)  # otherwise the removed addresses would be restored
         ours = [RemoveAddress(one, resets) for one in addresses if self._is_ours(job, one, there)]
-        job.changes = [*ours, *self._likenesses(job)]
+        job.changes = [*ours, *self._stale_copies(job)]
 
     def _is_ours(self, job: _Job, address: Address, there: Collection[Address]) -> bool:
-        """Whether flip put an address here, and no other data point keeps it (R4)."""
-        if self._keeping.owner(address) is not None:
+        """Return whether flip added an address and no other data point holds it (R4)."""
+        if self._managed.owner(address) is not None:
             return False
         if job.point in self._ours or address not in there:
             return job.point in self._ours
         ours = self._is_marked(job, address)
         if not ours:
             _log.warn(
-                "{system}: {address} is here although this node does not hold it, and flip did"
-                " not put it there: left alone",
+                "{system}: {address} is present, but this node does not hold it and flip did not"
+                " add it; leaving it in place",
                 system=job.call.system,
                 address=address,
             )
         return ours
 
     def _is_marked(self, job: _Job, address: Address) -> bool:
-        """Whether an address that is there looks like flip's."""
+        """Return whether a present address has flip's mark or label."""
         found = self._kernel.addresses()[address]
         return found.marked or (found.label is not None and found.label == job.assignment.label)
 
-    def _likenesses(self, job: _Job) -> list[RemoveAddress]:
-        """Where else flip has put these addresses, and no data point keeps them.
+    def _stale_copies(self, job: _Job) -> list[RemoveAddress]:
+        """Return removals for flip's stale copies of a job's addresses that no data point holds.
 
-        An earlier configuration had another prefix length or interface, or the interface got
-        another name while no flip ran.
+        These remain when an earlier configuration had a different prefix length or interface, or
+        when the interface was renamed while flip was not running.
         """
         return [
             RemoveAddress(place)
             for address in job.assignment.addresses
             for place in self._kernel.places(address.ip)
             if place not in job.assignment.addresses
-            and self._keeping.owner(place) is None
+            and self._managed.owner(place) is None
             and self._is_marked(job, place)
         ]
 
@@ -282,13 +287,13 @@ class AddressProvider:
                     self._ours.discard(job.point)
                 else:
                     taken.append(ManagedPoint(job.point, job.assignment, LifetimeTerm(job.ends)))
-                    self._keeping.keep(taken[-1])
-                job.order.end(job.place, HookResult(now - job.order.began))
+                    self._managed.keep(taken[-1])
+                job.batch.end(job.place, HookResult(now - job.batch.began))
         self._announcer.tell(taken)
         self._taken([kept.point for kept in taken])
 
     def _has_failed(self, job: _Job, errors: Sequence[AddressError | None]) -> bool:
-        """End a job if any of these errors counts, and take back what must not stay of it."""
+        """Fail and roll back a job if any of its errors matters; return whether it failed."""
         failed = {
             change.address: error
             for change, error in zip(job.changes, errors, strict=True)
@@ -297,20 +302,22 @@ class AddressProvider:
         if not failed:
             return False
         if any(error.errno == ETIME for error in failed.values()):
-            self._keeping.forget(job.point)
+            self._managed.forget(job.point)
             self._remove(job.assignment.addresses)
         elif job.call.undo is not None:
             others = failed.keys() | job.before
             self._remove(one for one in job.assignment.addresses if one not in others)
-        job.fail("address: " + "; ".join(_told(*one) for one in failed.items()))
+        job.fail("address: " + "; ".join(_describe(*one) for one in failed.items()))
         return True
 
     def _remove(self, addresses: Iterable[Address]) -> None:
-        """Take away what must not stay, whatever else there is to do."""
+        """Remove addresses as a rollback, independently of any job."""
         undone = [RemoveAddress(address) for address in addresses]
         if undone:
             self._kernel.apply(undone).addErrback(
-                lambda failure: _log.failure("addresses cannot be taken back", failure)
+                lambda failure: _log.failure(
+                    "unexpected error while rolling back addresses", failure
+                )
             )
 
     def _broken(self, jobs: list[_Job], failure: Failure) -> None:
@@ -329,36 +336,35 @@ def _only(results: Results) -> HookResult:
     return result
 
 
-def _unplaced(call: HookCall, error: HookFailed) -> HookResult | HookFailed:
-    """How a call ends for what is no address, or has no interface."""
+def _invalid_call_result(call: HookCall, error: HookFailed) -> HookResult | HookFailed:
+    """Return the result of a call with an invalid address or config; only `down` succeeds."""
     if call.event != "down":
         return error
-    _log.warn(
-        "{error} So flip never put this address here, and has nothing to remove.", error=error
-    )
+    _log.warn("{error}; flip never added this address, so there is nothing to remove", error=error)
     return HookResult(0.0)
 
 
 def _counts(job: _Job, change: AddAddress | RemoveAddress, error: AddressError) -> bool:
-    """Whether an error means that it is not as it was asked to be.
+    """Return whether an error means that the job has failed.
 
-    On no interface there is no address; and what was put serves beside what is left of old.
+    A missing interface has no address to remove, and a newly added address works even if a stale
+    copy could not be removed.
     """
     if isinstance(change, AddAddress):
         return True
     return job.call.event == "down" and error.errno != ENODEV
 
 
-def _told(address: Address, error: AddressError) -> str:
-    """What went wrong with which address, each said once."""
+def _describe(address: Address, error: AddressError) -> str:
+    """Return an error's details, prefixed with the address unless they already start with it."""
     details = error.details
     return details if details.startswith(str(address)) else f"{address}: {details}"
 
 
 class HookDispatcher:
-    """A `flip.programs.runner.HookProcesses` with a provider beside the processes.
+    """A `flip.programs.runner.HookProcesses` that routes provider calls to a provider.
 
-    :ivar provider: None while this server has nothing that it would be needed for.
+    :ivar provider: None while no system of this node needs one.
     """
 
     def __init__(self, processes: HookProcesses, provider: Provider | None = None) -> None:
@@ -366,25 +372,25 @@ class HookDispatcher:
         self._processes = processes
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
-        """Run one; fails with `HookFailed`."""
+        """Run a call with the provider or as a process; fail with `HookFailed`."""
         if call.hook.provided and self.provider is not None:
             return self.provider.run(call)
         return self._processes.run(call)
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
-        """Run several of the provider's."""
+        """Run several calls with the provider."""
         if self.provider is None:
             return succeed([HookFailed(no_executable(call), clean=True) for call in calls])
         return self.provider.run_all(calls)
 
     def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
-        """Which of the provider's data points may not be here."""
+        """Return the provider's data points that may be missing."""
         return list(data) if self.provider is None else self.provider.doubtful(system, data)
 
     def end_former(self) -> None:
-        """Kill what a former process of this node left running."""
+        """Kill the hook processes that a previous run left behind."""
         self._processes.end_former()
 
     def end_all(self) -> Deferred[None]:
-        """End what runs; the provider starts nothing that would go on."""
+        """Terminate running hook processes; the provider starts none."""
         return self._processes.end_all()

@@ -1,4 +1,4 @@
-"""When the lifetimes of addresses are renewed: those of a system together, while all is well."""
+"""Schedules lifetime renewals, grouping the intact addresses of each system into one batch."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from flip.errors import HookFailed
 from flip.guard.interface import Point
 from flip.membership.repeat import repeating
 
-WORTH = 0.25  # seconds by which a renewal must prolong a lifetime
+WORTH = 0.25  # minimum seconds by which a renewal must extend a lifetime
 
 
 class RenewalScheduler:
-    """Has an `AddressMaintainer` renew what is kept.
+    """Periodically makes an `AddressMaintainer` renew the held addresses.
 
-    The lifetimes of an exclusive system follow from its grants. Each answer of each voter moves
-    them on, but the kernel needs to be told only before it would end them.
+    The lifetimes of an exclusive system are derived from its grants. Every reply from a lease voter
+    extends the grants, but the kernel only needs an update before the lifetime would end.
 
-    :param systems: by name, those with this provider; the lifetimes go by them already.
+    :param systems: the names of the systems that use this provider, already known to `lifetimes`.
     """
 
     def __init__(
@@ -37,18 +37,18 @@ class RenewalScheduler:
         maintainer: AddressMaintainer,
     ) -> None:
         self._clock = clock
-        self._keeping = keeping
+        self._managed = keeping
         self._lifetimes = lifetimes
         self._maintainer = maintainer
         self._loops: dict[str, LoopingCall] = {}
-        self._exact: dict[str, IDelayedCall] = {}  # one more look, by system
-        self._deadlines: defaultdict[str, set[float]] = defaultdict(set)  # at the last look
+        self._exact: dict[str, IDelayedCall] = {}  # one extra renewal timer per system
+        self._deadlines: defaultdict[str, set[float]] = defaultdict(set)  # as of the last renewal
         self._started = False
         self.switch(systems)
 
     def switch(self, systems: Iterable[str]) -> None:
-        """Go by another configuration; the lifetimes do so already."""
-        for kept in [one for each in self._keeping.together.values() for one in each]:
+        """Apply a new configuration; call after `Lifetimes.switch`."""
+        for kept in [one for each in self._managed.together.values() for one in each]:
             self._break_up(kept)
         loops, self._loops = self._loops, {}
         for name in filter(self._lifetimes.pause, systems):
@@ -61,7 +61,7 @@ class RenewalScheduler:
             self.start()
 
     def start(self) -> None:
-        """Begin to renew."""
+        """Start the renewal loops."""
         self._started = True
         for name, loop in self._loops.items():
             pause = self._lifetimes.pause(name)
@@ -70,7 +70,7 @@ class RenewalScheduler:
                 loop.start(pause, now=False)
 
     def stop(self) -> None:
-        """Renew nothing any more."""
+        """Stop all renewals."""
         self._started = False
         for loop in self._loops.values():
             _stop(loop)
@@ -79,15 +79,15 @@ class RenewalScheduler:
         self._exact.clear()
 
     def extend(self, points: Collection[Point]) -> None:
-        """The right to these goes on: what the kernel has ended meanwhile is put back."""
-        if self._keeping.incomplete:
-            self._maintainer.renew([point for point in points if point in self._keeping.incomplete])
+        """Restore the missing addresses of data points whose grants were extended."""
+        if self._managed.incomplete:
+            self._maintainer.renew([point for point in points if point in self._managed.incomplete])
 
     def _renewing(self, system: str) -> Callable[[], None]:
         return lambda: self._renew(system, WORTH)
 
     def _renew(self, system: str, worth: float) -> None:
-        now, keeping = self._clock.seconds(), self._keeping
+        now, keeping = self._clock.seconds(), self._managed
         self._lifetimes.look(now)
         self._gather(system, now)
         for kept in list(keeping.together[system]):
@@ -100,63 +100,64 @@ class RenewalScheduler:
         gaining = [one.point for one in each if self._gains(one, one.point, now, worth)]
         self._maintainer.renew(gaining)
         if self._lifetimes.exclusive(system):
-            self._be_exact(system, now)
+            self._schedule_exact(system, now)
 
     def _gather(self, system: str, now: float) -> None:
-        """Have as many of a system's data points as possible renewed as one.
+        """Group as many of a system's data points as possible for joint renewal.
 
-        What came since the last time is one lifetime more, until no others come: to pack a renewal
-        takes longer than to have it carried out, and a thousand may come in each second.
+        Data points acquired since the last renewal form a new group. Groups are merged only when no
+        more arrive, because packing a renewal takes longer than executing it, and a thousand data
+        points may arrive per second.
         """
-        keeping = self._keeping
+        keeping = self._managed
         left = (one if one.whole else keeping.rest(one) for one in keeping.together[system])
         together = keeping.together[system] = [one for one in left if one is not None]
         apart = [keeping[point] for point in keeping.apart[system]]
-        well = tuple(one for one in apart if self._maintainer.is_well(one, now))
-        if well:
-            keeping.join(system, well)
+        intact = tuple(one for one in apart if self._maintainer.is_well(one, now))
+        if intact:
+            keeping.join(system, intact)
         elif len(together) > 1 and all(
             self._maintainer.is_well(one.each[0], now) for one in together
         ):
             keeping.merge(system)
 
     def _break_up(self, kept: LifetimeGroup) -> None:
-        rest = self._keeping.rest(kept)
+        rest = self._managed.rest(kept)
         for one in () if rest is None else rest.each:
-            self._keeping.part(one)
-        self._keeping.together[kept.each[0].point[0]].remove(kept)
+            self._managed.part(one)
+        self._managed.together[kept.each[0].point[0]].remove(kept)
 
     def _gains(
         self, kept: ManagedPoint | LifetimeGroup, point: Point, now: float, worth: float
     ) -> bool:
-        """Whether its addresses would last longer by that much if they were renewed.
+        """Return whether a renewal would extend the lifetime by more than `worth` seconds.
 
-        What is being renewed is not asked for again: a kernel that takes longer than from one
-        renewal to the next would get ever more of them to do, and what this node lets go of
-        would wait behind all of them.
+        Return False while a renewal is in flight. If the kernel took longer than the renewal
+        interval, renewals would otherwise pile up and delay the releases queued behind them.
         """
         if kept.term.asked > -math.inf:
             return False
         try:
             valid = self._lifetimes.valid(point, now)
         except HookFailed:
-            return False  # too late: the kernel ends it, and the keeper lets go of it, too
+            return False  # too late: the kernel expires it, and the reconciler releases it
         ends = kept.term.ends
         return valid is None or ends is None or now + valid > ends + worth
 
-    def _be_exact(self, system: str, now: float) -> None:
-        """Look once more when whole seconds are left, if the voters do not answer any more.
+    def _schedule_exact(self, system: str, now: float) -> None:
+        """Schedule an extra renewal if the lease voters have stopped extending a deadline.
 
-        The kernel counts those only, so its lifetimes end up to one before the deadline.
+        Lifetimes are whole seconds and can end up to a second before the deadline, so the renewal
+        is timed for when a whole number of seconds is left.
         """
         deadlines = self._lifetimes.ends(system)
         silent, self._deadlines[system] = deadlines & self._deadlines[system], deadlines
         times = [self._lifetimes.exact(end, now) for end in silent]
         first = min((time for time in times if time is not None), default=None)
         if first is not None and system not in self._exact:
-            self._exact[system] = self._clock.callLater(first - now, self._look_again, system)
+            self._exact[system] = self._clock.callLater(first - now, self._renew_exact, system)
 
-    def _look_again(self, system: str) -> None:
+    def _renew_exact(self, system: str) -> None:
         del self._exact[system]
         self._renew(system, EARLY)
 

@@ -1,4 +1,4 @@
-"""Hears what others did to the addresses that this node keeps, and has it undone."""
+"""Detects external removal of held addresses, and restores them."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from flip.guard.interface import Point
 from flip.kernel.interface import Address, Assigned, Kernel, Link
 from flip.log import few
 
-FIRST_PAUSE, LONGEST_PAUSE = 0.1, 10.0  # seconds, when an address keeps vanishing
-CALM = 10.0  # seconds that it has to stay for that to be forgotten
-STAYED = 1.0  # seconds from which on it was worth it: then the pause is at most
-SHARE = 0.1  # of the time for which it stayed
-QUIET = 60.0  # seconds between two events about it
+FIRST_PAUSE, LONGEST_PAUSE = 0.1, 10.0  # backoff in seconds for an address that keeps vanishing
+CALM = 10.0  # seconds that an address must stay for the backoff to reset
+STAYED = 1.0  # seconds that an address must stay for SHARE to apply
+SHARE = 0.1  # caps the backoff at this fraction of the time that the address stayed
+QUIET = 60.0  # minimum seconds between two events about one data point
 
 
 class Repair:
-    """An observer of the kernel (`flip.kernel.interface.AddressObserver`).
+    """A `flip.kernel.interface.AddressObserver` that restores removed addresses, with backoff.
 
-    :param restored: called with what is there again when a link came up.
-    :param note: called with what an operator may ask about: a kind, and a sentence.
-    :param vanished: called with each data point of which something was removed.
+    :param restored: called with the intact data points on a link that came up, to announce them.
+    :param note: records an event for operators, given its kind and message.
+    :param vanished: called with each data point that had an address removed.
     """
 
     def __init__(
@@ -42,78 +42,78 @@ class Repair:
     ) -> None:
         self._clock = clock
         self._kernel = kernel
-        self._keeping = keeping
+        self._managed = keeping
         self._maintainer = maintainer
         self._restored = restored
         self._note = note
-        self._tell = vanished
+        self._on_vanished = vanished
         self._vanished: list[Address] = []
-        self._again: dict[Point, tuple[int, float]] = {}  # how often in a row, when put back
+        self._again: dict[Point, tuple[int, float]] = {}  # consecutive removals, restore time
         self._noted: dict[Point, float] = {}
         self._calls: set[IDelayedCall] = set()
 
     def stop(self) -> None:
-        """Repair nothing any more."""
+        """Cancel all pending repairs."""
         for call in self._calls:
             call.cancel()
         self._calls.clear()
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
-        """Whoever put it: it is there."""
-        kept = self._keeping.owner(address)
+        """Mark a held address as present, regardless of what added it."""
+        kept = self._managed.owner(address)
         if kept is not None:
-            self._keeping.miss(kept, kept.missing - {address})
+            self._managed.miss(kept, kept.missing - {address})
 
     def vanished(self, address: Address) -> None:
-        """Gather what vanishes in this turn: a thousand addresses are one event."""
-        kept = self._keeping.owner(address)
+        """Mark a held address as missing; removals in one event-loop iteration form one event."""
+        kept = self._managed.owner(address)
         if kept is None:
             return
-        self._keeping.miss(kept, kept.missing | {address})
+        self._managed.miss(kept, kept.missing | {address})
         self._vanished.append(address)
         if len(self._vanished) == 1:
-            self._later(0.0, self._look)
+            self._later(0.0, self._repair)
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        """Put back what went with the link, and tell the neighbours of all that is on it."""
+        """Restore the missing addresses of a link that is up, and announce the others."""
         if link is None or not link.up:
             return
-        here = [kept for kept in self._keeping if kept.assignment.interface == name]
+        here = [kept for kept in self._managed if kept.assignment.interface == name]
         whole = [kept for kept in here if not kept.missing]
         self._maintainer.renew([kept.point for kept in here if kept.missing])
         self._restored(whole)
 
-    def _look(self) -> None:
+    def _repair(self) -> None:
         vanished, self._vanished = self._vanished, []
         now = self._clock.seconds()
-        over: list[Point] = []
+        expired: list[Point] = []
         waits: dict[float, list[Point]] = {}
-        news: list[Address] = []
+        unreported: list[Address] = []
         for address in vanished:
-            kept = self._keeping.owner(address)
+            kept = self._managed.owner(address)
             if kept is None or address not in kept.missing:
                 continue
             link = self._kernel.links().get(address.interface)
             if self._maintainer.has_run_out(kept, now):
-                over.append(kept.point)
+                expired.append(kept.point)
             elif link is not None and link.up:
                 pause = self._pause(kept.point, now)
                 waits.setdefault(pause, []).append(kept.point)
                 if now - self._noted.get(kept.point, -QUIET) >= QUIET:
                     self._noted[kept.point] = now
-                    news.append(address)
-        self._report(news)
-        self._maintainer.expire(over)
+                    unreported.append(address)
+        self._report(unreported)
+        self._maintainer.expire(expired)
         for pause, points in waits.items():
             self._later(pause, partial(self._maintainer.renew, points))
             for point in dict.fromkeys(points):
-                self._tell(point)
+                self._on_vanished(point)
 
     def _pause(self, point: Point, now: float) -> float:
-        """At once for the first time, then after ever longer pauses while it keeps vanishing.
+        """Return the delay before restoring: none at first, then exponential backoff.
 
-        Whoever removes it as soon as it is there will do so again; who comes by now and then
-        must not keep it away for half of the time.
+        A program that removes the address immediately will keep doing so. If it is only removed
+        occasionally, the delay is capped so that the address stays available most of the time.
         """
         times, back = self._again.get(point, (0, -math.inf))
         stayed = now - back
@@ -129,8 +129,8 @@ class Repair:
             return
         self._note(
             "address-removed",
-            f"somebody else removed {few(addresses)}: put back (this is told once"
-            f" in {QUIET:.0f} s for each)",
+            f"another process removed {few(addresses)}; restoring (reported at most once every"
+            f" {QUIET:.0f} s per data point)",
         )
 
     def _later(self, seconds: float, act: Callable[[], object]) -> None:

@@ -1,4 +1,4 @@
-"""Keeps routes and rules where their addresses are.
+"""Installs routes and rules while their addresses are on this host, and removes them afterwards.
 
 Each pass reads the kernel's state and corrects the difference, so the result does not depend on
 history. Clusters on one host share flip's mark, so only entries of this node's current or earlier
@@ -25,22 +25,23 @@ from flip.log import Logger, few
 
 AGAIN = 10.0  # seconds between checks, because Linux does not report every change
 PASSES = 3  # corrections in a row before an entry counts as failed
-SETTLED = 0.1  # seconds for which an address may be missing that somebody puts anew
-RETRY = 1.0  # seconds until what the kernel refused is tried again
-PAUSE = 1.0  # seconds between two repairs
-QUIET = 60.0  # seconds between two events about them
+SETTLED = 0.1  # seconds to wait before a check, in case an address is being re-added
+RETRY = 1.0  # seconds before a failed change is retried
+PAUSE = 1.0  # minimum seconds between two repairs
+QUIET = 60.0  # minimum seconds between two repair events
 
 _log = Logger()
-Spot = tuple[str, str]  # an interface, an address on it
+Spot = tuple[str, str]  # an interface name and an IP address on it
 
 
 class Routes:
-    """An observer of the kernel (`flip.kernel.interface.AddressObserver`), where there are any.
+    """Reconciles routes and rules; a `flip.kernel.interface.AddressObserver` once it has any.
 
-    :param systems: by name, those with this provider.
-    :param configs: of what an earlier life of this node held, by its journal; JSON.
-    :param note: called with what an operator may ask about: a kind, and a sentence.
-    :param trouble: called with what is wrong, None when it is well again.
+    :param systems: the systems that use this provider, by name.
+    :param configs: the JSON configs of the data points that the previous run held, from the
+        journal.
+    :param note: records an event for operators, given its kind and message.
+    :param trouble: called with a description of the failing entries, or None when there are none.
     """
 
     def __init__(
@@ -67,13 +68,13 @@ class Routes:
         self._changed: set[Spot | str] = set()  # addresses and interfaces, since the last check
         self._routing: Routing | None = None
         self._call: IDelayedCall | None = None
-        self._observing = self._looking = self._due = self._stopped = False
-        self._doubtful = math.inf  # when to check again, in seconds
+        self._observing = self._reconciling = self._due = self._stopped = False
+        self._recheck_at = math.inf  # when to check again, in seconds
         self._repaired = self._noted = clock.seconds() - QUIET
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Go by another configuration; `look` has to follow."""
+        """Apply a new configuration; the caller must call `look` afterwards."""
         spots: dict[Entry, frozenset[Spot]] = {}
         for _, system in sorted(systems.items()):
             for one in system.addressing.companions if system.addressing is not None else ():
@@ -88,7 +89,7 @@ class Routes:
         self._spots = {entry: spots[entry] for entry in entries}
 
     def look(self) -> None:
-        """The kernel can be asked: put what belongs here, and remove the rest."""
+        """Schedule a reconciliation pass; call only once the kernel is available."""
         if self._owned:
             if not self._observing:
                 self._observing = True
@@ -97,9 +98,9 @@ class Routes:
             self._wait()
 
     def stop(self) -> None:
-        """Do nothing more; what has its address stays with it."""
+        """Stop reconciling; entries whose address is still present stay installed."""
         if self._routing is not None:
-            # A node that let go of everything may end before it has heard that all is gone.
+            # A node that has released everything may exit before the removals are reported.
             installed, wanted = self._installed(), self._forms(self._wanted())
             self._routing.change(plan_changes(installed, filter(wanted.__contains__, installed)))
             self._routing.close()
@@ -108,15 +109,15 @@ class Routes:
             self._call.cancel()
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
-        """What belongs to it has to follow."""
+        """Schedule a pass to install the address's routes and rules."""
         self._follow((address.interface, address.ip))
 
     def vanished(self, address: Address) -> None:
-        """The same; Linux removes some routes itself, and takes the source of others."""
+        """Schedule a pass; Linux itself deletes some routes, and clears the source of others."""
         self._follow((address.interface, address.ip))
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        """Routes go when their interface is set down."""
+        """Schedule a pass, because Linux deletes the routes of an interface that is set down."""
         self._follow(name)
 
     def _follow(self, changed: Spot | str) -> None:
@@ -126,16 +127,16 @@ class Routes:
             self._wait()
 
     def _routing_changed(self) -> None:
-        if self._verified or self._looking:
+        if self._verified or self._reconciling:
             soon = max(self._clock.seconds() + SETTLED, self._repaired + PAUSE)
-            self._doubtful = min(self._doubtful, soon)
+            self._recheck_at = min(self._recheck_at, soon)
             self._wait()
 
     def _wait(self) -> None:
-        """Look as soon as there is a reason to."""
+        """Set the timer for the next pass, if one is due."""
         now = self._clock.seconds()
-        at = now if self._due else self._doubtful
-        if self._looking or self._stopped or at == math.inf:
+        at = now if self._due else self._recheck_at
+        if self._reconciling or self._stopped or at == math.inf:
             return
         if self._call is not None and self._call.active():
             if self._call.getTime() <= at:
@@ -144,26 +145,26 @@ class Routes:
         self._call = self._clock.callLater(max(0.0, at - now), self._begin)
 
     def _begin(self) -> None:
-        self._looking = True
-        Deferred.fromCoroutine(self._look()).addErrback(
-            lambda failure: _log.failure("an error in keeping routes", failure)
+        self._reconciling = True
+        Deferred.fromCoroutine(self._run_pass()).addErrback(
+            lambda failure: _log.failure("unexpected error while reconciling routes", failure)
         )
 
-    async def _look(self) -> None:
-        self._due, self._doubtful = False, math.inf
+    async def _run_pass(self) -> None:
+        self._due, self._recheck_at = False, math.inf
         try:
             self._routing = self._routing or self._kernel.routing(self._routing_changed)
             failures = await self._reconcile(self._routing)
         except AddressError as error:
             failures = [f"routes and rules ({error.details})"]
         finally:
-            self._looking = False
+            self._reconciling = False
         if self._stopped:
             return
         self._trouble(f"cannot apply {few(failures)}" if failures else None)
         if failures or self._verified:
             again = self._clock.seconds() + (RETRY if failures else AGAIN)
-            self._doubtful = min(self._doubtful, again)
+            self._recheck_at = min(self._recheck_at, again)
         self._wait()
 
     async def _reconcile(self, routing: Routing) -> list[str]:
@@ -252,8 +253,8 @@ class Routes:
             self._noted = now
             self._note(
                 "route-removed",
-                f"somebody else removed the {few(repaired)}: put back (this is told once in"
-                f" {QUIET:.0f} s)",
+                f"another process removed the {few(repaired)}; restoring (reported at most once"
+                f" every {QUIET:.0f} s)",
             )
 
 

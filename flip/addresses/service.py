@@ -1,4 +1,4 @@
-"""The provider "address" of one node, on one page: its parts, and the kernel that they ask."""
+"""Wires together the components of one node's "address" provider."""
 
 from __future__ import annotations
 
@@ -39,31 +39,31 @@ from flip.membership.roster import Roster
 from flip.reconciler.reconciler import Reconciler
 
 RETRY = 5.0  # seconds between attempts to reach the kernel
-UNREACHED = "its addresses cannot be put"  # the cause of being unfit without a kernel
+UNREACHED = "cannot manage addresses"  # the cause of ineligibility while the kernel is unavailable
 
 _log = Logger()
 
 
-class _Outside(NamedTuple):
-    """What goes by more than the kernel: the plan, and what is known of others."""
+class _ClusterParts(NamedTuple):
+    """The components that depend on cluster state, and so exist only after `start`."""
 
     reconciler: Reconciler
     links: LinkMonitor
-    orphans: LeaseWait
+    lease_wait: LeaseWait
     conflicts: ConflictDetector
 
 
 class AddressService:
-    """Keeps the addresses of this node's systems with the provider "address".
+    """Manages the VIPs of this node's systems that use the "address" provider.
 
-    :param systems: by name, those of this server.
-    :param recorded: the data points that an earlier life of this node held, by its journal.
-    :param together: a context for many results at once: what they write becomes one write.
-    :param note: called with what an operator may ask about: a kind, and a sentence.
-    :param ended: called, in the same way, when something of that is over.
+    :param systems: this node's systems that use the provider, by name.
+    :param recorded: the data points that the previous run held, according to the journal.
+    :param together: returns a context in which the journal writes of many results become one.
+    :param note: records an event for operators, given its kind and message.
+    :param ended: records the end of such a condition, with the same arguments.
     :param trouble: raises and clears alarms.
-    :param configs: of what that life held, as JSON.
-    :ivar guard: of the exclusive ones among the systems.
+    :param configs: the JSON configs of the data points in `recorded`.
+    :ivar guard: the guard for the exclusive systems.
     """
 
     def __init__(
@@ -88,20 +88,20 @@ class AddressService:
         self._stopped = False
         self._note = note
         self._ended = ended
-        self._outside: _Outside | None = None
-        self._keeping = ManagedAddresses()
+        self._cluster: _ClusterParts | None = None
+        self._managed = ManagedAddresses()
         self._lifetimes = Lifetimes(systems, rng)
         self._announcer = Announcer(
             clock,
             kernel,
             systems,
-            lambda address: self._keeping.lasts(address, clock.seconds()),
+            lambda address: self._managed.lasts(address, clock.seconds()),
             self._disputed,
         )
         self.provider = AddressProvider(
             clock,
             kernel,
-            self._keeping,
+            self._managed,
             self._lifetimes,
             self._announcer,
             recorded,
@@ -111,32 +111,32 @@ class AddressService:
         self._maintainer = AddressMaintainer(
             clock,
             kernel,
-            self._keeping,
+            self._managed,
             self._lifetimes,
             restored=self._announcer.tell,
             lost=self._lost,
-            trouble=lambda text: self._tell(AlarmCode.ADDRESS_NOT_RENEWED, text),
+            trouble=lambda text: self._set_alarm(AlarmCode.ADDRESS_NOT_RENEWED, text),
             refused=self._vanished,
         )
         self._renewals = RenewalScheduler(
-            clock, systems, self._keeping, self._lifetimes, self._maintainer
+            clock, systems, self._managed, self._lifetimes, self._maintainer
         )
-        self._order = OrderRepair(clock, kernel, self._keeping, self._maintainer)
+        self._order = OrderRepair(clock, kernel, self._managed, self._maintainer)
         self._repair = Repair(
             clock,
             kernel,
-            self._keeping,
+            self._managed,
             self._maintainer,
             restored=self._announcer.tell,
             note=note,
             vanished=self._vanished,
         )
-        self._strangers = UnmanagedAddressCheck(
+        self._unmanaged = UnmanagedAddressCheck(
             clock,
             kernel,
             systems,
-            self._keeping,
-            lambda text: self._tell(AlarmCode.ADDRESS_UNMANAGED, text),
+            self._managed,
+            lambda text: self._set_alarm(AlarmCode.ADDRESS_UNMANAGED, text),
         )
         self._routes = Routes(
             clock,
@@ -144,17 +144,17 @@ class AddressService:
             systems,
             configs,
             note=note,
-            trouble=lambda text: self._tell(AlarmCode.ROUTE_FAILED, text),
+            trouble=lambda text: self._set_alarm(AlarmCode.ROUTE_FAILED, text),
         )
-        self._sharing = SharedLeaseCheck(clock, kernel, self._lifetimes, trouble)
+        self._shared_lease = SharedLeaseCheck(clock, kernel, self._lifetimes, trouble)
         self.guard = KernelGuard(self.provider, self._lifetimes, self._renewals)
         self._repeats = self._repeating(systems)
 
     def start(self, config: Config, reconciler: Reconciler, roster: Roster) -> None:
-        """Ask the kernel; until it has answered, calls wait.
+        """Connect to the kernel; provider calls are queued until that succeeds or fails.
 
-        :param reconciler: told for which systems an interface is down, what this node may not hold
-            any more since it stood still, and what must not be taken yet.
+        :param reconciler: notified of systems whose interface is down, of data points that expired
+            during a stall, and of data points that must not be acquired yet.
         """
         links = LinkMonitor(
             self._clock,
@@ -166,7 +166,7 @@ class AddressService:
             ended=self._ended,
             alarm=self._trouble,
         )
-        orphans = LeaseWait(
+        lease_wait = LeaseWait(
             config,
             self._clock,
             roster,
@@ -184,50 +184,51 @@ class AddressService:
             mark=lambda name, datum: reconciler.systems[name].mark((datum,)),
             note=self._note,
             ended=self._ended,
-            held=self._keeping.__contains__,
-            remind=lambda point: self._announcer.remind(self._keeping[point].assignment.addresses),
+            held=self._managed.__contains__,
+            remind=lambda point: self._announcer.remind(self._managed[point].assignment.addresses),
         )
-        self._outside = _Outside(reconciler, links, orphans, conflicts)
-        roster.subscribe(orphans.learn)
+        self._cluster = _ClusterParts(reconciler, links, lease_wait, conflicts)
+        roster.subscribe(lease_wait.learn)
         roster.subscribe(conflicts.learn)
-        reconciler.cluster_view.hinder(orphans.obstacle, orphans.concerns)
+        reconciler.cluster_view.hinder(lease_wait.obstacle, lease_wait.concerns)
         reconciler.cluster_view.hinder(conflicts.obstacle, conflicts.concerns)
         self._kernel.supervise_order(self._order.schedule)
         self._kernel.observe(self._repair)
         self._kernel.observe(links)
-        self._kernel.observe(self._strangers)
+        self._kernel.observe(self._unmanaged)
         self._open()
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
-        """Go by another configuration; what is here stays until the keeper says otherwise.
+        """Apply a new configuration; held addresses stay until the reconciler releases them.
 
-        When the keeper goes by it, too, `switched` has to follow.
+        Call `switched` once the reconciler has applied the configuration too.
 
-        :param systems: by name, those of this server now, and those of which something is left.
+        :param systems: this node's systems by name, including removed ones that still hold
+            resources.
         """
         self._systems = systems
         self._lifetimes.switch(systems)
         self._announcer.switch(systems)
         self._renewals.switch(systems)
-        self._strangers.switch(systems)
+        self._unmanaged.switch(systems)
         self._routes.switch(systems)
-        if self._outside is not None:
-            self._outside.links.switch(systems)
-            self._outside.orphans.switch(config, systems)
-            self._outside.conflicts.switch(systems)
+        if self._cluster is not None:
+            self._cluster.links.switch(systems)
+            self._cluster.lease_wait.switch(config, systems)
+            self._cluster.conflicts.switch(systems)
         for _, loop in self._repeats:
             if loop.running:
                 loop.stop()
         self._repeats = self._repeating(systems)
 
     def switched(self) -> None:
-        """The keeper has them all now; some it has begun anew."""
+        """Finish a configuration change, after the reconciler has added or re-created systems."""
         if self.provider.ready:
             self._begin(self._systems)
             self._remind()
 
     def stop(self) -> None:
-        """Do nothing more; addresses stay until the kernel ends them, if it does."""
+        """Stop all components; addresses stay until their valid lifetimes end, if they have any."""
         self._stopped = True
         if self._again is not None and self._again.active():
             self._again.cancel()
@@ -237,23 +238,23 @@ class AddressService:
         self._repair.stop()
         self._order.stop()
         self._announcer.stop()
-        self._strangers.stop()
+        self._unmanaged.stop()
         self._routes.stop()
-        self._sharing.stop()
-        if self._outside is not None:
-            self._outside.orphans.stop()
-            self._outside.conflicts.stop()
+        self._shared_lease.stop()
+        if self._cluster is not None:
+            self._cluster.lease_wait.stop()
+            self._cluster.conflicts.stop()
         for _, loop in self._repeats:
             if loop.running:
                 loop.stop()
         self._kernel.stop()
 
     def status(self, system: str, datum: str) -> dict[str, Any] | None:
-        """What status tells of one data point; None where there is nothing to tell."""
+        """Return a data point's address status, or None if it is neither held nor in conflict."""
         point = system, datum
-        kept = self._keeping.by_point.get(point)
-        outside = self._outside
-        found = None if outside is None else outside.conflicts.answered.get(point)
+        kept = self._managed.by_point.get(point)
+        cluster = self._cluster
+        found = None if cluster is None else cluster.conflicts.answered.get(point)
         if kept is None and found is None:
             return None
         ends = None if kept is None else kept.term.ends
@@ -266,71 +267,73 @@ class AddressService:
 
     def _open(self) -> None:
         opened = self._kernel.start().addCallbacks(lambda _: self._opened(), self._refused)
-        opened.addErrback(lambda failure: _log.failure("addresses: no start", failure))
+        opened.addErrback(
+            lambda failure: _log.failure("addresses: unexpected error during startup", failure)
+        )
 
     def _opened(self) -> None:
         if self._stopped:
             return
-        if self._outside is not None:
-            self._outside.conflicts.ready = True
+        if self._cluster is not None:
+            self._cluster.conflicts.ready = True
         self._begin(self._systems)
-        self._tell(AlarmCode.KERNEL_UNAVAILABLE, None)
+        self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, None)
         self._renewals.start()
         self._remind()
         self.provider.open()
 
     def _begin(self, systems: Iterable[str]) -> None:
-        """The kernel can be asked, for these too."""
-        if self._outside is not None:
-            reconciler = self._outside.reconciler
-            trial = AddressDryRun(
+        """Enable systems and run the initial checks, once the kernel is available."""
+        if self._cluster is not None:
+            reconciler = self._cluster.reconciler
+            dry_run = AddressDryRun(
                 self._kernel, lambda name, datum: reconciler.systems[name].configured(datum)
             )
             for name in systems:
                 reconciler.eligibility.admit(UNREACHED, name)
-                reconciler.systems[name].quarantine.try_with(partial(trial.run, name))
-            self._outside.links.look()
-        self._strangers.look()
+                reconciler.systems[name].quarantine.try_with(partial(dry_run.run, name))
+            self._cluster.links.look()
+        self._unmanaged.look()
         self._routes.look()
-        self._sharing.watch(self._systems)
+        self._shared_lease.watch(self._systems)
 
     def _refused(self, failure: Failure) -> None:
         if self._stopped:
             return
         reason = failure.getErrorMessage()
-        if self._outside is not None and self._systems:
-            self._outside.reconciler.eligibility.exclude(UNREACHED, None, tuple(self._systems))
-        self._tell(AlarmCode.KERNEL_UNAVAILABLE, f"this node cannot put any: {reason}")
+        if self._cluster is not None and self._systems:
+            self._cluster.reconciler.eligibility.exclude(UNREACHED, None, tuple(self._systems))
+        self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, f"this node cannot manage VIPs: {reason}")
         self.provider.open(f"address: {reason}")
         self._again = self._clock.callLater(RETRY, self._open)
 
     def _lost(self, points: Sequence[Point]) -> None:
-        if self._outside is not None:
-            self._outside.reconciler.lose(points)
+        if self._cluster is not None:
+            self._cluster.reconciler.lose(points)
 
     def _taken(self, points: Sequence[Point]) -> None:
-        if self._outside is not None:
-            self._outside.conflicts.taken(point for point in points if self._has_one_owner(point))
+        if self._cluster is not None:
+            self._cluster.conflicts.taken(point for point in points if self._has_one_owner(point))
 
     def _disputed(self, address: Address) -> bool:
-        kept, outside = self._keeping.owner(address), self._outside
-        if kept is None or outside is None or not self._has_one_owner(kept.point):
+        kept, cluster = self._managed.owner(address), self._cluster
+        if kept is None or cluster is None or not self._has_one_owner(kept.point):
             return False
-        return outside.reconciler.cluster_view.rivals(*kept.point).served
+        return cluster.reconciler.cluster_view.rivals(*kept.point).served
 
     def _has_one_owner(self, point: Point) -> bool:
         system = self._systems.get(point[0])
         return system is not None and TOPOLOGIES[system.type].single_owner
 
     def _vanished(self, point: Point) -> None:
-        if self._outside is not None and point[0] in self._systems:
-            self._outside.reconciler.systems[point[0]].quarantine.lost(point[1])
+        if self._cluster is not None and point[0] in self._systems:
+            self._cluster.reconciler.systems[point[0]].quarantine.lost(point[1])
 
-    def _tell(self, code: AlarmCode, trouble: str | None) -> None:
+    def _set_alarm(self, code: AlarmCode, trouble: str | None) -> None:
         self._trouble(code, trouble and f"addresses: {trouble}")
 
     def _repeating(self, systems: Mapping[str, System]) -> list[tuple[float, LoopingCall]]:
-        """What announces addresses again and again, and the seconds in between."""
+        """Return the interval and loop for each system with periodic announcements."""
         return [
             (system.addressing.repeat, repeating(self._clock, self._reminding(name), "announcing"))
             for name, system in systems.items()
@@ -345,7 +348,7 @@ class AddressService:
         return lambda: self._announcer.remind(
             [
                 address
-                for kept in self._keeping
+                for kept in self._managed
                 if kept.point[0] == system
                 for address in kept.assignment.addresses
             ]

@@ -1,4 +1,4 @@
-"""Tells the operator when this host answers for a data point whoever has it."""
+"""Warns when this host answers for a VIP regardless of which node owns it."""
 
 from __future__ import annotations
 
@@ -18,24 +18,24 @@ from flip.kernel.capabilities import marks
 from flip.kernel.interface import Address, Assigned, Kernel, Link
 from flip.kernel.unmanaged import complaint, is_strange
 
-SETTLED = 1.0  # seconds that one has to stay: what flip itself puts is known to be its own by then
+SETTLED = 1.0  # seconds before a new address is checked; by then flip has recorded its own
 
 
-Named = tuple[System, str, str]  # an address of the data: its system, data point and text
+Named = tuple[System, str, str]  # a configured address: its system, data point and member string
 
 
 class AddressLocation(NamedTuple):
-    """Where flip would put an address, and how."""
+    """The address and label with which flip would add a VIP."""
 
     address: Address
     label: str | None
 
 
 class UnmanagedAddressCheck:
-    """An observer of the kernel (`flip.kernel.interface.AddressObserver`).
+    """A `flip.kernel.interface.AddressObserver` that reports VIPs which flip did not add.
 
-    :param systems: by name, those with this provider.
-    :param trouble: called with what is wrong, None when it is well again.
+    :param systems: the systems that use this provider, by name.
+    :param trouble: called with a warning about unmanaged addresses, or None when there are none.
     """
 
     def __init__(
@@ -48,73 +48,73 @@ class UnmanagedAddressCheck:
     ) -> None:
         self._clock = clock
         self._kernel = kernel
-        self._keeping = keeping
+        self._managed = keeping
         self._trouble = trouble
         self._suspected: set[Address] = set()
         self._call: IDelayedCall | None = None
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Go by another configuration; `look` has to follow."""
+        """Apply a new configuration; the caller must call `look` afterwards."""
         self._data = {ip: named for system in systems.values() for ip, named in data_of(system)}
         self._suspected = {one for one in self._suspected if one.ip in self._data}
 
     def look(self) -> None:
-        """Judge all that is here now."""
+        """Schedule a check of all addresses that are present."""
         for address, assigned in self._kernel.addresses().items():
             self.appeared(address, assigned)
 
     def stop(self) -> None:
-        """Judge nothing any more."""
+        """Cancel the pending check."""
         if self._call is not None:
             self._call.cancel()
             self._call = None
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
-        """Somebody put an address: one of ours?"""
+        """Schedule a check if a configured VIP appears without flip's mark."""
         if address.ip in self._data and not assigned.marked:
             self._suspected.add(address)
-            self._judge_soon()
+            self._check_soon()
 
     def vanished(self, address: Address) -> None:
-        """It is gone."""
+        """Schedule a check if a suspected address disappears."""
         if address in self._suspected:
-            self._judge_soon()
+            self._check_soon()
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        """It says nothing about addresses."""
+        """Ignore the link change; only addresses matter here."""
 
-    def _judge_soon(self) -> None:
+    def _check_soon(self) -> None:
         if self._call is None:
-            self._call = self._clock.callLater(SETTLED, self._judge)
+            self._call = self._clock.callLater(SETTLED, self._check)
 
-    def _judge(self) -> None:
+    def _check(self) -> None:
         self._call = None
         there = self._kernel.addresses()
         self._suspected &= there.keys()
-        strangers = [
+        unmanaged = [
             address
             for address in sorted(self._suspected)
-            if self._keeping.owner(address) is None
-            and _is_strange(address, there[address], place_of(self._data[address.ip]))
+            if self._managed.owner(address) is None
+            and _is_unmanaged(address, there[address], place_of(self._data[address.ip]))
         ]
-        self._trouble(complaint(strangers) if strangers else None)
+        self._trouble(complaint(unmanaged) if unmanaged else None)
 
 
 def data_of(system: System) -> Iterator[tuple[str, Named]]:
-    """The addresses of which one server has each; there may be a million, so little is done."""
+    """Yield the IPs of a single-owner system, with minimal parsing: there may be a million."""
     if not TOPOLOGIES[system.type].single_owner:
         return
     for datum in system.data:
         special = system.special.get(datum)
         for member in (datum,) if special is None else special.members:
             ip = member.partition("/")[0]
-            with suppress(ValueError):  # what a hook is given may be no address
+            with suppress(ValueError):  # a hook's data point need not be an address
                 yield str(ip_address(ip)) if ":" in ip else ip, (system, datum, member)
 
 
 def place_of(named: Named) -> AddressLocation | None:
-    """Where flip would put an address; None where nothing says so."""
+    """Return how flip would add a configured address, or None if that cannot be determined."""
     system, datum, member = named
     special = system.special.get(datum)
     config = system.config if special is None else special.config
@@ -128,17 +128,18 @@ def place_of(named: Named) -> AddressLocation | None:
     return AddressLocation(address, config.get("label") or default_label(interface))
 
 
-def _is_strange(address: Address, assigned: Assigned, place: AddressLocation | None) -> bool:
+def _is_unmanaged(address: Address, assigned: Assigned, place: AddressLocation | None) -> bool:
     return place is not None and is_strange(address, assigned, place.address.interface, place.label)
 
 
 def strangers_here(system: System) -> list[Address]:
-    """The addresses of a system that are on this host and not flip's.
+    """Return a system's addresses that are on this host but were not added by flip.
 
-    What flip itself would put is told from somebody else's by its mark, which IPv6 has since
-    Linux 5.18, and the hook `ip_up` not at all: then it gets the benefit of the doubt.
+    flip recognizes its own addresses by their mark, which IPv6 addresses only have since Linux 5.18
+    and which the `ip_up` hook never sets. In those cases, an address that matches the configuration
+    exactly is assumed to be flip's.
 
-    :raises AddressError: the kernel does not list them.
+    :raises AddressError: the addresses cannot be listed.
     """
     table = listed()
     found = []
@@ -149,6 +150,6 @@ def strangers_here(system: System) -> list[Address]:
             assigned = table.addresses[address]
             unmarked = system.provider is None or (address.version == 6 and not marks())
             own = unmarked and place is not None and address == place.address
-            if not own and _is_strange(address, assigned, place):
+            if not own and _is_unmanaged(address, assigned, place):
                 found.append(address)
     return found

@@ -186,7 +186,7 @@ class ExclusiveTests(ProviderCase):
 
     def test_not_granted(self) -> None:
         """Without grants nothing is put."""
-        assert_that(self.alive(), contains_string("not granted"))
+        assert_that(self.alive(), contains_string("no valid lease"))
         assert_that(self.kernel.news(), empty())
 
     def test_whole_seconds(self) -> None:
@@ -198,7 +198,7 @@ class ExclusiveTests(ProviderCase):
     def test_too_short(self) -> None:
         """With less than a second left there is nothing that the kernel could be told."""
         self.arm(0.9)
-        assert_that(self.alive(), contains_string("within a second"))
+        assert_that(self.alive(), contains_string("expires in less than 1 s"))
 
     def test_renewed(self) -> None:
         """While the voters answer it is renewed now and then, in one batch for all."""
@@ -343,7 +343,7 @@ class SharedTests(ProviderCase):
         self.arm(A, 3.5)
         self.arm(B, 0.5)
         assert_that(self.run_call("alive", A[1]), equal_to(WELL))
-        assert_that(self.run_call("alive", B[1]), contains_string("within a second"))
+        assert_that(self.run_call("alive", B[1]), contains_string("expires in less than 1 s"))
         assert_that(self.told(), equal_to([(A[1], 1003.5, False)]))
 
     def test_renewed_late(self) -> None:

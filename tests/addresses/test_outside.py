@@ -313,13 +313,13 @@ class TakenTests(ConflictsCase):
         self.clock.pump([0.5] * 140)
         ((kind, text),) = self.notes
         assert_that(kind, equal_to("address-conflict"))
-        assert_that(text, contains_string("02:00:00:00:00:99 answers for 10.0.0.3; this node has"))
+        assert_that(text, contains_string("02:00:00:00:00:99 answers for 10.0.0.3; this node also"))
         assert_that(self.reminded, equal_to(["10.0.0.3"] * 2))
         assert_that(self.over, empty())
         self.kernel.neighbours.clear()
         self.clock.pump([0.5] * 8)  # not for as long as the neighbours are left alone
         assert_that([len(self.reminded), self.conflicts.answered], equal_to([2, {}]))
-        text = "ip: nobody else answers for 10.0.0.3 any more"
+        text = "ip: no other host answers for 10.0.0.3 any more"
         assert_that(self.over, equal_to([("address-conflict", text)]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
@@ -375,7 +375,7 @@ class WaitTests(ConflictsCase):
         """When the quorum is faster it waits for the answer, and no longer."""
         self.doubt()
         self.bury()
-        assert_that(self.obstacle(), contains_string("asked"))
+        assert_that(self.obstacle(), contains_string("probing"))
         self.clock.advance(0.2)
         assert_that(self.obstacle(), empty())
         assert_that("10.0.0.1" in self.marked, equal_to(True))
@@ -437,7 +437,7 @@ class WaitTests(ConflictsCase):
         """What is taken for the first time is asked for, too, but only if it is wanted here."""
         assert_that([self.obstacle(), self.kernel.probed], equal_to(["", []]))
         self.wanted.add("10.0.0.1")
-        assert_that(self.obstacle(), contains_string("asked"))
+        assert_that(self.obstacle(), contains_string("probing"))
         self.clock.advance(0.2)
         assert_that(self.obstacle(), empty())
 

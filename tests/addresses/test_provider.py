@@ -105,7 +105,7 @@ class AliveTests(ProviderCase):
         done = self.start("alive", "10.0.0.1")
         self.provider.stop()
         self.clock.advance(0)
-        assert_that(outcome_of(done), contains_string("flip ends"))
+        assert_that(outcome_of(done), contains_string("flip is shutting down"))
         assert_that(self.kernel.batches, empty())
 
 
@@ -296,7 +296,7 @@ class CheckTests(ProviderCase):
         """One member is not."""
         self.run_call("alive", "web", "10.0.0.1")
         reason = self.run_call("check", "web", "10.0.0.1", "10.0.0.2")
-        assert_that(reason, contains_string("10.0.0.2/32 on eth0 is not there"))
+        assert_that(reason, contains_string("10.0.0.2/32 on eth0 is missing"))
 
     def test_duplicate(self) -> None:
         """An address that the kernel does not answer for is as good as missing."""

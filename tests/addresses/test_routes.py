@@ -169,7 +169,7 @@ class RouteRepairTests(RoutesCase):
         self.host.take(RULE)
         self.clock.advance(0.1)
         self.assertIn(RULE, self.host.there)
-        assert_that(self.notes, contains_exactly(contains_string(f"removed the {RULE}: put back")))
+        assert_that(self.notes, contains_exactly(contains_string(f"removed the {RULE}; restoring")))
         self.host.take(OWN)
         self.clock.advance(0.1)
         self.assertNotIn(OWN, self.host.there)

@@ -51,7 +51,7 @@ class StrangersTests(SynchronousTestCase):
         """It is named, with its cure, until it is gone."""
         self.kernel.add(on("10.0.0.1", 24))
         cure = contains_string("ip addr del 10.0.0.1/24 dev eth0")
-        assert_that(self.told(), all_of(contains_string("10.0.0.1/24 on eth0: not put"), cure))
+        assert_that(self.told(), all_of(contains_string("10.0.0.1/24 on eth0: not added"), cure))
         self.kernel.take(on("10.0.0.1", 24))
         assert_that(self.told(), none())
 
@@ -60,7 +60,7 @@ class StrangersTests(SynchronousTestCase):
         for address in (on("10.0.0.1", 24), on("10.0.0.1", 16), on("10.0.0.2"), on("fd00::1", 64)):
             self.kernel._there[address] = Assigned()
         self.strangers.look()
-        assert_that(self.told(), contains_string("on eth0 and 1 more: not put"))
+        assert_that(self.told(), contains_string("on eth0 and 1 more: not added"))
 
     def test_own(self) -> None:
         """What flip marked or labelled, or keeps, is no stranger, whatever its prefix length."""
@@ -75,7 +75,7 @@ class StrangersTests(SynchronousTestCase):
         """On another interface it counts where neighbours get an answer: not behind LVS, say."""
         self.kernel.add(on("fd00::1", interface="lo"))
         self.kernel.add(on("10.0.0.1", interface="lo"))
-        assert_that(self.told(), all_of(contains_string("10.0.0.1/32 on lo: not put")))
+        assert_that(self.told(), all_of(contains_string("10.0.0.1/32 on lo: not added")))
         self.elsewhere = False
         self.strangers.look()
         assert_that(self.told(), none())
