@@ -1,5 +1,5 @@
-"""flip's own hooks, `ip_up` and `ip_down`, and the modules that only they use.
+"""The built-in hooks `ip_up` and `ip_down`, and the modules that only they use.
 
-These run on their own, once per data point of a failover: what they import needs no more than the
-standard library, of which nothing that is slow to import (dataclasses, subprocess, shutil).
+Each hook is a separate process, started once per data point in a failover. Their imports may depend
+only on the standard library, and not on its slow modules (dataclasses, subprocess, shutil).
 """

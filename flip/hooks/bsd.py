@@ -1,8 +1,7 @@
 """Adds and removes addresses with `ifconfig`, on macOS and the BSDs.
 
-These systems announce an address themselves when it is added, also when it was
-there already. Written from their manual pages and tested against a fake
-`ifconfig` only.
+These operating systems announce an address themselves when it is added, even if it was already
+present. This module is based on their manual pages, and tested only against a fake `ifconfig`.
 """
 
 from __future__ import annotations
@@ -14,20 +13,20 @@ import subprocess
 from flip.hooks.failure import REFUSED, HookError
 from flip.hooks.request import Address
 
-# The PATH of an ordinary user, or of a unit, may lack these.
+# Fallback directories, which the PATH of an unprivileged user or a service may lack.
 ELSEWHERE = ("/sbin", "/usr/sbin", "/usr/local/sbin", "/bin", "/usr/bin")
 DENIED = ("not permitted", "permission denied")
 
 
 def up(address: Address, interface: str) -> list[str]:
-    """Add an address; the system announces it.
+    """Add an address; the operating system announces it.
 
-    :returns: warnings, one line each: none.
-    :raises HookError: the address is not up.
+    :returns: warnings, as in `flip.hooks.linux.up`; always empty.
+    :raises HookError: the address could not be added.
     """
     status, output, error = _ask(interface)
     if status:
-        raise HookError(f"there is no interface {interface} here ({error})", REFUSED)
+        raise HookError(f"no such interface: {interface} ({error})", REFUSED)
     if "UP" not in output.split("<", 1)[-1].split(">", 1)[0].split(","):
         raise HookError(f"the interface {interface} is down (ifconfig {interface} up)")
     if "status: no carrier" in output:
@@ -37,15 +36,15 @@ def up(address: Address, interface: str) -> list[str]:
 
 
 def down(address: Address, interface: str) -> list[str]:
-    """Remove an address if it is there.
+    """Remove an address if it is present.
 
     :returns: warnings, one line each.
-    :raises HookError: the address may still be there.
+    :raises HookError: the address may still be present.
     """
     status, output, error = _ask(interface)
     if status:
-        # Whatever went away with its interface is down.
-        return [f"there is no interface {interface} here, so {address.ip} is not on it ({error})"]
+        # The address disappeared with its interface.
+        return [f"no such interface: {interface}, so {address.ip} is not on it ({error})"]
     if address.ip in _addresses(output):
         family = "inet" if address.version == 4 else "inet6"
         try:
@@ -57,9 +56,9 @@ def down(address: Address, interface: str) -> list[str]:
 
 
 def _ask(*words: str) -> tuple[int, str, str]:
-    """Run `ifconfig`; returns exit status, standard output and the first line of errors.
+    """Run `ifconfig`; return its exit status, standard output and first line of standard error.
 
-    :raises HookError: it is not installed.
+    :raises HookError: `ifconfig` is not installed.
     """
     done = subprocess.run(
         [_ifconfig(), *words],
@@ -74,10 +73,10 @@ def _ask(*words: str) -> tuple[int, str, str]:
 
 
 def _run(*words: str, accepted: str = "\n") -> None:
-    """Run `ifconfig`.
+    """Run `ifconfig`, and check that it succeeded.
 
-    :param accepted: an error that is none here.
-    :raises HookError: it failed.
+    :param accepted: an error text that counts as success.
+    :raises HookError: the command failed.
     """
     status, _, error = _ask(*words)
     if status == 0 or accepted in error:
@@ -101,13 +100,13 @@ def _words(address: Address) -> list[str]:
     if address.version == 4:
         return ["inet", str(address.ip), "netmask", str(address.netmask)]
     length = address.network.prefixlen
-    # Never the source of this host's own packets, see flip.hooks.linux.
+    # Deprecated, so never selected as a source address; see flip.kernel.interface.AddAddress.
     deprecated = ["pltime", "0"] if length == 128 else []
     return ["inet6", str(address.ip), "prefixlen", str(length), *deprecated]
 
 
 def _addresses(output: str) -> set[ipaddress.IPv4Address | ipaddress.IPv6Address]:
-    """All addresses in `ifconfig`'s description of an interface.
+    """Return all addresses in `ifconfig`'s description of an interface.
 
     Lines are like ``inet 192.0.2.1 netmask 0xffffff00``, on NetBSD like
     ``inet 192.0.2.1/24``, or ``inet6 fe80::1%lo0 prefixlen 64``.

@@ -10,14 +10,14 @@ from flip.hooks.request import read_request
 
 
 def main(event: str, arguments: list[str], platform: str = sys.platform) -> int:
-    """Do what is asked; returns the exit status, and complains in one line on standard error.
+    """Run a hook and return its exit status; print each error or warning as one line on stderr.
 
     :param event: "up" or "down".
-    :param platform: "linux" is served with `ip`, everything else with `ifconfig`.
+    :param platform: "linux" uses netlink, and any other platform uses `ifconfig`.
     """
     try:
         if event == "down" and (refusal := _never_up(arguments)):
-            print(f"ip_down: {refusal}: so it was never up, and is down", file=sys.stderr)
+            print(f"ip_down: {refusal}; never added, so nothing to remove", file=sys.stderr)
             return 0
         address, interface = read_request(arguments)
         system = import_module("flip.hooks.linux" if platform == "linux" else "flip.hooks.bsd")
@@ -31,7 +31,7 @@ def main(event: str, arguments: list[str], platform: str = sys.platform) -> int:
 
 
 def _never_up(arguments: list[str]) -> str | None:
-    """Why `ip_up` refuses these very arguments, so that nothing can be left of it."""
+    """Return why `ip_up` rejects these arguments and so cannot have added anything, or None."""
     try:
         read_request(arguments)
     except HookError as failure:

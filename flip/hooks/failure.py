@@ -1,13 +1,13 @@
-"""Why a hook ends without having done its work."""
+"""The error type and exit statuses of the built-in hooks."""
 
 from __future__ import annotations
 
 FAILED = 1
-REFUSED = 2  # the datum or the config is wrong: no retry will help
+REFUSED = 2  # the data point or the config is invalid, so retrying will not help
 
 
 class HookError(Exception):
-    """One line for the operator, and the exit status.
+    """A hook failure, with a one-line message for the operator and an exit status.
 
     :ivar status: `FAILED` or `REFUSED`.
     """

@@ -1,4 +1,4 @@
-"""Adds and removes addresses on Linux, as the provider "address" does, but once and for good."""
+"""Adds and removes addresses on Linux like the "address" provider, but without lifetimes."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ from flip.kernel.scope import answers_for_host
 from flip.kernel.sockets import FrameSockets, HostSockets
 from flip.kernel.table import Table
 
-# What the kernel says of names that no interface has, by their length and its age.
+# Errors for an unknown interface name, depending on its length and the kernel version.
 NO_INTERFACE = {errno.ENODEV, errno.EINVAL, errno.ERANGE}
-SENT_WITHIN = 1.0  # seconds until a full queue has room
+SENT_WITHIN = 1.0  # seconds to wait for room in a full transmit queue
 
 
 def up(asked: request.Address, interface: str) -> list[str]:
-    """Add an address unless it is there; announce it in either case.
+    """Add an address unless it is present, and announce it in either case.
 
     :returns: warnings, one line each.
-    :raises HookError: the address is not up.
+    :raises HookError: the address could not be added.
     """
     with _kernel() as kernel:
         link = _serving(kernel, interface)
@@ -48,8 +48,8 @@ def up(asked: request.Address, interface: str) -> list[str]:
                 f" config.interface to the {link.port} device"
             )
         table = kernel.around(link, address.ip)
-        # A /32 comes first in the list: without a label of its own, programs that ask for "the"
-        # address of the interface would get it.
+        # A /32 comes first in the address list. Without its own label, programs that look up "the"
+        # address of the interface would get the VIP.
         label = "flip"[: room_for_label(address.interface)] if address.prefix == 32 else ""
         ended = _make(kernel, AddAddress(address, label=label or None, marked=False), table)
         if ended.errno:
@@ -58,40 +58,40 @@ def up(asked: request.Address, interface: str) -> list[str]:
 
 
 def down(asked: request.Address, interface: str) -> list[str]:
-    """Remove an address if it is there; never another prefix length of it, nor its neighbours.
+    """Remove an address if present, but never other prefix lengths or the rest of its subnet.
 
     :returns: warnings, one line each.
-    :raises HookError: the address may still be there.
+    :raises HookError: the address may still be present.
     """
     with _kernel() as kernel:
         link = _link(kernel, interface)
         if link is None:
-            # Whatever went away with its interface is down.
-            return [f"there is no interface {interface} here, so {asked.ip} is not on it"]
+            # The address disappeared with its interface.
+            return [f"no such interface: {interface}, so {asked.ip} is not on it"]
         address = _placed(asked, link)
         ended = _make(kernel, RemoveAddress(address), table_of([link], []))
         table = kernel.around(link, address.ip)
         if address in table.addresses:
             if ended.errno:
                 raise refusal(address, ended)
-            raise HookError(f"{address} again: somebody else adds it")
+            raise HookError(f"{address} reappeared after removal: another process is adding it")
     return _others(address, table)
 
 
 @contextmanager
 def _kernel() -> Iterator[BlockingRequests]:
-    """The kernel; why it did not do something is told as hooks tell it."""
+    """Open a netlink connection, and convert each `AddressError` into a `HookError`."""
     try:
         with BlockingRequests(HostSockets()) as kernel:
             yield kernel
     except AddressError as error:
-        # What is in the way will be there the next time, too.
+        # A conflicting address will still be there on a retry.
         status = REFUSED if error.errno == errno.EEXIST else FAILED
         raise HookError(error.details, status) from None
 
 
 def _link(kernel: BlockingRequests, interface: str) -> LinkMessage | None:
-    """An interface, by any of its names."""
+    """Return an interface by name or alternative name, or None if it does not exist."""
     try:
         return kernel.listing(one_link(interface), read_new_link)[0]
     except AddressError as error:
@@ -101,18 +101,18 @@ def _link(kernel: BlockingRequests, interface: str) -> LinkMessage | None:
 
 
 def _serving(kernel: BlockingRequests, interface: str) -> LinkMessage:
-    """An interface that can serve an address.
+    """Return an interface after checking that it can serve an address.
 
-    :raises HookError: it does not exist, is down or has no carrier.
+    :raises HookError: the interface does not exist, is down or has no carrier.
     """
     link = _link(kernel, interface)
     if link is None:
         here = ", ".join(name for _, name in socket.if_nameindex())
-        raise HookError(f"there is no interface {interface} here, only: {here}", REFUSED)
+        raise HookError(f"no such interface: {interface} (available: {here})", REFUSED)
     if not link.flags & UP:
         raise HookError(f"the interface {link.name} is down (ip link set {link.name} up)")
     if not link.flags & RUNNING:
-        # An address that nobody can reach is better served by another server.
+        # The address would be unreachable here, so let another node serve it.
         raise HookError(f"the interface {link.name} has no carrier (cable, switch port, bond)")
     return link
 
@@ -132,27 +132,29 @@ def _others(address: Address, table: Table) -> list[str]:
     others = [str(place) for place in table.places(address.ip) if place != address]
     if not others:
         return []
-    return [f"{address.ip} is also on this host as {', '.join(others)}: flip leaves that alone"]
+    return [f"{address.ip} is also on this host as {', '.join(others)}; leaving that in place"]
 
 
 def _announced(address: Address, table: Table) -> list[str]:
-    """Announce; an address that works for new neighbours is better than none, so only warn."""
+    """Announce an address and return warnings; unannounced, it still serves new neighbours."""
     try:
         if _announce(address, table):
             announce_again(address, announce_if_here)
     except OSError as error:
-        cure = f": needs CAP_NET_RAW: {CAPABILITIES}" if isinstance(error, PermissionError) else ""
+        remedy = (
+            f": needs CAP_NET_RAW: {CAPABILITIES}" if isinstance(error, PermissionError) else ""
+        )
         return [
             f"{address} is up but NOT ANNOUNCED, so neighbours may send to the old owner for"
-            f" minutes ({error.strerror}{cure})"
+            f" minutes ({error.strerror}{remedy})"
         ]
     return []
 
 
 def _announce(address: Address, table: Table) -> bool:
-    """Announce an address once; returns whether there was anybody to tell.
+    """Announce an address once; return whether its link has neighbours to announce to.
 
-    :raises OSError: CAP_NET_RAW is missing, or the interface is gone or down.
+    :raises OSError: CAP_NET_RAW is missing, or the interface is missing or down.
     """
     frames = list(announcement([address], table.links, AnnouncementKind, Gateways(time.monotonic)))
     if frames:
@@ -169,7 +171,7 @@ def _announce(address: Address, table: Table) -> bool:
 
 
 def announce_if_here(address: Address) -> bool:
-    """Announce an address once more; returns whether it is here and somebody was told."""
+    """Announce an address again if it is still present; return whether it was announced."""
     with _kernel() as kernel:
         link = _link(kernel, address.interface)
         table = None if link is None else kernel.around(link, address.ip)

@@ -1,4 +1,4 @@
-"""What a hook is asked to do: an address from the datum, an interface from the config."""
+"""Parses a hook's arguments: the address from the data point, the interface from the config."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ Address = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 
 
 def read_request(arguments: list[str]) -> tuple[Address, str]:
-    """The address, /32 or /128 without a prefix length, and the interface.
+    """Return the address (by default a /32 or /128) and the interface name.
 
-    :param arguments: the datum and the config as JSON.
-    :raises HookError: one of them is wrong.
+    :param arguments: the data point, and the config as JSON.
+    :raises HookError: an argument is missing or invalid.
     """
     if len(arguments) != 2:
         raise HookError(
@@ -24,26 +24,33 @@ def read_request(arguments: list[str]) -> tuple[Address, str]:
 
 
 def read_address(datum: str) -> Address:
-    """:raises HookError: the datum is no address that a host can have."""
+    """Parse a data point as an IP address with an optional prefix length.
+
+    :raises HookError: the data point is not a valid host address.
+    """
     try:
         if "%" in datum:
-            raise ValueError("the interface belongs into the system's config, not behind a '%'")
+            raise ValueError("set the interface in the system's config, not after a '%'")
         address = ipaddress.ip_interface(datum)
         if address.ip.is_multicast or address.ip.is_unspecified:
-            raise ValueError("no host can have it")
+            raise ValueError("multicast and unspecified addresses cannot be assigned")
     except ValueError as error:
         raise HookError(
-            f"the datum {datum!r} is no address like 192.0.2.1 or 2001:db8::1/64: {error}", REFUSED
+            f"data point {datum!r} is not an address like 192.0.2.1 or 2001:db8::1/64: {error}",
+            REFUSED,
         ) from None
     return address
 
 
 def read_interface(config: str) -> str:
-    """:raises HookError: the config does not name an interface."""
+    """Return the interface name from a JSON config.
+
+    :raises HookError: the config does not contain a valid interface name.
+    """
     try:
         values = json.loads(config)
     except ValueError as error:
-        raise HookError(f"the config is no JSON ({error}): {config!r}", REFUSED) from None
+        raise HookError(f"the config is not valid JSON ({error}): {config!r}", REFUSED) from None
     name = values.get("interface") if isinstance(values, dict) else None
     if name is None:
         raise HookError(
@@ -51,7 +58,7 @@ def read_interface(config: str) -> str:
             REFUSED,
         )
     if not isinstance(name, str) or not name or name[0] == "-" or not name.isprintable():
-        raise HookError(f'the config\'s "interface" is no name of an interface: {name!r}', REFUSED)
+        raise HookError(f'the config\'s "interface" is not a valid name: {name!r}', REFUSED)
     if "/" in name or " " in name:
-        raise HookError(f'the config\'s "interface" holds a slash or a blank: {name!r}', REFUSED)
+        raise HookError(f'the config\'s "interface" contains a slash or a space: {name!r}', REFUSED)
     return name

@@ -119,10 +119,10 @@ class IfconfigTests(SynchronousTestCase):
         self.fake("echo 'ifconfig: interface em0 does not exist' >&2; exit 1")
         status, errors = self.run_hook("up", "192.0.2.1")
         assert_that(status, equal_to(2))
-        assert_that(errors, contains_string("there is no interface em0 here"))
+        assert_that(errors, contains_string("no such interface: em0"))
         status, errors = self.run_hook("down", "192.0.2.1")
         assert_that(status, equal_to(0))
-        assert_that(errors, contains_string("there is no interface em0 here"))
+        assert_that(errors, contains_string("no such interface: em0"))
 
     def test_interface_cannot_serve(self) -> None:
         """An interface that is down, or without a carrier, would make a black hole."""
@@ -156,7 +156,7 @@ class IfconfigTests(SynchronousTestCase):
             assert_that(self.run_hook("up", datum, config)[0], equal_to(2))
             status, errors = self.run_hook("down", datum, config)
             assert_that(status, equal_to(0))
-            assert_that(errors, all_of(contains_string("never up"), ONE_LINE))
+            assert_that(errors, all_of(contains_string("never added"), ONE_LINE))
         assert_that(self.asked(), equal_to([]))
 
 
@@ -175,7 +175,7 @@ class ScriptTests(SynchronousTestCase):
                 check=False,
             )
             assert_that(done.returncode, equal_to(status))
-            assert_that(done.stderr, starts_with(f"{name}: the datum 'x' is no address"))
+            assert_that(done.stderr, starts_with(f"{name}: data point 'x' is not an address"))
 
     def test_shebang(self) -> None:
         """By hand they run too."""
