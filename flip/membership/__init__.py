@@ -1,1 +1,1 @@
-"""Who is there: records and votes, the failure detector, gossip and anti-entropy."""
+"""Cluster membership: records and failure votes, the failure detector, gossip and anti-entropy."""

@@ -1,4 +1,4 @@
-"""When this node exchanges everything it knows with a peer, and with which (anti-entropy)."""
+"""Anti-entropy scheduling: the choice of time and peer for full state exchanges."""
 
 from __future__ import annotations
 
@@ -12,29 +12,29 @@ from flip.membership.health import Health
 from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Member, Roster
 
-RECHECK = 30.0  # seconds between two tries with a peer that fails, while nothing else asks for one
+RECHECK = 30.0  # seconds between retries with a peer whose last exchange failed
 
 
 class Digests(Protocol):
-    """What packets have shown of the peers' states."""
+    """The peers' state digests, as seen in their packets."""
 
     def agrees(self, peer: str) -> bool:
-        """Whether the last packet of `peer` showed the very state that this node has now."""
+        """Return whether the last packet from `peer` carried this node's current digest."""
 
     @property
     def differing(self) -> Mapping[str, float]:
-        """Since when every packet of a peer has shown another state."""
+        """The time since which each diverged peer's packets have carried a different digest."""
 
 
 class AntiEntropy:
-    """Begins exchanges where gossip alone does not do; each of them is tried with a pause.
+    """Starts rate-limited state exchanges where gossip alone does not converge.
 
-    :param health: an ill node makes longer pauses.
-    :param interval: seconds of the gossip interval. States may differ for two of them, by
-        the answers to what was asked two of them apart; whatever failed or was in vain is
-        tried again after one.
-    :param begin: begins an exchange with a peer, unless one is under way.
-    :param failing: the peers with which the last exchange failed.
+    :param health: the local health multiplier lengthens the pause between attempts.
+    :param interval: the gossip interval, in seconds. A peer is overdue if its digest still differs
+        in a reply to a request sent two intervals after it first differed. A failed or ineffective
+        exchange is retried after one interval.
+    :param begin: starts an exchange with a peer, unless one is in progress.
+    :param failing: returns the peers whose last exchange failed.
     """
 
     def __init__(
@@ -64,18 +64,18 @@ class AntiEntropy:
         self._fetches: dict[str, tuple[tuple[int, int], float]] = {}
 
     def switch(self, interval: float) -> None:
-        """Go by another gossip interval."""
+        """Apply a new gossip interval."""
         self._interval = interval
 
     def acked(self, peer: str) -> None:
-        """`peer` answered: it may be one of the quorum with which this node has to catch up."""
+        """Handle an ack from `peer`, which may be needed for the initial sync with a quorum."""
         if self._digests.agrees(peer):
             self._quorum_tracker.synced(peer)
         elif not self._quorum_tracker.settled and not self._quorum_tracker.in_sync(peer):
             self._try(peer)
 
     def look(self) -> None:
-        """Exchange with a peer whose state has differed for too long, or that knows claims."""
+        """Start the exchanges that are due: for divergence, lost quorum, retries and claims."""
         signs, patience = self._quorum_tracker.last_sign, 2 * self._interval
         overdue = [
             (since, peer)
@@ -87,29 +87,29 @@ class AntiEntropy:
         if overdue:
             self._try(min(overdue)[1])
         elif not self._quorum_tracker.in_touch and self._now - self._asked >= self._pause:
-            # Where no answer comes over UDP, TCP may bring one: from behind a
-            # firewall, or to a process whose id and answers another one has (D9).
+            # TCP may work where UDP gets no reply: behind a firewall, or when another process with
+            # this node's ID receives the replies (D9).
             self._asked = self._now
-            if self._roster.others:  # a single server is out of touch when it has left
+            if self._roster.others:  # a single-node cluster has no quorum after leaving
                 self._begin(self._rng.choice(self._roster.others))
-        # Whoever let TCP through meanwhile wants to read that it works again.
+        # Retry failed peers, so that the error clears once an operator has unblocked TCP.
         for peer in list(self._failing()):
             if self._quorum_tracker.reachable.get(peer) and self._may_try(peer, RECHECK):
                 self._try(peer)
         for member in self._roster.unread:
-            # What a dead member told nobody, nobody has, and it does not count any more.
+            # The claims of an absent member do not count, and may never have reached any peer.
             if self._roster.present(member.id):
                 self.fetch(member, member.id)
 
     def fetch(self, member: Member, source: str) -> None:
-        """Ask for a member's claims: `source` first, which just told of its record."""
+        """Fetch a member's claims, preferably from `source`, which just sent its record."""
         if member.id == self._roster.me or member.record is None:
             return
         stamp, since = self._fetches.get(member.id, (None, 0.0))
         if stamp == member.record.stamp:
             if self._now - since < self._interval:
                 return
-            source = member.id  # whoever was asked for this record's claims had none
+            source = member.id  # the peer asked earlier did not have this record's claims
         peer = self._first_reachable(source, member.id)
         if peer is not None:
             self._fetches[member.id] = member.record.stamp, self._now
@@ -128,7 +128,7 @@ class AntiEntropy:
 
     @property
     def _pause(self) -> float:
-        """Seconds between two tries: an ill node asks for less, not more."""
+        """Seconds between attempts, scaled by the local health multiplier."""
         return self._interval * self._health.stretch
 
     def _try(self, peer: str) -> None:

@@ -1,8 +1,8 @@
-"""The UDP side: authenticate, decode, learn, answer, in this order.
+"""The UDP protocol: each packet is authenticated, decoded, merged and answered, in that order.
 
-Nothing that a stranger sends can raise an exception here, grow memory, or cost
-more than a failed decryption. Members are known by id, never by the address a
-packet came from; answers go to the configured address.
+Unauthenticated input cannot raise an exception here, grow memory, or cost more than a failed
+decryption. Members are identified by ID, never by source address; replies go to the configured
+address.
 """
 
 from __future__ import annotations
@@ -34,9 +34,10 @@ from flip.wire.messages import (
 )
 from flip.wire.seal import OLDEST_VERSION, Opened, Seal, Transport
 
-COMPLAINT_PAUSE = 10.0  # seconds between two log lines on the same kind of trouble
-SHOW_PAUSE = 1.0  # seconds between two packets that show a member its own later record
-RENUMBERING_PAUSE = 1.0  # seconds; a packet that is overtaken by one with a new number is lost
+COMPLAINT_PAUSE = 10.0  # seconds between log lines about the same kind of problem
+SHOW_PAUSE = 1.0  # seconds between packets that send a member its own newer record
+# seconds; each renumbering loses the packets that the new counter overtakes
+RENUMBERING_PAUSE = 1.0
 
 Address = tuple[str, int]
 Answer = Callable[[str, Any], None]
@@ -45,28 +46,29 @@ _log = Logger()
 
 
 def news_room(max_packet: int, overhead: int, ids: Iterable[str]) -> int:
-    """The bytes of a datagram that updates may take: what the largest message leaves of it.
+    """Return the bytes that the largest message leaves for piggybacked updates.
 
-    :param overhead: bytes of the seal.
+    :param overhead: bytes added by encryption.
     :param ids: all members.
     """
     return max_packet - overhead - largest_message(ids)
 
 
 def largest_message(ids: Iterable[str]) -> int:
-    """The bytes of the largest message without updates, those about grants aside."""
+    """Return the size in bytes of the largest message, excluding updates and lease messages."""
     longest = max(ids, key=lambda id: len(id.encode()))
     largest = Ack(INCARNATIONS, 2**64 - 1, 2**64 - 1, longest, INCARNATIONS)
     return len(encode(largest)) + 2  # a longer array has a longer header
 
 
 class GossipProtocol(DatagramProtocol):
-    """Sends and receives sealed messages, with news on every one of them.
+    """Sends and receives encrypted datagrams, with updates piggybacked on each.
 
-    :param addresses: where each member listens.
-    :ivar answers: per message type, what to do once its news has been learnt;
-        called with the sender and the message.
-    :ivar differing: since when every packet of a peer has shown another state.
+    :param addresses: the address of each member.
+    :ivar answers: the handler for each message type, called with the sender and the message after
+        its updates have been merged.
+    :ivar differing: the time since which each diverged peer's packets have carried a different
+        digest.
     """
 
     noisy = False
@@ -90,10 +92,10 @@ class GossipProtocol(DatagramProtocol):
         self._largest = largest_message(addresses)
         self._digests: dict[str, int] = {}
         self.differing: dict[str, float] = {}
-        self._complained: dict[str, float] = {}
+        self._last_allowed: dict[str, float] = {}
 
     def switch(self, addresses: Mapping[str, Address]) -> None:
-        """Go by these members and where they listen now."""
+        """Apply a new set of members and their addresses."""
         self._addresses = dict(addresses)
         self._largest = largest_message(addresses)
         for id in self._digests.keys() - addresses.keys():
@@ -101,7 +103,7 @@ class GossipProtocol(DatagramProtocol):
             self.differing.pop(id, None)
 
     def datagramReceived(self, datagram: bytes, addr: Address) -> None:
-        """Learn from a packet and answer it; drop, count and report what is not authentic."""
+        """Merge a packet's updates and handle its message; drop, count and log invalid packets."""
         try:
             opened = self._seal.unseal(datagram, Transport.UDP)
             message = decode_datagram(opened.payload)
@@ -117,22 +119,24 @@ class GossipProtocol(DatagramProtocol):
             self.answers[type(message)](opened.sender, message)
 
     def receive_failed(self, error: OSError) -> None:
-        """The socket reported an error in place of a datagram."""
+        """Count and log a socket error that was returned instead of a datagram."""
         self.traffic["unreceived"] += 1
-        if self._may_complain(f"receive {error.errno}"):
-            _log.warn("cannot receive: {error} ({name})", error=error, name=_name(error))
+        if self._rate_limit_allows(f"receive {error.errno}"):
+            _log.warn(
+                "cannot receive UDP packets: {error} ({name})", error=error, name=_name(error)
+            )
 
     def passed_over(self) -> None:
-        """A datagram had waited for too long to be read."""
+        """Count a datagram that was discarded because it was queued for too long."""
         self.traffic["passed_over"] += 1
 
     def _learn(self, opened: Opened, message: Datagram) -> None:
         sender = opened.sender
         member = self._roster[sender]
         record = member.record
-        # Of a life that has told nothing of itself yet nothing is known: it may be an older flip.
-        told = record is not None and record.boot == opened.boot
-        self._seal.speak(sender, record.protocol if record and told else OLDEST_VERSION)
+        # Until this run's record arrives, assume that the peer may be an older version of flip.
+        has_record = record is not None and record.boot == opened.boot
+        self._seal.speak(sender, record.protocol if record and has_record else OLDEST_VERSION)
         if message.incarnation < member.incarnation:
             self._show_its_own_record(sender)
         if message.updates:
@@ -147,78 +151,82 @@ class GossipProtocol(DatagramProtocol):
             self.differing[sender] = self._clock.seconds()
 
     def _show_its_own_record(self, sender: str) -> None:
-        """A member below its known incarnation had its clock set back: it must rise above."""
-        if sender != self._roster.me and self._may_complain(f"show {sender}", SHOW_PAUSE):
+        """Send a member whose clock was set back its newer record, so it raises its incarnation."""
+        if sender != self._roster.me and self._rate_limit_allows(f"show {sender}", SHOW_PAUSE):
             update = self._dissemination.about(sender)
             if update is not None:
                 self._write(sender, Gossip(self._incarnation, self._roster.digest, (update,)))
 
     def agrees(self, peer: str) -> bool:
-        """Whether the last packet of `peer` showed the very state that this node has now."""
+        """Return whether the last packet from `peer` carried this node's current digest."""
         return self._digests.get(peer) == self._roster.digest
 
     def all_agree(self) -> None:
-        """Every peer has shown this node's present state, and nobody lacks any news."""
+        """Assume that every peer has this node's current state, and drop the queued updates."""
         self._digests.update(dict.fromkeys(self._roster.others, self._roster.digest))
         self.differing.clear()
         self._dissemination.forget()
 
     def reconciled(self, peer: str) -> None:
-        """This node and `peer` have just exchanged everything."""
+        """Clear the divergence from `peer` after a full state exchange."""
         self.differing.pop(peer, None)
 
     def speaks(self, peer: str) -> int:
-        """The newest version of the protocol that a member's present life is known to read."""
+        """Return the newest protocol version that the current run of `peer` is known to support."""
         return self._seal.spoken(peer)
 
     def renumber(self) -> None:
-        """Somebody seems to hear nothing: it may take what this node says for a repetition."""
-        if self._may_complain("numbers", RENUMBERING_PAUSE):
+        """Advance the packet counter, in case a peer rejects this node's packets as replays."""
+        if self._rate_limit_allows("numbers", RENUMBERING_PAUSE):
             self._seal.renumber()
 
     def ping(self, peer: str, nonce: int) -> None:
-        self._write(peer, Ping(self._incarnation, self._roster.digest, nonce, self._news(peer)))
+        self._write(
+            peer, Ping(self._incarnation, self._roster.digest, nonce, self._piggyback(peer))
+        )
 
     def ack(self, peer: str, nonce: int, target: str, incarnation: int) -> None:
-        news = self._news(peer)
+        piggyback = self._piggyback(peer)
         digest = self._roster.digest
-        self._write(peer, Ack(self._incarnation, digest, nonce, target, incarnation, news))
+        self._write(peer, Ack(self._incarnation, digest, nonce, target, incarnation, piggyback))
 
     def ping_req(self, peer: str, nonce: int, target: str) -> None:
-        news = self._news(peer)
-        self._write(peer, PingReq(self._incarnation, self._roster.digest, nonce, target, news))
+        piggyback = self._piggyback(peer)
+        self._write(peer, PingReq(self._incarnation, self._roster.digest, nonce, target, piggyback))
 
     def nack(self, peer: str, nonce: int) -> None:
-        self._write(peer, Nack(self._incarnation, self._roster.digest, nonce, self._news(peer)))
+        self._write(
+            peer, Nack(self._incarnation, self._roster.digest, nonce, self._piggyback(peer))
+        )
 
     def gossip(self, peer: str) -> None:
-        self._write(peer, Gossip(self._incarnation, self._roster.digest, self._news(peer)))
+        self._write(peer, Gossip(self._incarnation, self._roster.digest, self._piggyback(peer)))
 
     def grant(self, peer: str, message: GrantMessage) -> None:
-        """Send a message about grants, which is complete but for what it says of the sender.
+        """Send a lease message, filling in the sender's incarnation, digest and updates.
 
-        Who was taken out of the cluster may have been granted something, and is asked no more.
+        Nothing is sent to a node that was removed from the cluster, even if it still has a grant.
         """
         if peer not in self._roster:
             return
         message.incarnation, message.digest = self._incarnation, self._roster.digest
         size = len(encode(message)) + 2  # a longer array has a longer header
-        message.updates = self._news(peer, max(0, size - self._largest))
+        message.updates = self._piggyback(peer, max(0, size - self._largest))
         self._write(peer, message)
 
     @property
     def _incarnation(self) -> int:
         return self._roster[self._roster.me].incarnation
 
-    def _news(self, peer: str, taken: int = 0) -> tuple[Update, ...]:
+    def _piggyback(self, peer: str, taken: int = 0) -> tuple[Update, ...]:
         return self._dissemination.updates(peer, differs=self._differs(peer), taken=taken)
 
     def _differs(self, peer: str) -> bool:
-        """Whether `peer` is likely to lack something that is no news any more."""
+        """Return whether `peer` is likely to lack updates that are no longer queued."""
         if len(self._roster.others) <= SMALL:
             return self._digests.get(peer) != self._roster.digest
-        # In a large cluster most were last heard before the last change, which is
-        # on its way to them: only those that differed when they were heard lag behind.
+        # In a large cluster, most peers were last seen before the latest change, which is still on
+        # its way to them. Only peers whose digest differed at the time are behind.
         return peer in self.differing or peer not in self._digests
 
     def _write(self, peer: str, message: Datagram) -> None:
@@ -229,14 +237,14 @@ class GossipProtocol(DatagramProtocol):
         try:
             transport.write(packet, self._addresses[peer])
         except OSError as error:
-            # A full buffer, a route that is gone, a firewall: to the other side
-            # all of these are loss, and loss is what the protocol is made for.
+            # A full buffer, a missing route and a firewall all look like packet loss to the peer,
+            # and the protocol tolerates loss.
             self.traffic["unsent"] += 1
-            if self._may_complain(f"send {peer} {error.errno}"):
+            if self._rate_limit_allows(f"send {peer} {error.errno}"):
                 _log.warn(
                     "cannot send to {peer} at {address}: {error} ({name})",
                     peer=peer,
-                    address=_shown(self._addresses[peer]),
+                    address=_format_address(self._addresses[peer]),
                     error=error.strerror or error,
                     name=_name(error),
                 )
@@ -245,30 +253,30 @@ class GossipProtocol(DatagramProtocol):
         self.traffic["sent_bytes"] += len(packet)
 
     def reject_claims(self, owner: str, source: str) -> None:
-        """What `source` told of the claims of `owner` is nothing that a member writes.
+        """Report that the claims of `owner`, received from `source`, are malformed.
 
-        The owner counts as claiming everything, which an operator has to hear of.
+        The owner is then assumed to claim everything, which an operator needs to know.
         """
         self.drop(MalformedPacket(f"(the claims of {owner})"), self._addresses[source])
 
     def drop(self, error: WireError, addr: Address) -> None:
-        """Count a packet that is not taken, and report it from time to time."""
+        """Count a dropped packet and log it, rate-limited by cause."""
         cause = type(error).__name__
         self.traffic[f"dropped_{cause}"] += 1
-        if self._may_complain(cause):
+        if self._rate_limit_allows(cause):
             _log.warn(
-                "dropped a packet from {address}: {error} ({count} such so far)",
-                address=_shown(addr),
+                "dropped a packet from {address}: {error} ({count} of this kind so far)",
+                address=_format_address(addr),
                 error=error,
                 count=self.traffic[f"dropped_{cause}"],
             )
 
-    def _may_complain(self, topic: str, pause: float = COMPLAINT_PAUSE) -> bool:
+    def _rate_limit_allows(self, topic: str, pause: float = COMPLAINT_PAUSE) -> bool:
         now = self._clock.seconds()
-        last = self._complained.get(topic)
+        last = self._last_allowed.get(topic)
         if last is not None and now - last < pause:
             return False
-        self._complained[topic] = now
+        self._last_allowed[topic] = now
         return True
 
 
@@ -276,5 +284,5 @@ def _name(error: OSError) -> str:
     return errno.errorcode.get(error.errno or 0, "?")
 
 
-def _shown(address: Address) -> str:
+def _format_address(address: Address) -> str:
     return f"{address[0]} port {address[1]}"

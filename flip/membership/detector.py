@@ -1,8 +1,8 @@
-"""The failure detector: who is probed when, and when a missed probe becomes a vote.
+"""The failure detector: schedules probes and turns failed probes into failure votes.
 
-SWIM's rotation and ping-req (Das, Gupta, Motivala, 2002), Lifeguard's local
-health (arXiv 1707.00788), and votes in place of a suspicion timer: a vote is
-the voter's own evidence, and a quorum of votes makes a member down.
+It uses SWIM's round-robin probing and indirect probes (Das, Gupta, Motivala, 2002) and Lifeguard's
+local health multiplier (arXiv 1707.00788). Votes replace SWIM's suspicion timer: each vote is the
+voter's first-hand evidence, and a quorum of votes marks a member down.
 """
 
 from __future__ import annotations
@@ -24,33 +24,33 @@ from flip.membership.repeat import repeating
 from flip.membership.roster import Change, Roster, State
 from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
 
-HELPERS = 3  # members asked to ping a suspect with every retry
-OTHERS = 3  # members, at most, that a voter must hear to trust its own network
+HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
+OTHERS = 3  # upper limit on the peers that must respond before a voter trusts its own network
 
 _log = Logger()
 
 
 class ProbeTransport(Protocol):
-    """What the detector asks of the network."""
+    """The network operations that the detector needs."""
 
     def ping(self, probe: Probe) -> None:
-        """Send one ping with a nonce of its own; an ack ends in `Probe.answered`."""
+        """Send one ping with a fresh nonce; a matching ack calls `Probe.answered`."""
 
     def ping_req(self, probe: Probe, helpers: Iterable[str]) -> None:
         """Ask each helper to ping the probe's target."""
 
     def forget(self, probe: Probe) -> None:
-        """The probe is over: no answer to it counts any more."""
+        """Discard the nonces of a finished probe, so that late replies are ignored."""
 
 
 class Detector:
-    """Probes members, in rotation and out of turn, and votes.
+    """Probes members, in rotation and on demand, and casts failure votes.
 
-    :param interval: seconds between two steps of the rotation.
+    :param interval: seconds between rotation steps.
     :param per_interval: members probed per step.
-    :param timeout: seconds that a probe has, times the health's stretch.
-    :param judged: called after every verdict and every step.
-    :param ask_witness: sends questions to the witnesses, if there are any.
+    :param timeout: the probe timeout in seconds, before the local health multiplier.
+    :param judged: called after every probe result and every step.
+    :param ask_witness: pings the witnesses, if any are configured.
     """
 
     def __init__(
@@ -83,15 +83,15 @@ class Detector:
         self._rotation: list[str] = []
         self._early_votes: dict[str, float] = {}
         self._resting: IDelayedCall | None = None
-        self._looked_again: dict[str, float] = {}
-        self._again: set[str] = set()  # whose turn came when a probe of it had no try left
-        self._pace = ProbeRateLimiter(clock, self._probe)
-        self._sweep = Sweep(rng, self._candidates, self._pace.add)
+        self._reprobed: dict[str, float] = {}
+        self._again: set[str] = set()  # due in the rotation while their probe had no tries left
+        self._limiter = ProbeRateLimiter(clock, self._probe)
+        self._sweep = Sweep(rng, self._candidates, self._limiter.add)
         self._loop = repeating(clock, self._step, "the probe rotation")
         roster.subscribe(self._changed)
 
     def start(self) -> None:
-        """Probe everybody once, then go on in rotation."""
+        """Probe every peer once, then continue in rotation."""
         self._loop.start(self._interval, now=False)
         self.probe_soon(self._roster.others)
 
@@ -103,7 +103,7 @@ class Detector:
         timeout: float,
         ask_witness: Callable[[], None] | None,
     ) -> None:
-        """Go by another configuration, the roster does so already; probes under way go on."""
+        """Apply a new configuration, after the roster has; probes of remaining members continue."""
         self._per_interval = per_interval
         self._timeout = timeout
         self._ask_witness = ask_witness
@@ -120,40 +120,40 @@ class Detector:
         )
 
     def rest(self, seconds: float) -> None:
-        """Ask nobody for so long; then the rotation goes on, and nobody is asked out of turn."""
+        """Suspend probing for `seconds`, then resume the rotation without an initial full round."""
         self.stop()
         self._resting = self._clock.callLater(seconds, lambda: self._loop.start(self._interval))
 
     def stop(self) -> None:
-        """End all probes without a verdict."""
+        """Stop the rotation and abort all probes without a verdict."""
         if self._resting is not None and self._resting.active():
             self._resting.cancel()
         if self._loop.running:
             self._loop.stop()
-        self._pace.stop()
+        self._limiter.stop()
         for probe in list(self._probes.values()):
             probe.stop()
 
     def probe_soon(self, members: Iterable[str]) -> None:
-        """Probe out of turn: at once, or as soon as the pace allows."""
+        """Probe members outside the rotation, as soon as the rate limit allows."""
         if self._loop.running:
-            self._pace.add(members)
+            self._limiter.add(members)
 
     def slow_down(self) -> None:
-        """This node does not keep up: ask less out of turn."""
-        self._pace.slow_down()
+        """Reduce the rate of triggered probes, because this node is overloaded."""
+        self._limiter.slow_down()
 
     def ask_anew(self) -> None:
-        """Probe everybody: what was asked before this moment proves nothing any more."""
+        """Abort all probes and probe every peer again, because earlier evidence is stale."""
         for probe in list(self._probes.values()):
             probe.stop()
         self.probe_soon(self._roster.others)
 
     def hear_out(self) -> None:
-        """Probe whoever has not answered since this node last lost sight of the others.
+        """Probe every peer that has not responded in the current epoch.
 
-        Of those that were silent before, a probe that runs could accuse nobody (`_missed`), and
-        this node's health may have made it long: another begins.
+        A running probe of an unreachable peer is restarted: it cannot lead to a vote (see
+        `_missed`), and the local health multiplier may have made it long.
         """
         unheard = self._quorum_tracker.unheard()
         for id in unheard:
@@ -162,10 +162,10 @@ class Detector:
         self.probe_soon(unheard)
 
     def ask_somebody(self) -> None:
-        """Ping one of those that did not answer of late, whatever is due when."""
+        """Ping one random peer that is not known to be reachable, regardless of the rotation."""
         others = self._not_left(self._roster.others)
         silent = [id for id in others if not self._quorum_tracker.reachable.get(id)]
-        if silent and self._pace.take():
+        if silent and self._limiter.take():
             id = self._rng.choice(silent)
             running = self._probes.get(id)
             if running is not None:
@@ -174,7 +174,7 @@ class Detector:
                 self._probe(id)
 
     def sign_of_life(self, id: str) -> None:
-        """A member that was not known to be reachable has just sent something."""
+        """Probe a member that was not known to be reachable and has just sent a packet."""
         running = self._probes.get(id)
         if running is not None:
             running.nudge()
@@ -188,9 +188,9 @@ class Detector:
         self._judged()
 
     def _next(self, count: int) -> list[str]:
-        """The next of the rotation: each member once per round, a new order every round.
+        """Return the next members to probe: each once per round, reshuffled every round.
 
-        Down members stay in it, so that partitions heal; those that left do not.
+        Members that are down stay in the rotation so that partitions heal; those that left do not.
         """
         chosen: list[str] = []
         passed = 0
@@ -201,7 +201,7 @@ class Detector:
             chosen += self._not_left((id,))
         self._rotation = self._rotation[passed:]
         if len(chosen) < count:
-            # The step begins another round, but probes nobody twice.
+            # Start the next round, without probing any member twice in this step.
             self._rotation = self._not_left(self._roster.others)
             self._rng.shuffle(self._rotation)
             fresh = [id for id in self._rotation if id not in chosen][: count - len(chosen)]
@@ -227,34 +227,34 @@ class Detector:
         )
         self._probes[id] = probe
         probe.start().addCallback(self._ended, probe).addErrback(
-            lambda failure: _log.failure("a probe ended in an error", failure)
+            lambda failure: _log.failure("unexpected error at the end of a probe", failure)
         )
         return True
 
     def asked_about(self, id: str) -> None:
-        """Another member cannot reach `id`: look for oneself, unless it is known to be silent.
+        """Probe `id`, which a peer cannot reach, unless it is already unreachable or absent.
 
-        A probe that finds nothing new must not make others probe, or all probe
-        a dead member for ever.
+        A probe that finds nothing new must not trigger probes on other nodes, or the cluster would
+        probe a dead member forever.
         """
         if self._quorum_tracker.reachable.get(id, True) and self._roster.present(id):
             self.probe_soon((id,))
 
     def _ask_others(self, probe: Probe) -> None:
         if self._ask_witness is not None:
-            # The vote that may come of this needs an answer from the probe's second half.
+            # A vote resulting from this probe needs a witness reply from the probe's second half.
             self._ask_witness()
         if not self._roster.present(probe.target):
-            return  # a quorum has looked; that it is back, it proves by answering itself
+            return  # already down by quorum: the member has to respond directly to return
         absent, reachable = self._roster.absent, self._quorum_tracker.reachable
         able = [
             id
             for id in self._roster.others
             if id != probe.target and reachable.get(id) and id not in absent
         ]
-        # A helper says after a sixth of the time that it has no answer either.
+        # A helper sends a nack after a sixth of the timeout, too late for the last try.
         probe.nacks_due = probe.nacks_due or (bool(able) and probe.tries < TRIES)
-        # Of a ping-req come five datagrams: whoever is ill itself has few others do them.
+        # An indirect probe costs five datagrams, so a slow node asks fewer helpers.
         count = max(1, HELPERS - self._health.score)
         self._questions.ping_req(probe, self._rng.sample(able, min(count, len(able))))
 
@@ -275,15 +275,15 @@ class Detector:
 
     def _missed(self, probe: Probe) -> None:
         if probe.nacks_due and not probe.helped and self._quorum_tracker.in_touch:
-            # Out of touch there is nobody to help, and nobody whom it could accuse.
-            self._health.worsen("no member that was asked for help answered")
-        # Doubts from before this node was in touch are doubts about its own network.
+            # Without quorum, no helper is expected to respond and no vote can be cast.
+            self._health.worsen("no peer responded to indirect probe requests")
+        # A probe that began without quorum may have failed because of this node's own network.
         in_touch = (
             self._quorum_tracker.in_touch and probe.began >= self._quorum_tracker.in_touch_since
         )
         self._quorum_tracker.missed(probe.target, probe.began)
-        # What a witness answered before the target fell silent says nothing: the link that
-        # both are behind may have failed since.
+        # A witness reply from early in the probe proves nothing: a link shared by the witness and
+        # the target may have failed since.
         witnessed = self._quorum_tracker.witnessed(probe.midway)
         if in_touch and self._hears_others(probe.began, probe.target, witnessed):
             self._vote(probe.target, probe.accused, witnessed)
@@ -295,7 +295,7 @@ class Detector:
         return self._quorum_tracker.signs_since(since, other_than=suspect) >= needed
 
     def _vote(self, suspect: str, incarnation: int, witnessed: bool) -> None:
-        # Once a quorum has spoken, more votes only cost bytes.
+        # Once a quorum has voted, further votes only add traffic.
         if self._roster.present(suspect):
             voters = (self._roster.me, WITNESS) if witnessed else (self._roster.me,)
             self._roster.accuse(suspect, incarnation, voters)
@@ -305,7 +305,7 @@ class Detector:
             self._sweep.doubt(probe.target)
 
     def _candidates(self) -> list[str]:
-        """Members from which a sweep could learn something: silent of late, not being probed."""
+        """Return the members worth sweeping: not seen recently, and not being probed."""
         recently = self._clock.seconds() - self._timeout / 3
         left, last_sign = self._roster.left, self._quorum_tracker.last_sign
         return [
@@ -321,33 +321,35 @@ class Detector:
             self._quorum_tracker.parted(change.member)
             self._sweep.ended(change.member, missed=False)
         if change.new_votes - {self._roster.me}:
-            self._look_again(change.member)
+            self._reprobe(change.member)
         record, before = change.record, change.record_before
         risen = record is not None and (before is None or record.incarnation > before.incarnation)
         if risen and self._quorum_tracker.reachable.get(change.member) is False:
-            # A new life is no refutation, and others may well know of it first.
-            same_life = record is not None and before is not None and record.boot == before.boot
-            if same_life and change.source != change.member:
+            # A restart is not a refutation, and other peers may well learn of it first.
+            same_run = record is not None and before is not None and record.boot == before.boot
+            if same_run and change.source != change.member:
                 self._vote_early(change.member)
-            self._look_again(change.member)
+            self._reprobe(change.member)
 
-    def _look_again(self, id: str) -> None:
-        """Probe a member that others accuse, or a silent one that has risen.
+    def _reprobe(self, id: str) -> None:
+        """Probe a member that peers suspect, or an unreachable one whose incarnation has risen.
 
-        A running probe that accuses an earlier incarnation is in vain: another begins. At most
-        once per `timeout`, or a member that rises all the time is never judged.
+        A running probe of an earlier incarnation is useless and is restarted. That happens at most
+        once per `timeout`, or a member that keeps raising its incarnation would never get a
+        verdict.
         """
         running, now = self._probes.get(id), self._clock.seconds()
         if running is None or running.accused == self._roster[id].incarnation:
             self.probe_soon((id,))
-        elif now - self._looked_again.get(id, -self._timeout) >= self._timeout:
-            self._looked_again[id] = now
+        elif now - self._reprobed.get(id, -self._timeout) >= self._timeout:
+            self._reprobed[id] = now
             running.stop()
 
     def _vote_early(self, suspect: str) -> None:
-        """Own evidence stands against hearsay: an old datagram must not revive a dead member.
+        """Vote without a new probe, so that a delayed datagram cannot revive a dead member.
 
-        At most one such vote per member and `timeout` (rule D10 of docs/internals/design.md).
+        First-hand evidence outweighs a second-hand refutation, at most once per member and
+        `timeout` (rule D10 of docs/internals/design.md).
         """
         now = self._clock.seconds()
         if now - self._early_votes.get(suspect, -self._timeout) < self._timeout:
@@ -360,10 +362,10 @@ class Detector:
 
 
 def rotation(config: Config) -> float:
-    """R of docs/internals/failure-detection.md: seconds within which a node probes every other member at least once.
+    """Return the longest time, in seconds, that a node needs to probe every peer once.
 
-    A member may be the first of one round and the last of the next, with
-    2 (n - 1) - 1 probes from the one to the other, ping_per_interval a step.
+    This is R in docs/internals/failure-detection.md. A member may be first in one round and last in
+    the next, 2 (n - 1) - 1 probes later, at `ping_per_interval` probes per step.
     """
     others, step = len(config.servers) - 1, config.ping_per_interval
     steps = 1 if others <= step else math.ceil((2 * others - 1) / step)

@@ -1,12 +1,13 @@
-"""Which news rides on which packet.
+"""Gossip dissemination: selects the updates that are piggybacked on each packet.
 
-Every change is sent at most lambda * log2(n + 1) times, newest first (SWIM,
-section 4.1). What is too large for a packet goes with its claims deflated; or without
-them, so that the receiver fetches them by TCP; or with some of its votes. A peer whose digest
-differs from ours gets whatever else fits, our own record first, so that small
-clusters agree after one round trip and only large ones need TCP. In large ones
-this waits until the news is told: a death among 128 is 127 votes, between which
-everybody differs from everybody, and full packets cost 150 kB per node.
+Every change is sent at most lambda * log2(n + 1) times, newest first (SWIM, section 4.1). An update
+that is too large for a packet is sent with its claims compressed; failing that, without them, so
+that the receiver fetches them over TCP; failing that, with a subset of its votes.
+
+A peer whose digest differs also gets any other state that fits, this node's record first, so that
+small clusters converge in one round trip and only large ones need TCP. Large clusters do this only
+when the queue is empty: one failure among 128 nodes causes 127 votes, all digests differ while they
+spread, and full packets would cost 150 kB per node.
 """
 
 from __future__ import annotations
@@ -25,18 +26,18 @@ from flip.wire.claims import deflated
 from flip.wire.messages import Update, encode
 
 RETRANSMISSIONS = 3  # lambda: at 20 % loss a change misses a given member in 1 of 3,000 cases
-VOTERS_SHARE = 0.75  # of the room, for votes that do not all fit: other news wants to ride as well
-PATIENCE = 8  # updates too large for what is left of a packet, after which it counts as full
-FANOUT = 3  # members, beside those concerned, that hear of a change at once
-RELAY_PAUSE = 0.05  # seconds between two pushes of what other members found out
-SMALL = 8  # up to this many others, everybody hears of it at once
+VOTERS_SHARE = 0.75  # share of the space for a partial set of votes; the rest is for other updates
+PATIENCE = 8  # updates that do not fit the remaining space before a packet counts as full
+FANOUT = 3  # random peers that a change is pushed to, in addition to those concerned
+RELAY_PAUSE = 0.05  # minimum seconds between pushes of updates relayed from peers
+SMALL = 8  # with up to this many peers, a change is pushed to all of them
 
 
 class Dissemination:
-    """The queue of changes that still have to be told.
+    """The queue of updates that are waiting to be piggybacked.
 
-    :param roster: where the updates come from.
-    :param room: bytes that updates may take in one packet.
+    :param roster: the source of the updates.
+    :param room: bytes available for updates in one packet.
     """
 
     def __init__(self, roster: Roster, room: int, rng: random.Random) -> None:
@@ -49,7 +50,7 @@ class Dissemination:
         roster.subscribe(self._changed)
 
     def switch(self, room: int) -> None:
-        """Go by the roster's present members, and by this room."""
+        """Adapt to the roster's current members and to `room` bytes per packet."""
         roster = self._roster
         self._room = room
         self._longest = max(len(encode(id)) for id in (roster.me, *roster.others, *OUTSIDERS))
@@ -62,19 +63,19 @@ class Dissemination:
         self._sent[change.member] = 0
 
     def forget(self) -> None:
-        """Nothing is news any more."""
+        """Drop all queued updates."""
         self._sent.clear()
 
     def about(self, id: str) -> Update | None:
-        """What can be said of one member in one packet, None when not even its head fits."""
+        """Return a member's update, reduced to fit one packet, or None if its record does not."""
         update, size = self._fit(id)
         return update if size <= self._room else None
 
     def updates(self, peer: str, *, differs: bool, taken: int = 0) -> tuple[Update, ...]:
-        """The updates for a packet to `peer`.
+        """Select the updates to piggyback on a packet to `peer`.
 
-        :param differs: whether the peer's digest was last seen to differ from ours.
-        :param taken: bytes of the room that the message needs for itself.
+        :param differs: whether the peer's last digest differed from this node's.
+        :param taken: bytes of the available space that the message itself needs.
         """
         if not (self._sent or differs or self._roster[peer].votes):
             return ()
@@ -82,42 +83,42 @@ class Dissemination:
         room = self._room - taken
         too_large = 0
         if self._roster[peer].votes:
-            # A suspect is told first, and never without it: it alone can refute.
+            # The votes against a suspect always go first, because only the suspect can refute them.
             accusation, size = self._accusation(peer)
             if size > room:
                 return ()
             chosen.append(accusation)
             room -= size
-        for id, is_news in self._candidates(differs):
+        for id, is_queued in self._candidates(differs):
             update, size = self._fit(id)
             if size <= room:
                 room -= size
                 chosen.append(update)
-                if is_news:
+                if is_queued:
                     self._count(id)
                 continue
-            if is_news and size > self._room:
-                del self._sent[id]  # no datagram ever takes it: TCP brings it
+            if is_queued and size > self._room:
+                del self._sent[id]  # too large for any datagram; left to anti-entropy over TCP
             too_large += 1
             if too_large == PATIENCE:
                 break
         return tuple(chosen)
 
     def _candidates(self, differs: bool) -> Iterator[tuple[str, bool]]:
-        """Members to tell of, the most urgent first, and whether each is queued as news."""
-        news = tuple(self._sent)
-        for id in reversed(news):
+        """Yield members in order of priority, each with whether its update is queued."""
+        queued = tuple(self._sent)
+        for id in reversed(queued):
             yield id, True
         me, others = self._roster.me, self._roster.others
-        if not differs or (news and len(others) > SMALL):
-            return  # where there is news, it is likely to be what the peer lacks
-        told = set(news)
-        if me not in told:
+        if not differs or (queued and len(others) > SMALL):
+            return  # in a large cluster, the queued updates are probably what the peer lacks
+        yielded = set(queued)
+        if me not in yielded:
             yield me, False
         start = self._rng.randrange(len(others))
         for id in chain(others[start:], others[:start]):
             member = self._roster[id]
-            if id not in told and (member.record is not None or member.voters):
+            if id not in yielded and (member.record is not None or member.voters):
                 yield id, False
 
     def _count(self, id: str) -> None:
@@ -126,7 +127,7 @@ class Dissemination:
             del self._sent[id]
 
     def _fit(self, id: str) -> tuple[Update, int]:
-        """The update about a member, cut down to what one packet can carry, and its size."""
+        """Return a member's update, reduced to fit one packet, and its size in bytes."""
         update = self._roster[id].update
         cached = self._fitting.get(id)
         if cached is None or cached[0] is not update:
@@ -142,14 +143,14 @@ class Dissemination:
         return (fitting, size) if size <= self._room else self._with_fewer_voters(fitting)
 
     def _accusation(self, id: str) -> tuple[Update, int]:
-        """The votes against a member, for itself: what else it is, it knows best."""
+        """Return an update with only the votes against a member, and its size in bytes."""
         known = self._roster[id].update
         accusation = Update(id, accused=known.accused, voters=known.voters)
         size = len(encode(accusation))
         return (accusation, size) if size <= self._room else self._with_fewer_voters(accusation)
 
     def _with_fewer_voters(self, update: Update) -> tuple[Update, int]:
-        """Others each time, so that over many packets every vote is told."""
+        """Trim an update to a random subset of its voters, so that each vote is eventually sent."""
         voters = update.voters
         fewer = replace(update, voters=())
         size = len(encode(fewer))
@@ -164,9 +165,9 @@ class Dissemination:
 
 
 class GossipBatcher:
-    """Gathers what is new within one turn of the event loop, and tells it once.
+    """Coalesces the changes of one event-loop iteration into a single gossip push.
 
-    :param gossip: sends the news to one member.
+    :param gossip: sends the queued updates to one peer.
     """
 
     def __init__(
@@ -185,26 +186,27 @@ class GossipBatcher:
         self._next: IDelayedCall | None = None
 
     def soon(self, concerned: frozenset[str], *, relayed: bool = False) -> None:
-        """Tell the members whom it concerns, and some others.
+        """Schedule a push to the `concerned` members and a few random peers.
 
-        :param relayed: it is news of others, who tell it too: a death among many
-            must not make everybody tell everybody once per vote.
+        :param relayed: the update came from a peer, which spreads it too. Such pushes are
+            rate-limited, so that a failure in a large cluster does not cause one push per vote on
+            every node.
         """
         self._concerned |= concerned
         pause = RELAY_PAUSE if relayed else 0.0
         wait = max(0.0, self._last + pause - self._clock.seconds())
         if self._next is None:
-            self._next = self._clock.callLater(wait, self._tell)
+            self._next = self._clock.callLater(wait, self._push)
         elif self._next.getTime() - self._clock.seconds() > wait:
             self._next.reset(wait)
 
     def stop(self) -> None:
-        """Tell nothing more."""
+        """Cancel the pending push."""
         if self._next is not None:
             self._next.cancel()
             self._next = None
 
-    def _tell(self) -> None:
+    def _push(self) -> None:
         self._next = None
         self._last = self._clock.seconds()
         others = self._roster.others

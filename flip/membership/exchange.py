@@ -1,7 +1,7 @@
-"""Pings and their answers: who asked whom with which nonce, and for whom.
+"""Direct and indirect pings, matched to their acks and nacks by nonce.
 
-Only an ack that carries the nonce of a ping proves life, and it proves it for
-the time at which that ping was sent.
+Only an ack that carries the nonce of a ping proves liveness, and only as of the time that ping was
+sent.
 """
 
 from __future__ import annotations
@@ -19,20 +19,21 @@ from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Roster
 from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq
 
-# At a time, for one member: it has four tries per probe and spreads them over helpers.
+# Limit of concurrent indirect probes for one requester, which has four indirect tries per probe and
+# spreads them over several helpers.
 ERRANDS = 64
 
 
 @dataclass(frozen=True, slots=True)
-class _Question:
+class _Request:
     probe: Probe
     asked: str
     sent: float
 
 
 @dataclass(slots=True)
-class _Errand:
-    """A ping sent for another member."""
+class _IndirectProbe:
+    """A ping sent on behalf of another member."""
 
     client: str
     nonce: int
@@ -42,14 +43,13 @@ class _Errand:
 
 
 class Exchange:
-    """Implements `flip.membership.detector.ProbeTransport` and answers those of others.
+    """Implements `flip.membership.detector.ProbeTransport` and answers the probes of peers.
 
-    :param timeout: seconds after which nobody waits for an answer any more.
-    :param keeps_up: whether this node has the time to ask for others.
-    :param asked_about: called with a member that another one asks to ping.
-    :param sign_of_life: called with a member that pings this node and has not
-        answered it yet.
-    :param acked: called with a member that has just answered this node directly.
+    :param timeout: the probe timeout, in seconds.
+    :param keeps_up: returns whether this node has the capacity to run indirect probes.
+    :param asked_about: called with the target of an indirect probe that a peer requested.
+    :param sign_of_life: called with a member that pings this node but is not known to be reachable.
+    :param acked: called with a member that has just sent this node a valid ack.
     """
 
     def __init__(
@@ -76,9 +76,9 @@ class Exchange:
         self._asked_about = asked_about
         self._sign_of_life = sign_of_life
         self._acked = acked
-        self._questions: dict[int, _Question] = {}
-        self._errands: dict[int, _Errand] = {}
-        self._errands_of: Counter[str] = Counter()
+        self._requests: dict[int, _Request] = {}
+        self._indirect_probes: dict[int, _IndirectProbe] = {}
+        self._indirect_counts: Counter[str] = Counter()
         protocol.answers |= {
             Ping: self._ping_received,
             Ack: self._ack_received,
@@ -88,7 +88,7 @@ class Exchange:
         }
 
     def ping(self, probe: Probe) -> None:
-        """Send one ping with a nonce of its own; an ack ends in `Probe.answered`."""
+        """Send one ping with a fresh nonce; a matching ack calls `Probe.answered`."""
         self._protocol.ping(probe.target, self._ask(probe, probe.target))
 
     def ping_req(self, probe: Probe, helpers: Iterable[str]) -> None:
@@ -97,30 +97,30 @@ class Exchange:
             self._protocol.ping_req(peer, self._ask(probe, peer), probe.target)
 
     def forget(self, probe: Probe) -> None:
-        """The probe is over: no answer to it counts any more."""
+        """Discard the nonces of a finished probe, so that late replies are ignored."""
         for nonce in probe.nonces:
-            self._questions.pop(nonce, None)
+            self._requests.pop(nonce, None)
 
     def switch(self, timeout: float) -> None:
-        """Go by another configuration; the roster does so already."""
+        """Apply a new timeout, and cancel indirect probes for members no longer in the roster."""
         self._timeout = timeout
-        for nonce, errand in list(self._errands.items()):
-            if errand.client not in self._roster or errand.target not in self._roster:
-                errand.timer.cancel()
-                self._end_errand(nonce)
+        for nonce, indirect in list(self._indirect_probes.items()):
+            if indirect.client not in self._roster or indirect.target not in self._roster:
+                indirect.timer.cancel()
+                self._end_indirect(nonce)
 
     def stop(self) -> None:
-        """Forget every question and errand."""
-        self._questions.clear()
-        for errand in self._errands.values():
-            errand.timer.cancel()
-        self._errands.clear()
-        self._errands_of.clear()
+        """Discard all outstanding pings and indirect probes."""
+        self._requests.clear()
+        for indirect in self._indirect_probes.values():
+            indirect.timer.cancel()
+        self._indirect_probes.clear()
+        self._indirect_counts.clear()
 
     def _ask(self, probe: Probe, peer: str) -> int:
         nonce = self._rng.getrandbits(63)
         probe.nonces.append(nonce)
-        self._questions[nonce] = _Question(probe, peer, self._clock.seconds())
+        self._requests[nonce] = _Request(probe, peer, self._clock.seconds())
         return nonce
 
     def _ping_received(self, sender: str, ping: Ping) -> None:
@@ -133,59 +133,59 @@ class Exchange:
             self._sign_of_life(sender)
 
     def _ack_received(self, sender: str, ack: Ack) -> None:
-        errand = self._errands.get(ack.nonce)
-        if errand is not None and errand.target == sender == ack.target:
-            self._bring_back(errand, ack)
+        indirect = self._indirect_probes.get(ack.nonce)
+        if indirect is not None and indirect.target == sender == ack.target:
+            self._relay_ack(indirect, ack)
             return
-        question = self._questions.get(ack.nonce)
-        if question is None or question.asked != sender or question.probe.target != ack.target:
+        request = self._requests.get(ack.nonce)
+        if request is None or request.asked != sender or request.probe.target != ack.target:
             return
         if sender == ack.target:
-            self._quorum_tracker.acked(sender, question.sent)
+            self._quorum_tracker.acked(sender, request.sent)
         else:
             self._roster.witness(ack.target, ack.target_incarnation)
-            self._quorum_tracker.signed(sender, question.sent)
-            self._quorum_tracker.vouched(ack.target, question.sent)
-            question.probe.helped.add(sender)
-        question.probe.answered()
+            self._quorum_tracker.signed(sender, request.sent)
+            self._quorum_tracker.vouched(ack.target, request.sent)
+            request.probe.helped.add(sender)
+        request.probe.answered()
         self._acked(sender)
 
     def _nack_received(self, sender: str, nack: Nack) -> None:
-        question = self._questions.get(nack.nonce)
-        if question is not None and question.asked == sender != question.probe.target:
-            question.probe.helped.add(sender)
-            self._quorum_tracker.signed(sender, question.sent)
+        request = self._requests.get(nack.nonce)
+        if request is not None and request.asked == sender != request.probe.target:
+            request.probe.helped.add(sender)
+            self._quorum_tracker.signed(sender, request.sent)
 
     def _ping_req_received(self, sender: str, request: PingReq) -> None:
         if request.target not in self._roster or request.target == self._roster.me:
             return
-        if self._errands_of[sender] >= ERRANDS:
-            return  # to the member that asks it is a loss, and it asks others too
+        if self._indirect_counts[sender] >= ERRANDS:
+            return  # the requester sees packet loss, and asks other helpers too
         if not self._keeps_up():
-            # It would be late with the answer, and later with all its own. On a crowded host
-            # such errands are what keeps everybody busy.
+            # An overloaded node would reply late and delay its own probes further. On a crowded
+            # host, indirect probes are what sustains the overload.
             self._protocol.nack(sender, request.nonce)
             return
         nonce = self._rng.getrandbits(63)
-        self._errands_of[sender] += 1
-        timer = self._clock.callLater(self._timeout / TRIES, self._excuse, nonce)
-        self._errands[nonce] = _Errand(
+        self._indirect_counts[sender] += 1
+        timer = self._clock.callLater(self._timeout / TRIES, self._send_nack, nonce)
+        self._indirect_probes[nonce] = _IndirectProbe(
             sender, request.nonce, request.target, self._clock.seconds(), timer
         )
         self._protocol.ping(request.target, nonce)
         self._asked_about(request.target)
 
-    def _excuse(self, nonce: int) -> None:
-        """No answer yet: say so, and wait for it a while longer."""
-        errand = self._errands[nonce]
-        errand.timer = self._clock.callLater(self._timeout, self._end_errand, nonce)
-        self._protocol.nack(errand.client, errand.nonce)
+    def _send_nack(self, nonce: int) -> None:
+        """Send a nack because the target has not responded yet, and keep waiting for its ack."""
+        indirect = self._indirect_probes[nonce]
+        indirect.timer = self._clock.callLater(self._timeout, self._end_indirect, nonce)
+        self._protocol.nack(indirect.client, indirect.nonce)
 
-    def _bring_back(self, errand: _Errand, ack: Ack) -> None:
-        errand.timer.cancel()
-        self._end_errand(ack.nonce)
-        self._quorum_tracker.acked(errand.target, errand.sent)
-        self._protocol.ack(errand.client, errand.nonce, errand.target, ack.target_incarnation)
+    def _relay_ack(self, indirect: _IndirectProbe, ack: Ack) -> None:
+        indirect.timer.cancel()
+        self._end_indirect(ack.nonce)
+        self._quorum_tracker.acked(indirect.target, indirect.sent)
+        self._protocol.ack(indirect.client, indirect.nonce, indirect.target, ack.target_incarnation)
 
-    def _end_errand(self, nonce: int) -> None:
-        self._errands_of[self._errands.pop(nonce).client] -= 1
+    def _end_indirect(self, nonce: int) -> None:
+        self._indirect_counts[self._indirect_probes.pop(nonce).client] -= 1

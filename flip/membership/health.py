@@ -1,8 +1,8 @@
-"""Lifeguard's local health: a node that is itself ill must not accuse others.
+"""Lifeguard's local health multiplier, which keeps a slow node from suspecting healthy peers.
 
-It is ill when its event loop is late, which a timer that measures itself finds out. Source:
-Dadgar, Phillips, Currey, "Lifeguard: Local Health Awareness for More Accurate Failure
-Detection" (arXiv 1707.00788), section IV-A.
+A timer that measures its own lag detects a slow event loop. See Dadgar, Phillips, Currey,
+"Lifeguard: Local Health Awareness for More Accurate Failure Detection" (arXiv 1707.00788), section
+IV-A.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from flip.log import Logger
 from flip.membership.repeat import repeating
 
 WORST = 3
-LATE = 0.1  # seconds after its time at which a timer says that this node is slow
-CALM = 2.0  # seconds without lateness before answers say that this node is well again
-LONGEST_CALM = 16.0  # seconds, for one that is late again and again
+LATE = 0.1  # seconds of timer lag above which this node counts as slow
+CALM = 2.0  # seconds without lag before successful probes lower the score again
+LONGEST_CALM = 16.0  # seconds; the upper limit of that period, which doubles on repeated lag
 
 _log = Logger()
 
 
 class Health:
-    """A score from 0 (well) to `WORST`, and the stretch of deadlines that follows from it.
+    """The local health score, from 0 (healthy) to `WORST`, and the multiplier derived from it.
 
     :param seconds: the monotonic clock.
     """
@@ -37,51 +37,51 @@ class Health:
 
     @property
     def stretch(self) -> int:
-        """The factor, 1 to 4, by which this node lengthens the deadlines of its probes."""
+        """The local health multiplier, 1 to 4, by which probe timeouts are scaled."""
         return 1 + self.score
 
     @property
     def keeps_up(self) -> bool:
-        """Whether this node's event loop has not been late for a while."""
+        """True if the event loop has not lagged recently."""
         return self._seconds() - self._late >= self._calm
 
     def worsen(self, reason: str) -> None:
-        """Something went wrong that this node itself may be to blame for."""
+        """Raise the score after a failure that this node itself may have caused."""
         if self.score < WORST:
             self.score += 1
             _log.info(
-                "this node may be slow ({reason}): its probes wait {stretch} times as long",
+                "this node may be slow ({reason}): probe timeouts are multiplied by {stretch}",
                 reason=reason,
                 stretch=self.stretch,
             )
 
     def late(self, silence: float) -> None:
-        """This node's own event loop did nothing for so many seconds."""
+        """Record that the event loop was stalled for up to `silence` seconds."""
         now = self._seconds()
         if now - self._late < 2 * self._calm:
             self._calm = min(LONGEST_CALM, 2 * self._calm)
         else:
             self._calm = CALM
         self._late = now
-        self.worsen(f"nothing ran for {silence:.1f} s")
+        self.worsen(f"event loop stalled for {silence:.1f} s")
 
     def improve(self) -> None:
-        """A probe was answered in time.
+        """Lower the score after a successful probe, unless the event loop lagged recently.
 
-        Between two stalls a starved node hears answers, too. Were it well each time it would ask
-        as much as ever, and stand still again.
+        A CPU-starved node also receives acks between stalls. If these restored its health, it would
+        resume probing at the full rate and stall again.
         """
         if self.score and self.keeps_up:
             self.score -= 1
 
 
 class LagMonitor:
-    """A timer that measures its own lateness.
+    """A periodic timer that measures event loop lag.
 
-    :param period: seconds between two beats.
-    :param late: called with the seconds since the last beat, the longest that this
-        node can have stood still, when a beat is over `LATE` late.
-    :ivar lateness: of every beat.
+    :param period: seconds between ticks.
+    :param late: called when a tick is more than `LATE` late, with the seconds since the previous
+        tick, which is an upper bound on the stall.
+    :ivar lateness: the lag of every tick.
     """
 
     def __init__(self, clock: IReactorTime, period: float, late: Callable[[float], None]) -> None:
@@ -90,30 +90,30 @@ class LagMonitor:
         self._period = period
         self._late = late
         self._last = 0.0
-        self._loop = repeating(clock, self.check, "the pulse")
+        self._loop = repeating(clock, self.check, "the event loop lag monitor")
 
     def switch(self, period: float) -> None:
-        """Beat at another period."""
+        """Apply a new period."""
         if period != self._period:
             running = self._loop.running
-            self.check()  # a stall before this moment is not to be forgotten
+            self.check()  # restarting the timer must not hide an earlier stall
             self.stop()
             self._period = period
             if running:
                 self.start()
 
     def start(self) -> None:
-        """Begin to beat."""
+        """Start the timer."""
         self._last = self._clock.seconds()
         self._loop.start(self._period, now=False)
 
     def stop(self) -> None:
-        """Beat no more."""
+        """Stop the timer."""
         if self._loop.running:
             self._loop.stop()
 
     def check(self) -> None:
-        """Notice a stall now: after one, the socket may be read before the next beat."""
+        """Check for a stall now, because after one the socket may be read before the next tick."""
         now = self._clock.seconds()
         silence, self._last = now - self._last, now
         self.lateness.add(max(0.0, silence - self._period))

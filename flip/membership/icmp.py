@@ -1,9 +1,9 @@
-"""ICMP echo messages (RFC 792, RFC 4443): made, and read without trust.
+"""Encoding and defensive parsing of ICMP echo messages (RFC 792, RFC 4443).
 
     type 1 | code 1 | checksum 2 | identifier 2 | sequence 2 | tag 4 | nonce 8
 
-The identifier tells one socket's answers from another's, where the kernel does not; the
-nonce, random for every question, tells an answer from what a stranger makes up.
+The identifier separates the replies to different sockets where the kernel does not. The nonce,
+random for each request, distinguishes real replies from forged ones.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ _IPV4_HEADER = 20  # bytes, at least
 
 
 class Kind(NamedTuple):
-    """The types of one version of ICMP.
+    """The echo message types of one ICMP version.
 
-    :ivar summed: whether this process fills in and checks the checksum. In ICMPv6 it covers
-        addresses that only the kernel knows, and is the kernel's business.
+    :ivar summed: whether this process computes and verifies the checksum. In ICMPv6 the kernel
+        does, because the checksum covers addresses that only the kernel knows.
     """
 
     request: int
@@ -35,21 +35,21 @@ V6 = Kind(128, 129, summed=False)
 
 
 class EchoReply(NamedTuple):
-    """An echo reply that can be an answer to a question of this program."""
+    """An echo reply that carries flip's tag."""
 
     identifier: int
     nonce: int
 
 
 def request(kind: Kind, identifier: int, sequence: int, nonce: int) -> bytes:
-    """An echo request."""
+    """Build an echo request."""
     fields = identifier, sequence % SEQUENCES, TAG, nonce
     blank = _HEADER.pack(kind.request, 0, 0, *fields)
     return _HEADER.pack(kind.request, 0, checksum(blank), *fields) if kind.summed else blank
 
 
 def read_reply(kind: Kind, packet: bytes) -> EchoReply | None:
-    """Parse an ICMP message; None for whatever is not a whole and intact echo reply of ours."""
+    """Parse an ICMP message; return None unless it is an intact echo reply with flip's tag."""
     if len(packet) != _HEADER.size or (kind.summed and checksum(packet) != 0):
         return None
     type_, code, _, identifier, _, tag, nonce = _HEADER.unpack(packet)
@@ -59,7 +59,7 @@ def read_reply(kind: Kind, packet: bytes) -> EchoReply | None:
 
 
 def without_ip_header(packet: bytes) -> bytes:
-    """The payload of an IPv4 packet, which is what a raw socket hands over; else nothing."""
+    """Strip the IPv4 header from a packet read from a raw socket; return b"" if it is invalid."""
     if len(packet) < _IPV4_HEADER or packet[0] >> 4 != 4:
         return b""
     length = (packet[0] & 0x0F) * 4
@@ -67,7 +67,7 @@ def without_ip_header(packet: bytes) -> bytes:
 
 
 def checksum(data: bytes) -> int:
-    """The Internet checksum (RFC 1071): 0 over data that carries its own."""
+    """Return the Internet checksum (RFC 1071), which is 0 if `data` includes a valid one."""
     total: int = sum(struct.unpack(f">{len(data) // 2}H", data))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)

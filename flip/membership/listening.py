@@ -1,4 +1,4 @@
-"""Where a node listens: one port, by UDP for gossip and by TCP for whole states."""
+"""A node's listening sockets: one port, with UDP for gossip and TCP for state exchanges."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from flip.membership.port import listen_tcp, listen_udp
 
 
 class NodeSockets:
-    """The sockets of one node, while it runs."""
+    """The UDP and TCP sockets of a running node."""
 
     def __init__(self, reactor: Any, gossip: DatagramProtocol, states: Factory) -> None:
         self._reactor = reactor
@@ -23,11 +23,11 @@ class NodeSockets:
         self._ports: list[Any] = []
 
     def listen(self, config: Config) -> None:
-        """Open them.
+        """Open both sockets.
 
-        :raises CannotListen: the address is not this host's, or the port is taken.
+        :raises CannotListen: the address is not local to this host, or the port is in use.
         """
-        address, port = _place(config)
+        address, port = _bind_address(config)
         try:
             self._ports.append(listen_udp(self._reactor, port, self._gossip, address))
             self._ports.append(listen_tcp(self._reactor, port, self._states, address))
@@ -35,18 +35,19 @@ class NodeSockets:
             while self._ports:
                 self._ports.pop().stopListening()
             raise CannotListen(
-                f"({address} port {port}: {error.socketError}) Is servers.{config.id}.ip an address"
-                " of this host and the port free? With NAT or containers set bind."
+                f"({address} port {port}: {error.socketError}) Check that servers.{config.id}.ip is"
+                " an address of this host and that the port is free. Behind NAT or in a container,"
+                " set bind."
             ) from error
 
     async def move(self, before: Config, after: Config) -> None:
-        """Listen where another configuration says, if that is elsewhere.
+        """Rebind the sockets if the new configuration has a different address or port.
 
-        :raises CannotListen: it cannot be bound; then they are where they were.
+        :raises CannotListen: the new address cannot be bound; the previous one is restored.
         """
-        if _place(before) == _place(after):
+        if _bind_address(before) == _bind_address(after):
             return
-        await self.close()  # of one port "any address" stands in the way of each
+        await self.close()  # a wildcard address conflicts with any other on the same port
         try:
             self.listen(after)
         except CannotListen:
@@ -54,10 +55,10 @@ class NodeSockets:
             raise
 
     async def close(self) -> None:
-        """Hear nothing any more."""
+        """Close both sockets."""
         ports, self._ports = self._ports, []
         await gatherResults([maybeDeferred(port.stopListening) for port in ports])
 
 
-def _place(config: Config) -> tuple[str, int]:
+def _bind_address(config: Config) -> tuple[str, int]:
     return config.bind or config.me.ip, config.me.port

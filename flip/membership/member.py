@@ -1,4 +1,4 @@
-"""What is known of one member, which of its records goes before which, and how it stands."""
+"""Per-member data: the known record, claims and votes, the derived state, and record ordering."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ Claims = Mapping[str, Mapping[str, Phase]]
 
 NO_CLAIMS: Claims = {}
 
-# Voters that are no members: no server's id has a slash. Nodes that do not know of
-# them pass over them, as over everybody who is not in their configuration.
-WITNESS = "/witness"  # one more vote, of whoever reached a witness when it voted
-OPERATOR = "/operator"  # somebody looked, and it is off: a quorum by itself
+# Pseudo-voters. They cannot collide with members because server IDs contain no slash. Older nodes
+# ignore them, like any voter that is not in their configuration.
+WITNESS = "/witness"  # one extra vote, added by a voter that could reach a witness
+OPERATOR = "/operator"  # an operator confirmed that the member is down: a quorum by itself
 OUTSIDERS = frozenset((WITNESS, OPERATOR))
 
 
 class State(enum.Enum):
-    """What the votes say of a member; computed by everybody, sent by nobody."""
+    """A member's state, which each node derives from the votes; it is never transmitted."""
 
     ALIVE = "alive"
     PROBABLY_DOWN = "probably_down"
@@ -32,19 +32,18 @@ class State(enum.Enum):
 
     @property
     def present(self) -> bool:
-        """Whether it is neither down nor left: what the member claims counts."""
+        """True if the member is neither down nor left, so that its claims count."""
         return self is not State.DOWN and self is not State.LEFT
 
 
 @dataclass(slots=True)
 class Member:
-    """What this node knows of one member.
+    """This node's view of one member.
 
-    `witnessed` is the highest incarnation that a packet of the member itself
-    carried: it voids older votes even before the record that belongs to it
-    arrives. `claims` is None while the member may hold anything: the record of
-    its incarnation or the claims that belong to it are not known, or cannot be
-    read yet; `missing` names the data lists that would help.
+    `witnessed` is the highest incarnation seen in a packet from the member itself; it voids older
+    votes even before the matching record arrives. `claims` is None while the member must be assumed
+    to hold anything: the record of its incarnation or that record's claims are unknown, or cannot
+    be decoded yet. `missing` has the digests of the data lists needed to decode them.
     """
 
     id: str
@@ -60,7 +59,7 @@ class Member:
 
     @property
     def heard(self) -> int:
-        """The highest incarnation of a record or a packet of its own, 0 without any."""
+        """The highest incarnation in the member's own records or packets, or 0 if none was seen."""
         record, witnessed = self.record, self.witnessed
         if record is None or record.incarnation < witnessed:
             return witnessed
@@ -68,38 +67,38 @@ class Member:
 
     @property
     def incarnation(self) -> int:
-        """The highest incarnation known of, 0 for a member that nobody has heard of.
+        """The highest known incarnation, or 0 for a member that has never been seen.
 
-        Votes tell of it, too: if each voter accused what it has heard itself, a member whose
-        last life only one of them heard would never go down.
+        Incarnations in votes count too. If each voter targeted only the incarnation it had seen
+        itself, a member whose last run reached only one voter would never be marked down.
         """
         return max(self.heard, self.accused)
 
     @property
     def outdated(self) -> bool:
-        """Whether the record is of an earlier incarnation than the member's packets."""
+        """True if the record has a lower incarnation than the member's packets."""
         return self.record is not None and self.record.incarnation < self.witnessed
 
     @property
     def garbled(self) -> bool:
-        """Whether the claims that belong to the record are nothing that a member writes."""
+        """True if the claims that belong to the record are malformed."""
         return not (self.body is None or self.claims is not None or self.missing or self.outdated)
 
     @property
     def votes(self) -> frozenset[str]:
-        """Who accuses this member now: votes against an earlier incarnation do not count."""
+        """The current failure votes; votes against an earlier incarnation do not count."""
         if not self.voters or self.accused >= self.heard:
             return self.voters
         return frozenset()
 
 
 def enough(votes: frozenset[str], quorum: int) -> bool:
-    """Whether votes make a member down."""
+    """Return whether the votes are sufficient to mark a member down."""
     return len(votes) >= quorum or OPERATOR in votes
 
 
 def spoken(votes: Iterable[str]) -> list[str]:
-    """Voters, sorted, as people call them."""
+    """Return the voters' display names, sorted by ID."""
     return [_SPOKEN.get(voter, voter) for voter in sorted(votes)]
 
 
@@ -107,7 +106,7 @@ _SPOKEN = {WITNESS: "the witness", OPERATOR: "an operator"}
 
 
 class Change(msgspec.Struct, frozen=True):
-    """One member before and after a merge that changed something about it."""
+    """A member's state before and after a merge that changed it."""
 
     member: str
     state_before: State
@@ -122,10 +121,10 @@ class Change(msgspec.Struct, frozen=True):
 
 
 def supersedes(new: Record, old: Record | None) -> bool:
-    """Whether `new` replaces `old`: the order of all records of one member.
+    """Return whether `new` replaces `old` in the total order of a member's records.
 
-    Equal stamps with different content come from two processes with one id or
-    from a restored disk; the greater bytes win, everywhere alike.
+    Equal stamps with different content come from two processes with the same ID or from a restored
+    disk. The greater encoding wins, so that every node keeps the same record.
     """
     if old is None or new.stamp > old.stamp:
         return True

@@ -1,9 +1,8 @@
-"""This node's own record: only this node writes it, and it defends it.
+"""This node's own record: its publication, and the refutation of suspicion.
 
-A node that finds votes against itself, or a record of itself that it did not
-write, raises its incarnation above everything seen, which voids the votes. When
-another living process has the same id, each would raise above the other for
-ever; the younger of the two has to go.
+A node that sees failure votes against itself, or a record of itself that it did not write, raises
+its incarnation above every one seen, which voids the votes. Two live processes with the same ID
+would outbid each other forever, so the one that started later must exit.
 """
 
 from __future__ import annotations
@@ -19,24 +18,23 @@ from flip.membership.roster import Change, Claims, Roster, supersedes
 from flip.wire.claims import claims_hash, encode_claims
 from flip.wire.messages import INCARNATIONS, Record, Status, Update
 
-# How far to rise above another life of this id. Records of a dead one may go on
-# arriving, from members that lag, and be a few refutations apart; what is above
-# the leap was written by a process that has heard of it, and so is alive.
+# The incarnation increment on seeing a record from another run with this ID. Lagging peers may keep
+# sending the records of a dead run, a few refutations apart. A record above the leap was written by
+# a process that has seen the leap, and is therefore alive.
 LEAP = 60_000
 
 _log = Logger()
 
 
 class OwnRecord:
-    """The record of this node in its own roster.
+    """The single writer of this node's record in the roster.
 
-    :param data: system -> its configured data, to encode claims with.
-    :param published: called after each change of the record with the members
-        whom it concerns most.
-    :param raised: called with each new incarnation, before anybody hears of it,
-        and with those whose votes made this node raise it.
-    :param doubled: called once per other living process with this id, with
-        whether this node is the younger one; that one raises nothing any more.
+    :param data: the configured data points of each system, used to encode claims.
+    :param published: called after each change of the record, with the members most affected.
+    :param raised: called with each new incarnation before it is published, and with the voters
+        whose votes it refutes.
+    :param doubled: called once for each other live process with this ID, with whether this process
+        started later. The later process stops raising its incarnation.
     """
 
     def __init__(
@@ -57,7 +55,7 @@ class OwnRecord:
         self._published = published
         self._raised = raised
         self._doubled = doubled
-        self._leapt: set[int] = set()  # the boots that this node has leapt above
+        self._leapt: set[int] = set()  # boot IDs of the runs that this node has leapt above
         self._doubles: set[int] = set()
         self._gives_way = False
         self._exhausted = False
@@ -75,7 +73,7 @@ class OwnRecord:
         revision: int | None = None,
         concerns: frozenset[str] = frozenset(),
     ) -> None:
-        """Write the parts that are given; does nothing when none of them is new."""
+        """Update the given fields and publish the record, unless nothing changed."""
         changes: dict[str, Any] = {}
         if status is not None:
             changes["status"] = status
@@ -85,7 +83,7 @@ class OwnRecord:
             changes["standings"] = standings
         if revision is not None:
             changes["revision"] = revision
-        if claims is not None and claims != self.claims:  # encoding takes much longer
+        if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding
             self.claims = claims
             self._body = encode_claims(claims, self._data)
             changes["claims_hash"] = claims_hash(self._body)
@@ -97,7 +95,7 @@ class OwnRecord:
     def switch(
         self, data: Mapping[str, tuple[str, ...]], config_digest: bytes, config_version: int
     ) -> None:
-        """Say by which configuration this node goes, and what it claims in that one's terms."""
+        """Publish a new active configuration, with the claims re-encoded for its data points."""
         self._data = data
         self._body = encode_claims(self.claims, data)
         amended = msgspec.structs.replace(
@@ -146,11 +144,11 @@ class OwnRecord:
             self.record, incarnation=incarnation, version=self.record.version + 1
         )
         _log.info(
-            "raised the incarnation to {incarnation}: {reason}",
+            "raised incarnation to {incarnation}: {reason}",
             incarnation=incarnation,
-            reason=f"{', '.join(spoken(voters))} said that this node is down"
+            reason=f"refuting failure votes from {', '.join(spoken(voters))}"
             if voters
-            else "another record of this node was seen",
+            else "saw a conflicting record of this node",
         )
         self._raised(incarnation, voters)
         self._declare(voters - OUTSIDERS)
@@ -159,7 +157,7 @@ class OwnRecord:
         if not self._exhausted:
             self._exhausted = True
             _log.critical(
-                "cannot rise above incarnation {seen}, which a member made up: this node cannot"
-                " refute it. Stop all nodes, move their journals away, and start them again.",
+                "a peer reported the invalid incarnation {seen} for this node, which is too high to"
+                " refute. Stop all nodes, move their state databases aside, and start them again.",
                 seen=seen,
             )

@@ -1,7 +1,7 @@
-"""Pings to witnesses: which kind of socket this process may have, and what is missing if none.
+"""ICMP sockets for pinging witnesses, and diagnosis of missing privileges.
 
-Linux has sockets for pings (SOCK_DGRAM, IPPROTO_ICMP) that need no privilege but a group in
-`net.ipv4.ping_group_range` (which is for IPv6, too); everywhere else it takes a raw one.
+Linux has ping sockets (SOCK_DGRAM, IPPROTO_ICMP), which only require a group in
+`net.ipv4.ping_group_range` (which also covers IPv6). Otherwise a raw socket is needed.
 """
 
 from __future__ import annotations
@@ -36,24 +36,28 @@ _ERRORS = {(socket.IPPROTO_IP, IP_RECVERR), (socket.IPPROTO_IPV6, IPV6_RECVERR)}
 _NOT_PERMITTED = (errno.EPERM, errno.EACCES)
 _NOT_KNOWN = (errno.EPROTONOSUPPORT, errno.EINVAL, errno.EPROTOTYPE, errno.ESOCKTNOSUPPORT)
 
-BURST = 64  # packets read before anything else gets its turn: a raw socket gets everybody's
-LARGEST = 1024  # bytes; what is longer is no answer of ours
+BURST = 64  # packets read per event-loop iteration; a raw socket receives all of the host's ICMP
+LARGEST = 1024  # bytes; a longer packet cannot be a reply to flip's pings
 
 _log = Logger()
 
 
 class PingSocket(NamedTuple):
-    """:ivar raw: it gets the answers to everybody's pings, IPv4's with the IP header."""
+    """An ICMP socket.
+
+    :ivar raw: whether it is a raw socket, which receives the replies to all of the host's pings,
+        for IPv4 including the IP header.
+    """
 
     socket: socket.socket
     raw: bool
 
 
 def open_ping_socket(family: int) -> PingSocket:
-    """A socket that does not block, marked CS6; the caller closes it.
+    """Open a non-blocking ICMP socket marked CS6; the caller must close it.
 
-    :raises CannotPing: this process may have none; says what is missing.
-    :raises OSError: the host has no such family, or no descriptor left.
+    :raises CannotPing: this process lacks the privilege; the message says how to grant it.
+    :raises OSError: the host does not support the family, or no file descriptor is available.
     """
     protocol = socket.IPPROTO_ICMPV6 if family == socket.AF_INET6 else socket.IPPROTO_ICMP
     for kind in (socket.SOCK_DGRAM, socket.SOCK_RAW):
@@ -68,33 +72,33 @@ def open_ping_socket(family: int) -> PingSocket:
         _report_errors(opened)
         return PingSocket(opened, raw=kind == socket.SOCK_RAW)
     raise CannotPing(
-        f"It takes CAP_NET_RAW (systemd: AmbientCapabilities=CAP_NET_RAW), or a group of this"
-        f" process (it has {_groups()}) in {GROUPS}: sysctl -w {GROUPS}='0 2147483647'."
+        "flip needs CAP_NET_RAW (systemd: AmbientCapabilities=CAP_NET_RAW), or one of its groups"
+        f" ({_groups()}) in {GROUPS}: sysctl -w {GROUPS}='0 2147483647'."
     )
 
 
 def complaint(families: Iterable[int]) -> str | None:
-    """Why this process could not ping addresses of these families; None: it can."""
+    """Return why this process cannot ping these address families, or None if it can."""
     for family in sorted(set(families)):
         try:
             open_ping_socket(family).socket.close()
         except CannotPing as error:
             return str(error)
         except OSError as error:
-            return f"there are no sockets of this kind: {error.strerror}"
+            return f"cannot open an ICMP socket: {error.strerror}"
     return None
 
 
 def reported(opened: socket.socket) -> list[tuple[str, str]]:
-    """What came back in place of answers: addresses, and what is wrong with them.
+    """Drain the socket's error queue and return (address, error message) pairs.
 
-    Reading them is also what keeps the kernel from waking this process again.
+    Until the queue is drained, the kernel keeps waking this process.
     """
     found: list[tuple[str, str]] = []
     while True:
         try:
             _, controls, _, address = opened.recvmsg(1024, 512, MSG_ERRQUEUE)
-        except OSError:  # there are no more; what the error was, is in the queue or not known
+        except OSError:  # the queue is empty, or this platform has none
             return found
         for level, kind, data in controls:
             if (level, kind) in _ERRORS and len(data) >= _EXTENDED_ERROR.size:
@@ -103,21 +107,21 @@ def reported(opened: socket.socket) -> list[tuple[str, str]]:
 
 
 def asked(address: tuple[Any, ...]) -> str:
-    """An address as configurations have it: one that one link understands, with the link."""
+    """Return a socket address in configuration syntax, with the zone if it is link-local."""
     host: str = address[0]
     scope = address[3] if len(address) == 4 else 0
     return f"{host}%{socket.if_indextoname(scope)}" if scope and "%" not in host else host
 
 
 def _report_errors(opened: socket.socket) -> None:
-    """Have ICMP errors wait in a queue of their own: "no route to host" says more than silence."""
+    """Enable the ICMP error queue, because "no route to host" says more than a timeout."""
     try:
         if opened.family == socket.AF_INET6:
             opened.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVERR, 1)
         else:
             opened.setsockopt(socket.IPPROTO_IP, IP_RECVERR, 1)
     except OSError:
-        pass  # not Linux: silence it is
+        pass  # not Linux: errors appear as timeouts
 
 
 def _groups() -> str:
@@ -125,10 +129,10 @@ def _groups() -> str:
 
 
 class Pinger:
-    """Pings over one socket per family, which is opened when it is first needed.
+    """Sends pings over one lazily opened socket per address family.
 
     :param reactor: an `IReactorFDSet`.
-    :param opening: opens a socket; `open_ping_socket`, but for tests.
+    :param opening: opens a socket; tests replace the default.
     """
 
     def __init__(
@@ -141,16 +145,16 @@ class Pinger:
         self._rng = rng
         self._opening = opening
         self._answered: Answered | None = None
-        self._lines: dict[int, _Line] = {}
+        self._lines: dict[int, _IcmpReader] = {}
         self._asking: set[str] = set()
-        self._troubles: dict[str, str] = {}  # per address, until it answers
+        self._troubles: dict[str, str] = {}  # last error per address, cleared by a reply
 
     def start(self, answered: Answered) -> None:
-        """Begin to listen; `answered` is called with the address and the nonce of each answer."""
+        """Start listening; `answered` is called with the address and nonce of each reply."""
         self._answered = answered
 
     def ask(self, address: str, nonce: int) -> None:
-        """Send one echo request; what keeps it from being sent is told by `trouble`."""
+        """Send one echo request; a send error is reported through `trouble`."""
         if self._answered is None:
             return
         self._asking.add(address)
@@ -166,7 +170,7 @@ class Pinger:
             self._note(address, error.strerror or str(error))
 
     def stop(self) -> None:
-        """Close the sockets; nothing is sent from now on."""
+        """Close the sockets and stop sending."""
         self._answered = None
         lines, self._lines = list(self._lines.values()), {}
         for line in lines:
@@ -174,27 +178,26 @@ class Pinger:
 
     @property
     def trouble(self) -> str | None:
-        """Why no answer comes, per address, as far as it is known."""
+        """The last known error of each failing address, or None if there is none."""
         return "; ".join(f"{address}: {text}" for address, text in self._troubles.items()) or None
 
-    def _open(self, family: int) -> _Line:
-        line = _Line(self._reactor, self._rng, family, self._opening(family), self)
+    def _open(self, family: int) -> _IcmpReader:
+        line = _IcmpReader(self._reactor, self._rng, family, self._opening(family), self)
         self._reactor.addReader(line)
         return line
 
     def answered(self, address: str, nonce: int) -> None:
-        """An answer has come in."""
+        """Clear the address's error and pass an echo reply on to the listener."""
         self._troubles.pop(address, None)
         if self._answered is not None:
             self._answered(address, nonce)
 
     def undelivered(self, address: str, text: str) -> None:
-        """Somebody on the way reported that a ping did not arrive.
+        """Record an ICMP error report for a ping.
 
-        It says why there is silence, to people; whether there is, silence itself says. Anybody
-        could send such a report.
+        Reports can be forged, so they are only diagnostic. Reachability depends on replies alone.
         """
-        if address in self._asking:  # a raw socket gets reports on everybody's pings
+        if address in self._asking:  # a raw socket also receives errors for other processes
             self._note(address, text)
 
     def _note(self, address: str, text: str) -> None:
@@ -204,8 +207,8 @@ class Pinger:
 
 
 @implementer(IReadDescriptor)
-class _Line:
-    """One socket, on which the reactor waits."""
+class _IcmpReader:
+    """The reactor's read descriptor for one ICMP socket."""
 
     def __init__(
         self, reactor: Any, rng: random.Random, family: int, opened: PingSocket, owner: Pinger
@@ -215,13 +218,16 @@ class _Line:
         self._raw = opened.raw
         self._family = family
         self._kind = icmp.V6 if family == socket.AF_INET6 else icmp.V4
-        self._identifier = rng.getrandbits(16)  # of a ping socket the kernel has its own
+        self._identifier = rng.getrandbits(16)  # on a ping socket, the kernel overrides it
         self._sequence = 0
         self._owner = owner
         self._closed = False
 
     def send(self, address: str, nonce: int) -> None:
-        """:raises OSError: the kernel refuses."""
+        """Send one echo request.
+
+        :raises OSError: the kernel rejects the packet.
+        """
         packet = icmp.request(self._kind, self._identifier, self._sequence, nonce)
         self._sequence += 1
         self._socket.sendto(packet, (address, 0))
@@ -231,21 +237,21 @@ class _Line:
         free(self._reactor, self, self._socket.close)
 
     def fileno(self) -> int:
-        """Where the reactor waits; -1 when closed."""
+        """Return the file descriptor, or -1 once closed."""
         return self._socket.fileno()
 
     def logPrefix(self) -> str:
-        """For the log."""
+        """Return the prefix for Twisted's log."""
         return "ping"
 
     def doRead(self) -> None:
-        """Read what is there, up to `BURST` packets."""
+        """Read up to `BURST` pending packets."""
         maybeDeferred(self._read).addErrback(
-            lambda failure: _log.failure("an error in receiving a ping's answer", failure)
+            lambda failure: _log.failure("unexpected error while receiving a ping reply", failure)
         )
 
     def connectionLost(self, reason: Failure) -> None:
-        """The reactor takes a report that waits in the error queue for the end: go on."""
+        """Drain the error queue and resume; the reactor mistakes an error for a disconnect."""
         if self._closed:
             return
         self._read_reports()
@@ -262,16 +268,16 @@ class _Line:
             except OSError:
                 self._read_reports()
                 return
-            self._hear(packet, asked(address))
+            self._handle_packet(packet, asked(address))
 
     def _read_reports(self) -> None:
         for address, text in reported(self._socket):
             self._owner.undelivered(address, text)
 
-    def _hear(self, packet: bytes, address: str) -> None:
+    def _handle_packet(self, packet: bytes, address: str) -> None:
         if self._raw and self._family == socket.AF_INET:
             packet = icmp.without_ip_header(packet)
         reply = icmp.read_reply(self._kind, packet)
-        # A ping socket gets its own answers only, under an identifier that the kernel chose.
+        # A ping socket receives only its own replies, with an identifier chosen by the kernel.
         if reply is not None and (not self._raw or reply.identifier == self._identifier):
             self._owner.answered(address, reply.nonce)

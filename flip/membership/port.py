@@ -1,4 +1,4 @@
-"""The UDP socket of a node: Twisted's port, for a node that strangers may flood."""
+"""Twisted's UDP and TCP ports, hardened against floods and socket resets."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from twisted.python.failure import Failure
 from flip.log import Logger
 
 LARGEST = 8192  # bytes; `max_packet` cannot be set higher
-BURST = 512  # datagrams that are taken from the socket at once; rubbish costs 2 ms then
-TURN = 0.02  # seconds after which timers get their turn
-LEAST = 32  # datagrams in a turn, however little of a processor this process gets
-STALE = 1.5  # seconds after which nobody waits for an answer: whoever asked has asked again
+BURST = 512  # datagrams read from the socket at once; a burst of junk costs 2 ms
+TURN = 0.02  # seconds of processing before yielding to timers
+LEAST = 32  # minimum datagrams per event-loop iteration, however little CPU is available
+STALE = 1.5  # seconds after which a queued datagram is discarded; its sender has already retried
 
-RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; about 10,000 waiting datagrams survive a stall
+RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; buffers about 10,000 datagrams during a stall
 SO_RCVBUFFORCE = 33  # Linux, <asm-generic/socket.h>: root may exceed net.core.rmem_max
 CS6 = 0xC0  # network control (RFC 2474, RFC 4594): gossip must not queue behind bulk data
 
@@ -33,7 +33,7 @@ _log = Logger()
 
 
 class Arrival(NamedTuple):
-    """A datagram, and when it was taken from the socket."""
+    """A datagram and the time it was read from the socket."""
 
     at: float
     datagram: bytes
@@ -41,15 +41,15 @@ class Arrival(NamedTuple):
 
 
 class GossipPort(Port):
-    """Twisted's `Port`, different where that one was made for fewer datagrams.
+    """Twisted's UDP `Port`, adapted to high packet rates.
 
-    Twisted's reads 256 KiB before any timer runs, which is thousands of pings
-    or endless empty datagrams; it closes itself on an error that it does not
-    know, or that comes alone; and it parses the address of every datagram that it
-    sends three times, a fifth of the cost of answering a ping.
+    Twisted's implementation reads 256 KiB before any timer runs, which is thousands of pings or
+    unlimited empty datagrams. It closes on an unknown error, or on an error without data. It also
+    parses the address of every outgoing datagram three times, a fifth of the cost of answering a
+    ping.
 
-    A node that does not keep up passes over what has waited for too long. If it read everything
-    in order it would be late with every answer for as long as others ask again.
+    An overloaded node discards datagrams that were queued for too long. If it processed them all in
+    order, every reply would be late for as long as peers kept retrying.
     """
 
     def __init__(self, port: int, protocol: DatagramProtocol, *options: Any) -> None:
@@ -59,16 +59,16 @@ class GossipPort(Port):
         self._rest: IDelayedCall | None = None
 
     def startListening(self) -> None:
-        """Open the socket, as large and as urgent as this host allows."""
+        """Open the socket with a large receive buffer and CS6 marking, where the host allows."""
         super().startListening()
         enlarge(self.socket)
         mark(self.socket)
 
     def doRead(self) -> None:
-        """Read what is there, for one `TURN`."""
-        # Whatever a datagram brings to light, the node must not go deaf.
+        """Process pending datagrams for one `TURN`."""
+        # An exception while handling a datagram must not close the port.
         maybeDeferred(self._read).addErrback(
-            lambda failure: _log.failure("an error in receiving a datagram", failure)
+            lambda failure: _log.failure("unexpected error while receiving a datagram", failure)
         )
 
     def _read(self) -> None:
@@ -86,7 +86,7 @@ class GossipPort(Port):
                 now = self._seconds()
         finally:
             if self._waiting and self._rest is None:
-                self._rest = self.reactor.callLater(0, self._go_on)  # type: ignore[attr-defined]
+                self._rest = self.reactor.callLater(0, self._resume)  # type: ignore[attr-defined]
 
     def _arrivals(self) -> Iterator[Arrival]:
         for _ in range(BURST - len(self._waiting)):
@@ -99,14 +99,14 @@ class GossipPort(Port):
                 return
             yield Arrival(self._seconds(), datagram, address)
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         self._rest = None
         self.doRead()
 
     def connectionLost(self, reason: Failure | None = None) -> None:
-        """Close, but not for an error that waits alone: the reactor takes that for the end.
+        """Close the port, unless the reactor mistook a pending socket error for a disconnect.
 
-        `ss -K` leaves one, and the socket is as good as before.
+        `ss -K` leaves such an error on a socket that is still usable.
         """
         if reason is not None and reason.check(ConnectionDone):
             self.startReading()
@@ -119,17 +119,17 @@ class GossipPort(Port):
             super().connectionLost(reason)
 
     def write(self, datagram: bytes, addr: tuple[str, int] | None = None) -> None:
-        """Send to a numeric address.
+        """Send a datagram to a numeric address.
 
-        :raises OSError: the kernel refuses, or the address is of the other family.
+        :raises OSError: the kernel rejects the packet, or the address family does not match.
         """
         if addr is None:
-            raise ValueError("a datagram needs an address: this port is connected to nobody")
+            raise ValueError("a datagram needs an address: this port is not connected")
         self.socket.sendto(datagram, addr)
 
 
 def listen_udp(reactor: Any, port: int, protocol: DatagramProtocol, interface: str) -> Any:
-    """Start to listen; like `IReactorUDP.listenUDP`, on a `GossipPort` where there are sockets.
+    """Listen like `IReactorUDP.listenUDP`, using a `GossipPort` if the reactor has real sockets.
 
     :raises twisted.internet.error.CannotListenError: the address cannot be bound.
     """
@@ -141,18 +141,18 @@ def listen_udp(reactor: Any, port: int, protocol: DatagramProtocol, interface: s
 
 
 def enlarge(sock: socket.socket) -> None:
-    """Let a socket hold what arrives while this process stands still, as far as it may."""
+    """Enlarge the receive buffer, as far as permitted, so that datagrams survive a stall."""
     if sys.platform == "linux":
         try:
             sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
         except PermissionError:
-            pass  # it takes CAP_NET_ADMIN; without it the kernel's own limit holds
+            pass  # needs CAP_NET_ADMIN; without it, net.core.rmem_max applies
         else:
             return
     size = RECEIVE_BUFFER
     while size > sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF):
         try:
-            # Linux gives what it allows and says nothing; BSD refuses what is too much.
+            # Linux silently caps the size; BSD rejects a size that is too large.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
         except OSError as error:
             if error.errno != errno.ENOBUFS:
@@ -163,35 +163,35 @@ def enlarge(sock: socket.socket) -> None:
 
 
 def mark(sock: socket.socket) -> None:
-    """Mark what a socket sends as network control, as far as this host allows."""
+    """Mark a socket's outgoing packets as network control (DSCP CS6); log a warning on failure."""
     try:
         if sock.family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, CS6)
         else:
             sock.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, CS6)
     except OSError as error:
-        _log.warn("packets to members cannot be marked as urgent (CS6): {error}", error=error)
+        _log.warn("cannot mark cluster traffic as high priority (DSCP CS6): {error}", error=error)
 
 
 class SyncPort(tcp.Port):
-    """Twisted's TCP port, which listens on after somebody has reset it (`ss -K`).
+    """Twisted's TCP port, extended to resume listening after an external reset (`ss -K`).
 
-    Twisted's would fail to accept a connection, for ever and as fast as it can, and log each time.
+    Twisted's implementation would spin forever on a failing accept, logging each failure.
     """
 
     def doRead(self) -> None:
-        """Accept who is there."""
-        linux = sys.platform == "linux"  # not every other system tells, nor has it `ss`
+        """Accept pending connections, listening again first if the socket was reset."""
+        linux = sys.platform == "linux"  # other systems may lack SO_ACCEPTCONN, and have no `ss`
         if linux and not self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
-            _log.warn("somebody has reset the TCP port {port}: listening again", port=self.port)
+            _log.warn("TCP port {port} was reset externally; listening again", port=self.port)
             self.socket.listen(self.backlog)
         super().doRead()
 
 
 def listen_tcp(reactor: Any, port: int, factory: Factory, interface: str) -> IListeningPort:
-    """Open a TCP port whose connections are marked from their first packet on.
+    """Open a TCP port whose connections are marked CS6 from their first packet.
 
-    What the kernel answers before a connection is accepted has the mark of the listener.
+    Packets that the kernel sends before a connection is accepted carry the listener's mark.
 
     :raises twisted.internet.error.CannotListenError: the address cannot be bound.
     """

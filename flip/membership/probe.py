@@ -1,8 +1,8 @@
-"""One probe of one member: pings until one is answered or the time is up.
+"""A single probe of a member: repeated pings until an ack arrives or the timeout expires.
 
-A ping every sixth of the time; from a third of it on, every retry also asks
-other members to ping (SWIM's ping-req). Six tries, because three give 0.13
-false downs per ten minutes at 20 % loss and three nodes, six 7e-6 (modelled).
+A ping is sent every sixth of the timeout. After a third of it, every retry also requests indirect
+probes (SWIM's ping-req). There are six tries because, with three nodes and 20 % loss, three tries
+give 0.13 false positives per ten minutes and six give 7e-6 (modelled).
 """
 
 from __future__ import annotations
@@ -20,24 +20,24 @@ from flip.membership.health import LATE
 _log = Logger()
 
 TRIES = 6
-DIRECT_ONLY = 2  # tries before other members are asked too: a third of the time
-ENOUGH = 5  # tries without which silence proves nothing: three are three false downs too many
+DIRECT_ONLY = 2  # tries before indirect probes start: a third of the timeout
+ENOUGH = 5  # minimum tries for a timeout to count as a miss; fewer cause false positives
 
 
 class Verdict(enum.Enum):
-    """How a probe ended."""
+    """The result of a probe."""
 
     ANSWERED = "answered"
     MISSED = "missed"
-    UNJUDGED = "unjudged"  # this node itself was too late to say
+    UNJUDGED = "unjudged"  # aborted, or this node was too slow for a valid result
 
 
 class Probe:
-    """Asks until `answered` is called or `duration` seconds are over.
+    """Pings a member until `answered` is called or `duration` seconds have passed.
 
     :param ping: sends one direct ping.
-    :param ask_others: sends one ping-req to some other members.
-    :param doubt: called once, when a third of the time has passed in vain.
+    :param ask_others: requests an indirect probe from some peers.
+    :param doubt: called once, when a third of the duration has passed without an ack.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class Probe:
         self.target = target
         self.accused = accused
         self.helped: set[str] = set()
-        self.nacks_due = False  # a helper was asked early enough to have said something
+        self.nacks_due = False  # a helper was asked early enough for its nack to arrive
         self.nonces: list[int] = []
         self._clock = clock
         self._ping = ping
@@ -71,39 +71,39 @@ class Probe:
 
     @property
     def midway(self) -> float:
-        """When half of its time was over."""
+        """The time halfway between the probe's start and its deadline."""
         return (self.began + self._ends) / 2
 
     @property
     def exhausted(self) -> bool:
-        """Whether it only waits for its end: a target that is back would not hear of it."""
+        """True if all tries are used, so that a target that returns now would not be pinged."""
         return self.tries == TRIES
 
     def start(self) -> Deferred[Verdict]:
-        """Send the first ping; fires with the verdict, never fails."""
+        """Send the first ping; return a Deferred that fires with the verdict and never fails."""
         duration = self._ends - self.began
         self._deadline = self._clock.callLater(duration, self._expire)
         self._retry.start(duration / TRIES).addErrback(
-            lambda failure: _log.failure("a probe's tries ended early", failure)
+            lambda failure: _log.failure("unexpected error stopped a probe's retries", failure)
         )
         return self._verdict
 
     def nudge(self) -> None:
-        """The target gave a sign of life: ask again now, at most once between two tries."""
+        """Ping now because the target sent a packet, at most once between two tries."""
         if not self._nudged:
             self._nudged = True
             self._ping(self)
 
     def ping(self) -> None:
-        """Ask once more, apart from the tries."""
+        """Send an extra ping that does not count as a try."""
         self._ping(self)
 
     def answered(self) -> None:
-        """The target answered one of the pings."""
+        """End the probe successfully, because the target acknowledged a ping."""
         self._end(Verdict.ANSWERED)
 
     def stop(self) -> None:
-        """Give up without a verdict about the target."""
+        """Abort the probe without a verdict about the target."""
         self._end(Verdict.UNJUDGED)
 
     def _try(self) -> None:
@@ -118,9 +118,9 @@ class Probe:
             self._retry.stop()
 
     def _expire(self) -> None:
-        # A stall past the deadline, or one that ate up the tries, says nothing about
-        # the target. Answers may wait in the socket, which the reactor reads before
-        # it makes the next call at zero delay.
+        # A local stall that overran the deadline or skipped tries says nothing about the target.
+        # Acks may be waiting in the socket, which the reactor reads before the next zero-delay
+        # call.
         if self._retry.running:
             self._retry.stop()
         late = self._clock.seconds() - self._ends > LATE

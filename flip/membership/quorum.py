@@ -1,9 +1,9 @@
-"""Whether this node may act: in touch with a quorum, and settled after a start or a cut.
+"""Quorum and readiness tracking, which decides whether this node may act.
 
-In touch (R1): enough members answer for this node to know that it is not the one
-that is cut off. Settled: it has caught up with what a quorum knows, and every
-member had the time of one full probe to say that it is still there; the first
-two nodes that meet again after a total cut must not outvote a healthy third.
+A node has quorum (`in_touch`, R1) when enough members respond to show that it is not the one that
+is isolated. It is ready (`settled`) once it has also synchronized with a quorum and every member
+has had one full probe to respond. The wait keeps the first two nodes that reconnect after a total
+partition from voting down a healthy third.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ Reached = Callable[[float], bool]
 
 
 class QuorumTracker:
-    """This node's own evidence about every other member, and what may follow from it.
+    """This node's first-hand evidence about each peer, and the quorum state derived from it.
 
-    :param roster: the members; states come from here, evidence from the caller.
-    :param grace: seconds that a member which missed a probe has to be voted down
-        or to answer after all before this node settles without it.
+    :param roster: the members and their states; the caller supplies the evidence.
+    :param grace: seconds to wait for a member that missed a probe to respond or be voted down,
+        before this node becomes ready without it.
     :param seconds: the monotonic clock.
-    :param witness: whether a witness has answered what was asked since a time, and of late;
-        None where there is none. It counts as one more member that is reached.
-    :ivar round_trips: from a ping to the answer of whom it asked.
+    :param witness: returns whether a witness recently replied to a ping sent since the given time;
+        None without witnesses. A witness counts as one more reachable member.
+    :ivar round_trips: round-trip times of direct pings.
     """
 
     def __init__(
@@ -40,23 +40,23 @@ class QuorumTracker:
         self._grace = grace
         self._seconds = seconds
         self._witness = witness
-        # The epoch is the time since which only fresh evidence counts.
+        # The epoch is the time before which evidence is stale.
         self.epoch = seconds()
         self.in_touch = False
         self.settled = False
         self.in_touch_since = self.epoch
         self.reachable: dict[str, bool] = {}
-        # All three hold when the newest question that was answered had been sent.
-        self.last_ack: dict[str, float] = {}  # by the member itself, to a ping
-        self.last_sign: dict[str, float] = {}  # by the member itself, to anything
-        self.last_word: dict[str, float] = {}  # to a ping, maybe through another member
-        self._silent: set[str] = set()  # whose last probe failed
+        # These three hold the send time of the newest request that was answered.
+        self.last_ack: dict[str, float] = {}  # direct ack to a ping
+        self.last_sign: dict[str, float] = {}  # any direct reply
+        self.last_word: dict[str, float] = {}  # direct or indirect ack to a ping
+        self._silent: set[str] = set()  # members whose last probe failed
         self._reached: list[Callable[[str], None]] = []
-        self._missed: dict[str, float] = {}  # when a probe begun in touch failed
+        self._missed: dict[str, float] = {}  # time of the first failed probe begun with quorum
         self._synced: dict[str, float] = {}
 
     def switch(self, grace: float, witness: Reached | None) -> None:
-        """Go by another configuration; the roster does so already."""
+        """Apply a new configuration, after the roster has."""
         self._grace = grace
         self._witness = witness
         for known in (
@@ -68,23 +68,23 @@ class QuorumTracker:
         self._silent = {id for id in self._silent if id in self._roster}
 
     def begin_epoch(self) -> None:
-        """Forget all evidence: this node just started, or stalled for too long."""
+        """Treat all evidence as stale, after startup or a long stall."""
         self.epoch = self._seconds()
         self.in_touch = self.settled = False
 
     def on_reached(self, observer: Callable[[str], None]) -> None:
-        """Call `observer` with each member that answers after it did not, or for the first time."""
+        """Call `observer` with each member that becomes reachable."""
         self._reached.append(observer)
 
     def acked(self, member: str, sent: float) -> None:
-        """A ping that was sent at `sent` was answered by `member` itself."""
+        """Record a direct ack from `member` to a ping sent at `sent`."""
         self.round_trips.add(self._seconds() - sent)
         self.last_ack[member] = max(sent, self.last_ack.get(member, sent))
         self.signed(member, sent)
         self.vouched(member, sent)
 
     def vouched(self, member: str, sent: float) -> None:
-        """A ping that was sent at `sent` was answered, if only through another member."""
+        """Record a direct or indirect ack from `member` to a ping sent at `sent`."""
         self.last_word[member] = max(sent, self.last_word.get(member, sent))
         self._missed.pop(member, None)
         if self.reachable.get(member) is not True:
@@ -94,48 +94,48 @@ class QuorumTracker:
                 observer(member)
 
     def signed(self, member: str, sent: float) -> None:
-        """`member` itself sent an answer (an ack or a nack) to something sent at `sent`."""
+        """Record a direct reply (ack or nack) from `member` to a request sent at `sent`."""
         self.last_sign[member] = max(sent, self.last_sign.get(member, sent))
 
     def missed(self, member: str, began: float) -> None:
-        """A probe of `member` that began at `began` failed."""
+        """Record the failure of a probe of `member` that started at `began`."""
         self.reachable[member] = False
         self._silent.add(member)
         if self.in_touch and began >= self.in_touch_since:
             self._missed.setdefault(member, self._seconds())
 
     def parted(self, member: str) -> None:
-        """`member` left: should it come back, nothing is known of it."""
+        """Forget the reachability of a member that left."""
         self.reachable.pop(member, None)
         self._silent.discard(member)
         self._missed.pop(member, None)
 
     def synced(self, member: str) -> None:
-        """This node and `member` knew the same a moment ago."""
+        """Record that this node and `member` have just had the same state."""
         self._synced[member] = self._seconds()
 
     def in_sync(self, member: str) -> bool:
-        """Whether this node has known the same as `member` in this epoch."""
+        """Return whether this node has synchronized with `member` in this epoch."""
         return self._synced.get(member, -1.0) >= self.epoch
 
     def signs_since(self, since: float, other_than: str) -> int:
-        """How many members proved since then that they can hear and answer this node."""
+        """Count the members, except `other_than`, that replied to a request sent since `since`."""
         return sum(sent >= since for member, sent in self.last_sign.items() if member != other_than)
 
     def unreachable(self) -> list[str]:
-        """Members whose last probe failed, or that left."""
+        """Return the peers that failed their last probe or left, except those confirmed down."""
         unreachable = self._out_of_reach
         return [id for id in self._roster.others if id in unreachable] if unreachable else []
 
     @property
     def _out_of_reach(self) -> set[str]:
-        # What is off for certain, as an operator said, cannot act behind this node's back. And
-        # this node reaches itself, also when it has said that it left.
+        # A member that an operator confirmed down cannot be active in another partition. This node
+        # always reaches itself, even after announcing that it left.
         known = self._roster.confirmed | {self._roster.me}
         return (self._silent | self._roster.left) - known
 
     def unheard(self) -> list[str]:
-        """Members without a fresh answer in this epoch, except those that left."""
+        """Return the peers that have not acknowledged a ping in this epoch and have not left."""
         return [
             id
             for id in self._roster.others
@@ -144,7 +144,7 @@ class QuorumTracker:
         ]
 
     def judge(self) -> bool:
-        """Look at the evidence again; returns whether `in_touch` or `settled` changed."""
+        """Re-evaluate the evidence; return whether `in_touch` or `settled` changed."""
         before = self.in_touch, self.settled
         needed = self.needed(witnessed=self.witnessed(self.epoch))
         in_touch = self._has_quorum(needed) and len(self._out_of_reach) <= (
@@ -161,10 +161,11 @@ class QuorumTracker:
         return (self.in_touch, self.settled) != before
 
     def needed(self, *, witnessed: bool) -> int:
-        """How many members, itself included, this node has to reach.
+        """Return how many members, including itself, this node must reach to have quorum.
 
-        With a witness that answers one fewer than the quorum. While none does, a majority
-        at least, whatever the quorum: it may well be this node that is cut off.
+        A responding witness lowers the number by one. If witnesses are configured and none
+        responds, this node may well be isolated, so at least a majority is required, whatever the
+        configured quorum.
         """
         quorum = self._roster.quorum
         if self._witness is None:
@@ -174,7 +175,7 @@ class QuorumTracker:
         return max(quorum, len(self._roster) // 2 + 1)
 
     def witnessed(self, since: float) -> bool:
-        """Whether a witness has answered what was asked since then."""
+        """Return whether a witness recently replied to a ping sent since `since`."""
         return self._witness is not None and self._witness(since)
 
     def _has_quorum(self, needed: int) -> bool:
@@ -186,11 +187,9 @@ class QuorumTracker:
 
     def _has_settled(self, needed: int) -> bool:
         synced = self._roster.confirmed | set(filter(self.in_sync, self._synced))
-        return len(synced) >= needed - 1 and all(
-            self._has_had_its_time(id) for id in self.unheard()
-        )
+        return len(synced) >= needed - 1 and all(self._wait_is_over(id) for id in self.unheard())
 
-    def _has_had_its_time(self, id: str) -> bool:
+    def _wait_is_over(self, id: str) -> bool:
         if id in self._roster.confirmed:
             return True
         missed = self._missed.get(id)

@@ -1,4 +1,4 @@
-"""Calls that are repeated until they are stopped, whatever happens in one of them."""
+"""Periodic calls that survive exceptions."""
 
 from __future__ import annotations
 
@@ -14,16 +14,15 @@ _log = Logger()
 
 
 def repeating(clock: IReactorTime, call: Callable[[], None], name: str) -> LoopingCall:
-    """A LoopingCall that outlives the errors of `call`.
+    """Return a LoopingCall that logs exceptions from `call` and keeps running.
 
-    An error ends a plain LoopingCall for good, and with it the node's sight of
-    the others, while everything else of the node runs on. A bug in one round is
-    a failure in the log, and the next round comes.
+    An exception stops a plain LoopingCall permanently, which could end failure detection while the
+    rest of the node keeps running.
     """
 
     def round_() -> Deferred[None]:
         return maybeDeferred(call).addErrback(
-            lambda failure: _log.failure("an error in {name}", failure, name=name)
+            lambda failure: _log.failure("unexpected error in {name}", failure, name=name)
         )
 
     loop = LoopingCall(round_)

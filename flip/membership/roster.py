@@ -1,10 +1,9 @@
-"""The state of the cluster: one record and one set of votes per member, and their merge.
+"""The replicated membership state: one record and one set of failure votes per member.
 
-The merge is a join (commutative, associative, idempotent), so updates may be
-lost, doubled, delayed and reordered on their way and every node still ends in
-the same state. See "CRDTs: Consistency without concurrency control" (Letia,
-Preguiça, Shapiro, 2009) for the idea and SWIM (Das, Gupta, Motivala, 2002) for
-the incarnations. Nothing here knows of time, chance or the network.
+The merge is a join (commutative, associative, idempotent), so all nodes converge even if updates
+are lost, duplicated, delayed or reordered. See "CRDTs: Consistency without concurrency control"
+(Letia, Preguiça, Shapiro, 2009) for the idea and SWIM (Das, Gupta, Motivala, 2002) for
+incarnations. This module uses no clock, randomness or I/O.
 """
 
 from __future__ import annotations
@@ -40,16 +39,16 @@ _Before = tuple[State, Record | None, Claims | None, int, frozenset[str]]
 
 
 class Roster:
-    """Everything a node knows of all members, itself included.
+    """A node's view of all members, including itself.
 
-    Members that the configuration does not list are ignored: they neither vote
-    nor appear in the digest, or two different configurations could never agree.
-    Two voters are nobody's members: `member.WITNESS` and `member.OPERATOR`.
+    Members that are not in the configuration are ignored: they neither vote nor appear in the
+    digest, or nodes with different configurations could never converge. The pseudo-voters
+    `member.WITNESS` and `member.OPERATOR` vote without being members.
 
-    :param me: this node's id.
-    :param servers: all ids of the configuration, this node's included.
-    :param quorum: how many votes make a member down.
-    :param lists: data lists by their digest, to read claims with.
+    :param me: this node's ID.
+    :param servers: all configured IDs, including this node's.
+    :param quorum: the number of votes that marks a member down.
+    :param lists: data lists by digest, used to decode claims.
     """
 
     def __init__(
@@ -67,13 +66,13 @@ class Roster:
         self.buried = 0  # the highest incarnation at which this node was voted down
         self._members: dict[str, Member] = {}
         self._list(servers)
-        self._former_quorum: dict[str, int] = {}  # the incarnation at which it spoke, by member
+        self._former_quorum: dict[str, int] = {}  # incarnation voted down under an earlier quorum
         self._left: set[str] = set()
         self._confirmed: set[str] = set()
         self._absent: set[str] = set()  # down, or left
         self._unread: set[str] = set()
         self._observers: list[Callable[[Change], None]] = []
-        self._mourners: list[Callable[[], None]] = []
+        self._buried_observers: list[Callable[[], None]] = []
         self._undelivered: deque[Change] = deque()
         self._delivering = False
 
@@ -86,11 +85,11 @@ class Roster:
     def switch(
         self, servers: Iterable[str], quorum: int, lists: Mapping[bytes, tuple[str, ...]]
     ) -> None:
-        """Go by another configuration: all that is known of members that stay is still true.
+        """Apply a new configuration, keeping the state of the members that remain.
 
-        Whom a quorum gave up stays down, though more votes may be needed from now on: its data
-        has other owners, and it will say itself when it is back. Observers hear of what has
-        changed by `switched`, when they go by the new configuration, too.
+        A member that was voted down stays down even if the new quorum is larger: its resources have
+        failed over, and it will refute the votes when it returns. Observers are not notified until
+        `switched`, so that they can apply the new configuration first.
         """
         known = [(member, self._snapshot(member)) for member in self]
         for member, before in known:
@@ -114,7 +113,7 @@ class Roster:
                 self._announce(member, before, self.me)
 
     def switched(self) -> None:
-        """Tell observers what `switch` has changed."""
+        """Notify observers of the changes made by `switch`."""
         self._deliver()
 
     def _forget(self, member: Member) -> None:
@@ -137,36 +136,36 @@ class Roster:
 
     @property
     def others(self) -> tuple[str, ...]:
-        """The ids of all members but this node."""
+        """The IDs of all members except this node."""
         return self._others
 
     @property
     def left(self) -> Set[str]:
-        """The ids of all members that left."""
+        """The IDs of the members that left."""
         return self._left
 
     @property
     def confirmed(self) -> Set[str]:
-        """The ids of all members of which an operator said that they are off."""
+        """The IDs of the members that an operator confirmed down."""
         return self._confirmed
 
     @property
     def absent(self) -> Set[str]:
-        """The ids of all members that are down or left."""
+        """The IDs of the members that are down or left."""
         return self._absent
 
     @property
     def unread(self) -> Iterable[Member]:
-        """The members of whom a record is known, but not the claims that belong to it."""
+        """The members whose record is known but whose claims are not."""
         return [self._members[id] for id in self._ids_of(self._unread)]
 
     def _ids_of(self, ids: Set[str]) -> Iterable[str]:
-        # In the order of the configuration: an order of hashes would differ from run to run.
+        # Use configuration order, because set order differs from run to run.
         return (id for id in self._members if id in ids) if ids else ()
 
     @property
     def missing_lists(self) -> set[bytes]:
-        """Digests of the data lists without which some claims cannot be read."""
+        """The digests of the unknown data lists that are needed to decode claims."""
         return {digest for member in self for digest in member.missing}
 
     def subscribe(self, observer: Callable[[Change], None]) -> None:
@@ -174,15 +173,15 @@ class Roster:
         self._observers.append(observer)
 
     def on_buried(self, observer: Callable[[], None]) -> None:
-        """Call `observer` whenever `buried` rose, before the votes that say so are refuted."""
-        self._mourners.append(observer)
+        """Call `observer` whenever `buried` rises, before the votes are refuted."""
+        self._buried_observers.append(observer)
 
     def state(self, id: str) -> State:
-        """What the votes, or the member's own good-bye, say of a member."""
+        """Return a member's state, derived from the votes and its own leave announcement."""
         member = self._members[id]
         record = member.record
-        # A good-bye is the last word of its incarnation only: who speaks again is back, and so
-        # is who was heard by somebody that accuses it.
+        # A leave applies to one incarnation only. A higher one, whether in a packet from the member
+        # or in a vote against it, means that the member has returned.
         if (
             record is not None
             and record.status == Status.LEFT
@@ -195,38 +194,38 @@ class Roster:
         return State.PROBABLY_DOWN if votes else State.ALIVE
 
     def present(self, id: str) -> bool:
-        """Whether a member is neither down nor left: its claims count."""
+        """Return whether a member is neither down nor left, so that its claims count."""
         return id not in self._absent
 
     def witness(self, sender: str, incarnation: int) -> None:
-        """Note the incarnation that an authentic packet of `sender` carried."""
+        """Record the incarnation carried by an authenticated packet from `sender`."""
         member = self._members[sender]
         if incarnation > member.heard:
             before = self._snapshot(member)
             member.witnessed = incarnation
-            # A new life may hold anything until its record says what.
+            # A new incarnation may hold anything until its record arrives.
             member.claims, member.missing = None, ()
             self._announce(member, before, sender)
             self._deliver()
 
     def accuse(self, suspect: str, incarnation: int, voters: Collection[str]) -> None:
-        """Add votes against one incarnation of a member."""
+        """Add failure votes against one incarnation of a member."""
         self.merge((Update(suspect, accused=incarnation, voters=tuple(voters)),), self.me)
 
     def merge(self, updates: Iterable[Update], source: str) -> None:
-        """Learn what `source` knows; observers hear of each member that changed."""
+        """Merge updates from `source`, and notify observers of each member that changed."""
         members, buried = self._members, self.buried
         for update in updates:
             member = members.get(update.member)
             if member is not None and update != member.update:  # most gossip is repetition
                 self._merge_one(member, update, source)
         if self.buried != buried:
-            for observer in self._mourners:
+            for observer in self._buried_observers:
                 observer()
         self._deliver()
 
     def take_lists(self, lists: Mapping[bytes, tuple[str, ...]]) -> list[str]:
-        """Take data lists of other configurations; returns whose claims wait for them."""
+        """Store the missing data lists; return the members whose claims were waiting for them."""
         wanted = {
             digest: lists[digest]
             for digest in self.missing_lists & lists.keys()
@@ -239,7 +238,7 @@ class Roster:
         return [one.id for one in self if not wanted.keys().isdisjoint(one.missing)]
 
     def read_claims(self, ids: Iterable[str]) -> None:
-        """Read those that waited for a data list, and tell observers."""
+        """Decode the claims that were waiting for a data list, and notify observers."""
         for member in (self._members[id] for id in ids if id in self._members):
             if member.missing:
                 before = self._snapshot(member)
@@ -249,7 +248,7 @@ class Roster:
         self._deliver()
 
     def _forget_unused_lists(self) -> None:
-        # Or a member whose data change all the time would make this node remember them all.
+        # Otherwise a member whose data points keep changing would grow `lists` without bound.
         used = set(self._configured)
         for member in self:
             if member.body is not None and member.claims is not None:
@@ -257,20 +256,21 @@ class Roster:
         self.lists = {digest: points for digest, points in self.lists.items() if digest in used}
 
     def _merge_one(self, member: Member, update: Update, source: str) -> None:
-        told = member.update
+        previous = member.update
         before = self._snapshot(member)
-        voters, voted = member.voters, told.voters
+        voters, voted = member.voters, previous.voters
         record = update.record
         if record is not None and record.member == member.id and supersedes(record, member.record):
             member.record = record
         self._merge_claims(member, update.claims)
         self._merge_votes(member, update)
         if member.voters is not voters and member.voters != voters:
-            # Sorting is fast where most is in order: a death among many is many votes.
+            # A failure in a large cluster brings many votes; sorting is fast on nearly sorted
+            # input.
             kept = voted if member.voters > voters else ()
             voted = tuple(sorted((*kept, *member.voters.difference(kept))))
         known = Update(member.id, member.record, member.body, member.accused, voted)
-        if known != told:
+        if known != previous:
             member.update = update if known == update else known
             self._refingerprint(member)
             self._announce(member, before, source)
@@ -296,8 +296,8 @@ class Roster:
         except UnreadableClaims as unreadable:
             member.missing = unreadable.missing
         except MalformedPacket:
-            # The member itself is the only writer of these bytes; until it writes
-            # others it counts as claiming everything, which is the safe reading.
+            # Only the member itself writes these bytes. Until it replaces them, it is assumed to
+            # claim everything, which is the safe interpretation.
             pass
 
     def _merge_votes(self, member: Member, update: Update) -> None:
@@ -306,7 +306,7 @@ class Roster:
         if update.voters and not known:
             voters = (self._voters & frozenset(update.voters)) - {member.id}
         if member.id == self.me:
-            self._read_own_obituary(member, update.accused, voters)
+            self._note_voted_down(member, update.accused, voters)
         if voters and update.accused > member.accused:
             member.accused, member.voters = update.accused, voters
         elif update.accused == member.accused and not voters <= member.voters:
@@ -314,16 +314,16 @@ class Roster:
         if member.record is not None and member.accused < member.record.incarnation:
             member.accused, member.voters = member.record.incarnation, NOBODY
 
-    def _read_own_obituary(self, me: Member, accused: int, voters: frozenset[str]) -> None:
-        # Votes that this node has refuted already, by the first of them that it
-        # heard of, still say that a quorum had given it up.
+    def _note_voted_down(self, me: Member, accused: int, voters: frozenset[str]) -> None:
+        # This node refutes on the first vote that it sees. Votes that arrive later still show that
+        # a quorum had marked it down.
         known = me.voters if accused == me.accused else frozenset()
         if enough(voters | known, self.quorum):
             self.buried = max(self.buried, accused)
 
     def _refingerprint(self, member: Member) -> None:
-        # The claims are named by the record's hash of them, so the digest of
-        # two nodes is equal even where one has yet to fetch a large body.
+        # Claims are covered by their hash in the record, so two nodes have equal digests even if
+        # one has yet to fetch a large body.
         fields = member.record.first_fields if member.record is not None else None
         content = encode((member.id, fields, member.accused, member.update.voters))
         hashed = hashlib.blake2b(content, digest_size=8).digest()
@@ -359,8 +359,8 @@ class Roster:
         self._undelivered.append(change)
 
     def _deliver(self) -> None:
-        # An observer may merge (a refutation does): its change waits its turn,
-        # so that every observer hears of all changes in the order they happened.
+        # An observer may itself merge, as a refutation does. The resulting change is queued, so
+        # that every observer sees all changes in order.
         if self._delivering:
             return
         self._delivering = True

@@ -1,7 +1,6 @@
-"""Membership: everything about who is there, behind one face.
+"""The membership service: the facade over failure detection, gossip and anti-entropy.
 
-The layers above read `roster`, `in_touch` and `settled`, write their part of
-this node's record with `amend`, and subscribe to what changes.
+Higher layers read `roster`, `in_touch` and `settled`, publish with `amend`, and observe changes.
 """
 
 from __future__ import annotations
@@ -40,14 +39,14 @@ _log = Logger()
 
 
 class Membership(Service):
-    """The members, this node's evidence about them, and its own record.
+    """The roster, this node's evidence about its peers, and its own record.
 
-    :param reactor: time, UDP and TCP.
-    :param seal: opens and closes packets under this life's boot id.
-    :param birth: the incarnation that this life starts with.
-    :param boot: this life's random identity.
-    :param raised: called with each new incarnation before anybody hears of it.
-    :param echo: asks the witnesses, where the configuration names some.
+    :param reactor: provides time, UDP and TCP.
+    :param seal: encrypts and decrypts packets for this run's boot ID.
+    :param birth: the initial incarnation of this run.
+    :param boot: the random boot ID of this run.
+    :param raised: called with each new incarnation before it is published.
+    :param echo: pings the witnesses, if any are configured.
     """
 
     name = "membership"
@@ -68,7 +67,7 @@ class Membership(Service):
         self._reactor = reactor
         self._rng = rng
         self._raised = raised
-        self._touch_observers: list[Callable[[], None]] = []
+        self._quorum_observers: list[Callable[[], None]] = []
         self._doubled_observers: list[Callable[[bool], None]] = []
         self._consulted: set[Probe] = set()
         addresses = _addresses(config)
@@ -121,7 +120,7 @@ class Membership(Service):
             dropped=self.protocol.drop,
         )
         self._listening = NodeSockets(reactor, self.protocol, self.sync)
-        self._reconciliation = AntiEntropy(
+        self._anti_entropy = AntiEntropy(
             reactor,
             rng,
             self.roster,
@@ -134,9 +133,9 @@ class Membership(Service):
         )
         self.push = GossipBatcher(reactor, rng, self.roster, self.protocol.gossip)
         self._search = PeerSearch(reactor, self.detector.ask_somebody)
-        self.lag_monitor = LagMonitor(reactor, _beat(config), self._late)
+        self.lag_monitor = LagMonitor(reactor, _lag_period(config), self._late)
         self.roster.subscribe(self._changed)
-        # The journal may have followed a member that was out of order up to the bound.
+        # A faulty peer may have driven the journal's incarnation up to the limit.
         birth = min(birth, INCARNATIONS - 1)
         record = Record(
             config.id,
@@ -153,35 +152,35 @@ class Membership(Service):
             self.roster,
             record,
             _data(config),
-            published=self._tell,
+            published=self._push,
             raised=self._own_raised,
             doubled=self._doubled,
         )
 
     @property
     def in_touch(self) -> bool:
-        """Whether this node reaches a quorum, itself included (R1)."""
+        """True if this node has quorum, counting itself (R1)."""
         return self.quorum_tracker.in_touch
 
     @property
     def settled(self) -> bool:
-        """Whether this node may take and let go: in touch, and every member heard out."""
+        """True if this node is ready: it has quorum and has finished the initial sync."""
         return self.quorum_tracker.settled
 
     def check_pulse(self) -> None:
-        """Notice a stall before acting on what was known before it."""
+        """Check for a stall, so that the caller does not act on stale state."""
         self.lag_monitor.check()
 
     def on_touch(self, observer: Callable[[], None]) -> None:
-        """Call `observer` whenever `in_touch` or `settled` changed."""
-        self._touch_observers.append(observer)
+        """Call `observer` whenever `in_touch` or `settled` changes."""
+        self._quorum_observers.append(observer)
 
     def on_found_down(self, observer: Callable[[], None]) -> None:
         """Call `observer` as soon as this node learns that it was voted down."""
         self.roster.on_buried(observer)
 
     def on_doubled(self, observer: Callable[[bool], None]) -> None:
-        """Call `observer` when another process has this id; True: this one is the younger."""
+        """Call `observer` on a duplicate node ID, with whether this process started later."""
         self._doubled_observers.append(observer)
 
     def amend(
@@ -194,7 +193,7 @@ class Membership(Service):
         revision: int | None = None,
         concerns: frozenset[str] = frozenset(),
     ) -> None:
-        """Write this node's record; `concerns` hear of it first."""
+        """Update this node's record, and push it to the members in `concerns` first."""
         self.own.amend(
             status=status,
             claims=claims,
@@ -205,16 +204,13 @@ class Membership(Service):
         )
 
     def listen(self) -> None:
-        """Open the sockets.
-
-        :raises CannotListen: the address is not this host's, or the port is taken.
-        """
+        """Open the sockets; raise `CannotListen` if the address is not local or the port in use."""
         self._listening.listen(self._config)
 
     async def move(self, config: Config) -> None:
-        """Listen where another configuration says; `switch` has to follow.
+        """Rebind the sockets for a new configuration; the caller must then call `switch`.
 
-        :raises CannotListen: it cannot be bound; then all is as it was.
+        :raises CannotListen: the new address cannot be bound; the previous one is restored.
         """
         await self._listening.move(self._config, config)
 
@@ -224,26 +220,26 @@ class Membership(Service):
         addresses: Mapping[str, tuple[str, int]] = MappingProxyType({}),
         revoked: Sequence[bytes] = (),
     ) -> None:
-        """Exchange questions about revisions with servers that are not members.
+        """Allow consensus requests to and from `guests`, which are nodes that are not members.
 
-        :param addresses: of the guests that this node may contact.
-        :param revoked: former keys; a peer that uses one is told that it was revoked.
+        :param addresses: the addresses of the guests that this node may contact.
+        :param revoked: former cluster keys; a peer that uses one is notified that it was revoked.
         """
         self._guests, self.sync.guests = tuple(guests), addresses
         self._seal.admit(self._config.servers, self._guests)
         self._seal.revoked = revoked
 
     def switch(self, config: Config, keys: Sequence[bytes], echo: Echo | None) -> None:
-        """Go by another configuration from now on; `switched` has to follow.
+        """Apply a new configuration; the caller must then call `switched`.
 
-        Sockets, probes under way and all evidence stay as they are for members that both have.
+        Sockets are kept, as are the running probes of remaining members and the evidence on them.
         """
         before = self._config
         self._config = config
         self._seal.switch(keys, config.servers, self._guests)
         self.roster.switch(config.servers, config.quorum, _lists(config))
         if config.witness != before.witness:
-            self._ask_others(config, echo)
+            self._replace_witnesses(config, echo)
         witness = self.witness
         self.quorum_tracker.switch(config.ping_timeout, witness.reached if witness else None)
         self._confirmations.switch()
@@ -258,17 +254,17 @@ class Membership(Service):
             timeout=config.ping_timeout,
             ask_witness=witness.ask if witness else None,
         )
-        self._reconciliation.switch(config.gossip_interval)
-        self.lag_monitor.switch(_beat(config))
+        self._anti_entropy.switch(config.gossip_interval)
+        self.lag_monitor.switch(_lag_period(config))
 
     def switched(self) -> None:
-        """All of this node goes by the new configuration: say so, and act on what it changed."""
+        """Notify observers and peers, once the whole node has applied the new configuration."""
         config = self._config
         self.roster.switched()
         self.own.switch(_data(config), config.digest, config.config_version)
         self.judge()
 
-    def _ask_others(self, config: Config, echo: Echo | None) -> None:
+    def _replace_witnesses(self, config: Config, echo: Echo | None) -> None:
         if self.witness is not None:
             self.witness.stop()
         self.witness = Witnesses.of(config, self._reactor, self._rng, echo, self.judge)
@@ -279,7 +275,7 @@ class Membership(Service):
         return news_room(config.max_packet, self._seal.overhead, config.servers)
 
     def startService(self) -> None:
-        """Begin to probe."""
+        """Start failure detection."""
         super().startService()
         self.quorum_tracker.begin_epoch()
         self.lag_monitor.start()
@@ -289,7 +285,7 @@ class Membership(Service):
         self.judge()
 
     def stopService(self) -> Deferred[None]:
-        """Say nothing more and close the sockets."""
+        """Stop all traffic and close the sockets."""
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:
@@ -300,38 +296,36 @@ class Membership(Service):
         if self.witness is not None:
             self.witness.stop()
         self._search.stop()
-        for question in list(self._consulted):
-            question.stop()
+        for ping in list(self._consulted):
+            ping.stop()
         self._exchange.stop()
         self.sync.stop()
         self.protocol.mute = True
         await self._listening.close()
 
     def confirm_down(self, ids: Iterable[str]) -> None:
-        """Believe an operator that these members are off, until they return.
+        """Mark members as down on an operator's confirmation, until they return.
 
-        :raises CannotConfirm: one of them cannot be; then nothing was done.
+        :raises CannotConfirm: a member cannot be confirmed down; nothing was changed.
         """
         self._confirmations.confirm(ids)
         self.judge()
 
     def tell(self, concerned: frozenset[str]) -> None:
-        """Tell these members, and some others, what is new: now, and not with the next probe."""
-        self._tell(concerned)
+        """Push queued updates to `concerned` and a few random peers, ahead of the next probe."""
+        self._push(concerned)
 
     def consult(self, member: str) -> Deferred[object]:
-        """Fires when a member has answered after it heard this node's present record.
+        """Return a Deferred that fires when `member` acks a ping with this node's current record.
 
-        Or when a fifth of `ping_timeout` is over: a link that needs more loses its probes. At
-        once where only others have brought its answers of late: it does not hear this node.
+        It also fires after a fifth of `ping_timeout`, because a slower link fails its probes, and
+        at once if the member has recently been reachable only indirectly.
         """
-        heard, brought = (
-            self.quorum_tracker.last_ack.get(member),
-            self.quorum_tracker.last_word.get(member, 0.0),
-        )
-        if heard is None or brought - heard > self._config.ping_timeout:
+        direct = self.quorum_tracker.last_ack.get(member)
+        latest = self.quorum_tracker.last_word.get(member, 0.0)
+        if direct is None or latest - direct > self._config.ping_timeout:
             return succeed(None)
-        question = Probe(
+        ping = Probe(
             self._reactor,
             member,
             0,
@@ -340,21 +334,21 @@ class Membership(Service):
             ask_others=lambda probe: None,
             doubt=lambda probe: None,
         )
-        self._consulted.add(question)
+        self._consulted.add(ping)
 
         def over(verdict: object) -> None:
-            self._consulted.discard(question)
-            self._exchange.forget(question)
+            self._consulted.discard(ping)
+            self._exchange.forget(ping)
 
-        return question.start().addCallback(over)
+        return ping.start().addCallback(over)
 
     def push_to_all(self) -> None:
-        """Tell everybody what is new, now."""
+        """Push queued updates to every peer immediately."""
         for peer in self.roster.others:
             self.protocol.gossip(peer)
 
     def _acked(self, peer: str) -> None:
-        self._reconciliation.acked(peer)
+        self._anti_entropy.acked(peer)
         if not self.quorum_tracker.settled:
             self.judge()
 
@@ -364,15 +358,15 @@ class Membership(Service):
         self.judge()
 
     def judge(self) -> None:
-        """Look at the evidence again, and tell and do what follows from it."""
+        """Re-evaluate quorum and readiness, notify observers, and start any exchanges due."""
         was_in_touch = self.quorum_tracker.in_touch
         if self.quorum_tracker.judge():
             if self.quorum_tracker.in_touch and not was_in_touch:
                 self.detector.hear_out()
-            _call_each(self._touch_observers)
+            _call_each(self._quorum_observers)
         if self.running:
             self._search.follow(in_touch=self.quorum_tracker.in_touch)
-        self._reconciliation.look()
+        self._anti_entropy.look()
 
     def _exchange_states(self, peer: str) -> None:
         if self.running and not self.protocol.mute:
@@ -383,12 +377,12 @@ class Membership(Service):
         self.detector.slow_down()
         if silence > self._config.ping_timeout:
             _log.warn(
-                "this node stood still for {silence:.1f} s: what it knew is old,"
-                " it takes and releases nothing until a quorum has answered",
+                "this node stalled for {silence:.1f} s and its view of the cluster is stale;"
+                " it will not acquire or release resources until a quorum has responded",
                 silence=silence,
             )
             self.quorum_tracker.begin_epoch()
-            _call_each(self._touch_observers)
+            _call_each(self._quorum_observers)
             self.detector.ask_anew()
 
     def _changed(self, change: Change) -> None:
@@ -396,28 +390,28 @@ class Membership(Service):
         if member.garbled:
             self.protocol.reject_claims(member.id, change.source)
         elif change.record is not None and change.claims is None:
-            self._reconciliation.fetch(member, change.source)
+            self._anti_entropy.fetch(member, change.source)
         moved = change.state is not change.state_before
-        told = moved or bool(change.new_votes)
+        urgent = moved or bool(change.new_votes)
         record, before = change.record, change.record_before
         if record is not None and record is not before:
-            told = told or before is None or _head(record) != _head(before)
-        if told and change.member != self.roster.me:
-            # The suspect alone can answer a vote; of hundreds, whoever relays tells it few.
+            urgent = urgent or before is None or _head(record) != _head(before)
+        if urgent and change.member != self.roster.me:
+            # Only the suspect can refute a vote, but relaying hundreds to it would flood it.
             relayed = change.source != self.roster.me
-            heard = bool(change.new_votes) and (moved or not relayed)
-            self._tell(frozenset((change.member,) if heard else ()), relayed=relayed)
+            notify_suspect = bool(change.new_votes) and (moved or not relayed)
+            self._push(frozenset((change.member,) if notify_suspect else ()), relayed=relayed)
         if moved:
             self.judge()
 
-    def _tell(self, concerned: frozenset[str], *, relayed: bool = False) -> None:
+    def _push(self, concerned: frozenset[str], *, relayed: bool = False) -> None:
         if self.running:
             self.push.soon(concerned, relayed=relayed)
 
     def _own_raised(self, incarnation: int, voters: frozenset[str]) -> None:
         self._raised(incarnation)
         if voters - {OPERATOR}:
-            self.health.worsen(f"{', '.join(spoken(voters))} said that it is down")
+            self.health.worsen(f"suspected by {', '.join(spoken(voters))}")
 
     def _doubled(self, younger: bool) -> None:
         if younger:
@@ -428,7 +422,7 @@ class Membership(Service):
 
 
 def _head(record: Record) -> tuple[object, ...]:
-    """What of a record is worth telling on at once: not every single claim."""
+    """Return the record fields whose changes are relayed at once; claims are not among them."""
     eligibility = record.ineligible, record.standings
     return record.incarnation, record.status, eligibility, record.config_digest
 
@@ -445,8 +439,8 @@ def _addresses(config: Config) -> dict[str, tuple[str, int]]:
     return {id: (server.ip, server.port) for id, server in config.servers.items()}
 
 
-def _beat(config: Config) -> float:
-    """Seconds between two looks whether this node stood still."""
+def _lag_period(config: Config) -> float:
+    """Return the seconds between stall checks."""
     return min(0.5, config.ping_timeout / 4)
 
 

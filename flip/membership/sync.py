@@ -1,8 +1,8 @@
-"""Anti-entropy: two nodes tell each other everything they know, over TCP.
+"""The TCP protocol for anti-entropy (push-pull state exchanges) and consensus requests.
 
-Each sends one message, cut into frames. A frame carries at most `CHUNK` bytes and is sealed on
-its own, so that a stranger is found out at the first one and never makes a node hold more than
-that. The first byte of a frame's payload says whether more frames follow.
+Each side sends one message, split into frames. A frame carries at most `CHUNK` bytes and is
+encrypted separately, so that an unauthenticated client is rejected at its first frame and cannot
+make a node buffer more. The first byte of a frame's payload says whether more frames follow.
 """
 
 from __future__ import annotations
@@ -46,20 +46,20 @@ from flip.wire.messages import (
 )
 from flip.wire.seal import Seal, Transport
 
-CONNECTIONS = 32  # accepted at a time; each holds at most one frame of a stranger
+CONNECTIONS = 32  # concurrent inbound connections; each buffers at most one unauthenticated frame
 
 Address = tuple[str, int]
 CHUNK = 60_000  # bytes
-SHARE = 30  # members of whom much may be new: so many take about 5 ms of CPU
-LARGEST = 16 * 1024 * 1024  # bytes of one message, from an authentic peer
-TIME_LIMIT = 10.0  # seconds for one exchange, however much of it has come
+SHARE = 30  # members merged per event-loop iteration; about 5 ms of CPU
+LARGEST = 16 * 1024 * 1024  # maximum bytes of one message from an authenticated peer
+TIME_LIMIT = 10.0  # seconds for a whole exchange, regardless of progress
 LAST, MORE = b"\x00", b"\x01"
 
 _log = Logger()
 
 
 class _OneShot(Factory):
-    """Makes one connection's protocol, and no line in the log."""
+    """A factory for a single connection that does not log its start and stop."""
 
     noisy = False
 
@@ -71,17 +71,17 @@ class _OneShot(Factory):
 
 
 class Sync(Factory):
-    """Both ends of the exchange; as a Factory, the end that listens.
+    """The client and, as a Factory, the server of the TCP protocol.
 
-    When too many connections are open, the oldest that has not proved to be a
-    member's makes room: a stranger would have to open `CONNECTIONS` of them
-    within the moment that a member needs to send its first frame.
+    At the connection limit, the oldest unauthenticated connection is evicted. To lock a member out,
+    an attacker would have to open `CONNECTIONS` connections before the member's first frame
+    arrives.
 
-    :param reachable: whether a member answers over UDP.
-    :param learnt: called with a peer once both know what either knew.
-    :param dropped: called with what was wrong with a frame and where it came from.
-    :ivar answers: what this node says to questions about revisions.
-    :ivar guests: the addresses of servers that are not members but can be asked about revisions.
+    :param reachable: returns whether a member responds over UDP.
+    :param learnt: called with the peer after a successful state exchange.
+    :param dropped: called with the error and the source address of a rejected frame.
+    :ivar answers: the handler for consensus requests.
+    :ivar guests: the addresses of nodes that are not members but can be sent consensus requests.
     """
 
     noisy = False
@@ -113,19 +113,19 @@ class Sync(Factory):
         self._learnt = learnt
         self._dropped = dropped
         self._running: dict[str, Deferred[None]] = {}
-        self._accepted: dict[SyncProtocol, Address] = {}  # the oldest first
+        self._accepted: dict[SyncProtocol, Address] = {}  # oldest first
         self._stopped = False
 
     def begin(self, peer: str) -> None:
-        """Exchange everything with `peer`, unless that is under way already."""
+        """Start a state exchange with `peer`, unless one is in progress."""
         if peer not in self._running and not self._stopped:
             done = self._running[peer] = Deferred.fromCoroutine(self._exchange(peer))
             done.addCallbacks(
                 lambda _: self._succeeded(peer), lambda failure: self._failed(peer, failure)
-            ).addErrback(lambda failure: _log.failure("after an exchange of states", failure))
+            ).addErrback(lambda error: _log.failure("cannot finish a state exchange", error))
 
     def stop(self) -> None:
-        """Give up everything that is under way, and begin and answer nothing any more."""
+        """Abort state exchanges and inbound connections, and refuse new ones."""
         self._stopped = True
         for done in list(self._running.values()):
             done.cancel()
@@ -133,7 +133,7 @@ class Sync(Factory):
             protocol.abort()
 
     def switch(self, addresses: Mapping[str, Address]) -> None:
-        """Go by these members and where they listen now; with others nothing goes on."""
+        """Apply new member addresses, and cancel exchanges with removed members."""
         self._addresses = dict(addresses)
         for known in (self.errors, self.last):
             for peer in known.keys() - addresses.keys():
@@ -142,12 +142,12 @@ class Sync(Factory):
             self._running[peer].cancel()
 
     def give_up(self) -> None:
-        """End what is under way, which is no failure; what comes later is as always."""
+        """Abort state exchanges and inbound connections without errors, but allow new ones."""
         self.stop()
         self._stopped = False
 
     def buildProtocol(self, addr: IAddress | None) -> SyncProtocol | None:
-        """Accept a connection, unless there is no room for it."""
+        """Accept a connection, unless stopped or at the connection limit."""
         address = getattr(addr, "host", "?"), getattr(addr, "port", 0)
         if self._stopped or not self._has_room(address):
             return None
@@ -155,68 +155,67 @@ class Sync(Factory):
         self._accepted[protocol] = address
         protocol.ended.addCallback(lambda _: self._accepted.pop(protocol, None))
         protocol.message.addCallback(self._answer, protocol)
-        protocol.message.addErrback(self._turned_away, protocol, address)
+        protocol.message.addErrback(self._reject, protocol, address)
         return protocol
 
     def _has_room(self, address: Address) -> bool:
-        """Whether another connection may come; makes room for it at a stranger's cost."""
+        """Return whether a new connection fits, evicting an unauthenticated one if necessary."""
         if len(self._accepted) < CONNECTIONS:
             return True
-        stranger = next((one for one in self._accepted if one.peer is None), None)
-        if stranger is not None:
-            address = self._accepted.pop(stranger)
-            stranger.abort()
+        unauthenticated = next((one for one in self._accepted if one.peer is None), None)
+        if unauthenticated is not None:
+            address = self._accepted.pop(unauthenticated)
+            unauthenticated.abort()
         self._dropped(TooManyConnections(f"({CONNECTIONS})"), address)
-        return stranger is not None
+        return unauthenticated is not None
 
     def ask(self, peer: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
-        """Put a question to a member; fails with `SyncFailed`, or when it cannot be reached."""
+        """Send a consensus request to `peer`; fail with `SyncFailed` or a connection error."""
         return Deferred.fromCoroutine(self._ask(peer, question))
 
     async def _ask(self, peer: str, question: ConsensusRequest) -> ConsensusResponse:
         nonce = self._rng.getrandbits(63)
         asked = replace(question, incarnation=self._incarnation, nonce=nonce)
-        answer = await self._converse(peer, asked)
+        answer = await self._round_trip(peer, asked)
         if not isinstance(answer, ConsensusResponse) or answer.nonce != nonce:
-            raise SyncFailed(f"({peer} gave the answer to another question)")
+            raise SyncFailed(f"(the response from {peer} does not match the request)")
         return answer
 
     def _answer(
-        self, said: tuple[str, SyncMessage], protocol: SyncProtocol
+        self, received: tuple[str, SyncMessage], protocol: SyncProtocol
     ) -> Deferred[None] | None:
-        sender, message = said
+        sender, message = received
         if isinstance(message, ConsensusRequest) and self.answers is not None:
-            return self.answers(sender, message).addCallback(self._tell, sender, protocol)
+            return self.answers(sender, message).addCallback(self._respond, sender, protocol)
         if sender not in self._roster:
-            raise UnknownSender(f"({sender} is no member yet)")
+            raise UnknownSender(f"({sender} is not a member yet)")
         if not isinstance(message, SyncRequest):
-            raise MalformedPacket(f"(from {sender}: an answer where nothing was asked)")
+            raise MalformedPacket(f"(unsolicited response from {sender})")
         return Deferred.fromCoroutine(self._exchanged(sender, message, protocol))
 
     async def _exchanged(self, sender: str, message: SyncRequest, protocol: SyncProtocol) -> None:
         await self._learn(sender, message)
         lists = self._roster.lists
         wanted = {digest: lists[digest] for digest in message.wanted if digest in lists}
-        answer = SyncResponse(self._incarnation, message.nonce, self._everything(), wanted)
+        answer = SyncResponse(self._incarnation, message.nonce, self._full_state(), wanted)
         protocol.send(sender, answer)
         protocol.close()
-        # Another process with this node's id is no peer that could know more.
+        # A duplicate process with this node's ID does not count as a synchronized peer.
         if sender != self._roster.me:
             self._learnt(sender)
 
-    def _tell(self, answer: ConsensusResponse, sender: str, protocol: SyncProtocol) -> None:
+    def _respond(self, answer: ConsensusResponse, sender: str, protocol: SyncProtocol) -> None:
         protocol.send(sender, replace(answer, incarnation=self._incarnation))
         protocol.close()
 
-    def _turned_away(self, failure: Failure, protocol: SyncProtocol, address: Address) -> None:
+    def _reject(self, failure: Failure, protocol: SyncProtocol, address: Address) -> None:
         error = failure.value
         if isinstance(error, RevokedKeyPacket):
             # The peer closes the connection: closing it here could discard the reply.
             protocol.send(error.sender, KeyRevoked(), error.key)
         else:
             protocol.abort()
-        # A peer that hangs up early notices it itself; what matters here is
-        # whether something unauthentic came in.
+        # A peer that disconnects early notices that itself; only invalid input is reported here.
         if isinstance(error, WireError):
             self._dropped(error, address)
         elif not isinstance(error, SyncFailed):
@@ -225,21 +224,21 @@ class Sync(Factory):
     async def _exchange(self, peer: str) -> None:
         nonce = self._rng.getrandbits(63)
         wanted = tuple(sorted(self._roster.missing_lists))
-        request = SyncRequest(self._incarnation, nonce, self._everything(), wanted)
-        message = await self._converse(peer, request)
+        request = SyncRequest(self._incarnation, nonce, self._full_state(), wanted)
+        message = await self._round_trip(peer, request)
         if not isinstance(message, SyncResponse) or message.nonce != nonce:
-            raise SyncFailed(f"({peer} gave the answer to another question)")
+            raise SyncFailed(f"(the response from {peer} does not match the request)")
         waiting = self._roster.take_lists(message.lists)
         for at in range(0, len(waiting), SHARE):
             self._roster.read_claims(waiting[at : at + SHARE])
-            await self._give_way(peer)
+            await self._yield_to_reactor(peer)
         await self._learn(peer, message)
 
-    async def _converse(self, peer: str, message: SyncMessage) -> SyncMessage:
-        """Say one thing to a member; returns what it says to that."""
+    async def _round_trip(self, peer: str, message: SyncMessage) -> SyncMessage:
+        """Send one request to `peer` and return its response."""
         address = self._addresses.get(peer) or self.guests.get(peer)
-        if address is None:  # it has joined, and this node has not applied that revision yet
-            raise SyncFailed(f"({peer} is not known here)")
+        if address is None:  # the peer joined in a revision that this node has not applied yet
+            raise SyncFailed(f"({peer} is not in this node's active configuration)")
         host, port = address
         endpoint_type = TCP6ClientEndpoint if ":" in host else TCP4ClientEndpoint
         endpoint = endpoint_type(self._reactor, host, port, timeout=TIME_LIMIT)
@@ -249,7 +248,7 @@ class Sync(Factory):
         sender, answer = await protocol.message
         protocol.close()
         if sender != peer:
-            raise SyncFailed(f"({sender} gave the answer to another question)")
+            raise SyncFailed(f"(the response from {sender} does not match the request)")
         if isinstance(answer, KeyRevoked):
             raise OwnKeyRevoked(f"({peer} reports that this node's key was revoked)")
         return answer
@@ -258,25 +257,24 @@ class Sync(Factory):
     def _incarnation(self) -> int:
         return self._roster[self._roster.me].incarnation
 
-    def _everything(self) -> tuple[Update, ...]:
+    def _full_state(self) -> tuple[Update, ...]:
         return tuple(member.update for member in self._roster)
 
-    async def _give_way(self, peer: str) -> None:
-        """Let what else has come have its turn.
+    async def _yield_to_reactor(self, peer: str) -> None:
+        """Yield to the event loop.
 
-        :raises SyncFailed: there is no need to go on.
+        :raises SyncFailed: this node is stopping, or the peer was removed meanwhile.
         """
         await deferLater(self._clock, 0)
         if self._stopped or peer not in self._roster:
-            raise SyncFailed(f"({peer} is no member any more, or this node stops)")
+            raise SyncFailed(f"({peer} is no longer a member, or this node is stopping)")
 
     async def _learn(self, sender: str, message: SyncRequest | SyncResponse) -> None:
-        # What a peer sent is merged even where the exchange fails afterwards:
-        # a join cannot be hurt by knowing more.
+        # Updates stay merged even if the exchange fails later: a partial join is still valid.
         updates = message.updates
         self._roster.merge(updates[:SHARE], sender)
         for at in range(SHARE, len(updates), SHARE):
-            await self._give_way(sender)
+            await self._yield_to_reactor(sender)
             self._roster.merge(updates[at : at + SHARE], sender)
         self._roster.witness(sender, message.incarnation)
 
@@ -286,7 +284,7 @@ class Sync(Factory):
             return
         self.last[peer] = self._clock.seconds()
         if self.errors.pop(peer, None) is not None:
-            _log.info("exchanged states with {peer} over TCP again", peer=peer)
+            _log.info("state exchange with {peer} over TCP works again", peer=peer)
         self._learnt(peer)
 
     def _failed(self, peer: str, failure: Failure) -> None:
@@ -294,19 +292,19 @@ class Sync(Factory):
         if self._stopped or peer not in self._addresses:
             return
         error = failure.value
-        hint = " (is TCP let through as well as UDP?)"
+        hint = " (check that firewalls allow TCP as well as UDP)"
         if isinstance(error, WireError):
             self._dropped(error, self._addresses[peer])
             hint = ""
         elif not isinstance(error, SyncFailed | ConnectError):
-            _log.failure("an exchange of states ended in an error", failure)
+            _log.failure("unexpected error in a state exchange", failure)
         if not self._reachable(peer):
-            # A member that does not answer at all is reported as such.
+            # A member that is also unreachable over UDP is reported by the failure detector.
             return
         reason = error.details if isinstance(error, SyncFailed) else failure.getErrorMessage()
         if self.errors.get(peer) != reason:
             _log.warn(
-                "cannot exchange states with {peer} over TCP: {reason}{hint}",
+                "cannot exchange state with {peer} over TCP: {reason}{hint}",
                 peer=peer,
                 reason=reason,
                 hint=hint,
@@ -315,12 +313,12 @@ class Sync(Factory):
 
 
 class SyncProtocol(Int32StringReceiver):
-    """One connection: `message` fires with the authentic sender and what it said.
+    """One TCP connection; `message` fires with the authenticated sender and its message.
 
-    `message` fails with a `WireError` when something else came in, with
-    `SyncFailed` when the connection ended before the message did, and can be
-    cancelled, which ends the connection. `ended` fires when it has ended. `peer`
-    is the sender and its boot id once its first frame has proved authentic.
+    `message` fails with a `WireError` on invalid input, and with `SyncFailed` if the connection
+    closes or times out first. Cancelling it aborts the connection. `ended` fires when the
+    connection has closed. `peer` is the sender and its boot ID, once the first frame has been
+    authenticated.
     """
 
     MAX_LENGTH = CHUNK + 1024
@@ -332,31 +330,31 @@ class SyncProtocol(Int32StringReceiver):
         self._clock = clock
         self._seal = seal
         self.peer: tuple[str, int] | None = None
-        self._key = b""  # that opened what came first
+        self._key = b""  # the key that decrypted the incoming message
         self._payload = bytearray()
 
     def connectionMade(self) -> None:
-        """Nobody may hold a connection open for longer than an exchange takes."""
+        """Start the exchange's time limit, and mark the socket CS6."""
         self._limit = self._clock.callLater(TIME_LIMIT, self._time_out)
         handle = getattr(self.transport, "getHandle", lambda: None)()
-        if isinstance(handle, socket.socket):  # and not one of a simulated network
+        if isinstance(handle, socket.socket):  # simulated networks have no socket
             mark(handle)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Tell whoever waits."""
+        """Fail `message` if it is still pending, and fire `ended`."""
         if self._limit.active():
             self._limit.cancel()
         self._fail(SyncFailed(f"({reason.getErrorMessage()})"))
         self.ended.callback(None)
 
     def lengthLimitExceeded(self, length: int) -> None:
-        """Refuse a frame that is longer than any node sends."""
+        """Reject a frame that is longer than any node sends."""
         self._refuse(MalformedPacket(f"(a TCP frame of {length} bytes)"))
 
     def stringReceived(self, string: bytes) -> None:
         """Authenticate one frame; the last one completes the message."""
         if self.message.called:
-            return  # refused or complete: what else comes costs nothing
+            return  # already rejected or complete: ignore further frames
         try:
             message = self._take(string)
         except RevokedKeyPacket as error:
@@ -368,7 +366,7 @@ class SyncProtocol(Int32StringReceiver):
                 self.message.callback((self.peer[0], message))
 
     def _take(self, frame: bytes) -> SyncMessage | None:
-        """Add a frame to the message, which is returned when it is complete."""
+        """Append a frame; return the decoded message if it is complete, else None."""
         opened = self._seal.unseal(frame, Transport.TCP)
         peer = opened.sender, opened.boot
         if self.peer not in (None, peer):
@@ -376,14 +374,14 @@ class SyncProtocol(Int32StringReceiver):
         self.peer, self._key = peer, opened.key
         more, chunk = opened.payload[:1], opened.payload[1:]
         if more not in (LAST, MORE):
-            raise MalformedPacket("(a TCP frame that is neither the last nor one of more)")
+            raise MalformedPacket("(a TCP frame with an invalid continuation flag)")
         self._payload += chunk
         if len(self._payload) > LARGEST:
             raise MalformedPacket(f"(a message over {LARGEST} bytes)")
         return decode_sync(self._payload) if more == LAST else None
 
     def send(self, peer: str, message: SyncMessage, key: bytes = b"") -> None:
-        """Send one message, in `key` or in that of the request, as one or more frames."""
+        """Send a message as one or more frames, encrypted with `key` or the request's key."""
         payload = encode(message)
         for at in range(0, len(payload), CHUNK):
             last = at + CHUNK >= len(payload)
@@ -392,17 +390,17 @@ class SyncProtocol(Int32StringReceiver):
             self.sendString(frame)
 
     def close(self) -> None:
-        """End the connection when all that was sent has left."""
+        """Close the connection after flushing buffered data."""
         if self.transport is not None:
             self.transport.loseConnection()
 
     def abort(self) -> None:
-        """End the connection now."""
+        """Close the connection immediately."""
         if self.transport is not None:
             self.transport.abortConnection()
 
     def _time_out(self) -> None:
-        self._fail(SyncFailed(f"(no whole message within {TIME_LIMIT:.0f} s)"))
+        self._fail(SyncFailed(f"(no complete message within {TIME_LIMIT:.0f} s)"))
         self.abort()
 
     def _refuse(self, error: WireError) -> None:

@@ -1,15 +1,15 @@
-"""Probes out of turn: which are worth it, and how many a second.
+"""Probes outside the regular rotation, and their rate limit.
 
-`Sweep`: is it that member that is silent, or is it this node? A sample of the others gives the
-answer. Probing everybody at each failure never ends (2,000 packets per node and death at 100
-nodes, modelled), so five members are probed, and twice as many for as long as one of those
-fails. What a sweep probes never starts another sweep.
+`Sweep` probes a sample of peers to determine whether a failure is the target's or this node's own.
+Probing every peer on each failure never ends (2,000 packets per node and failure at 100 nodes,
+modelled), so it probes five, and doubles the sample for as long as a probe fails. A sweep's own
+probes never start another sweep.
 
-`ProbeRateLimiter`: no more than a network, its members and this node itself can bear.
+`ProbeRateLimiter` keeps triggered probes from overloading the network, the peers or this node.
 
-`PeerSearch`: notices soon that the network is whole again. Between the tries of its probes, and from
-one round of them to the next, a node that is cut off may be silent for most of an interval. A
-neighbour that waits for the last word on an address (R6) would wait with it.
+`PeerSearch` detects quickly that a partition has healed. Between tries and between probes, an
+isolated node may send nothing for most of an interval, which would delay the re-announcement of its
+addresses (R6).
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.membership.repeat import repeating
 
 FIRST = 5
-RATE = 200  # a second, so that a hundred deaths at once are no storm
-BURST = 20  # at once, so that small clusters never wait
-SLOWEST = 1  # a second, whatever happens
-RISE = 2  # a second more for every second in which this node keeps up
-PERIOD = 0.05  # seconds; 20 small datagrams a second, by nodes that can do nothing else
+RATE = 200  # probes per second, so that a hundred simultaneous failures cause no storm
+BURST = 20  # probes at once, so that small clusters never wait
+SLOWEST = 1  # minimum probes per second
+RISE = 2  # probes per second regained for each second without lag
+PERIOD = 0.05  # seconds; 20 small datagrams per second, sent only by nodes without quorum
 
 
 class Sweep:
-    """At most one sweep at a time.
+    """Probes a growing sample of peers after a failure; one sweep runs at a time.
 
-    :param candidates: members that could be probed now.
-    :param probe: starts probes; each must end in a call of `ended`.
+    :param candidates: returns the members that can be probed now.
+    :param probe: starts probes; each must end with a call to `ended`.
     """
 
     def __init__(
@@ -52,7 +52,7 @@ class Sweep:
         self._width = FIRST
 
     def doubt(self, suspect: str) -> None:
-        """`suspect` used to answer and is silent."""
+        """Start a sweep because `suspect` stopped responding, unless one is in progress."""
         if self._waiting or suspect in self._swept:
             return
         self._swept = {suspect}
@@ -60,7 +60,7 @@ class Sweep:
         self._widen()
 
     def ended(self, member: str, *, missed: bool) -> None:
-        """A probe of `member` ended."""
+        """Record a probe result; once the sample is complete, double it if any probe failed."""
         if member not in self._waiting:
             return
         self._waiting.discard(member)
@@ -86,13 +86,13 @@ class Sweep:
 
 
 class ProbeRateLimiter:
-    """A queue of members, oldest first, worked off at `RATE` after a burst of `BURST`.
+    """A FIFO queue of members to probe, drained by a token bucket of `RATE` and `BURST`.
 
-    A node that does not keep up asks less: half as much each time that it is late, and slowly more
-    when it is not. What it asks in vain makes it, and on a crowded host its neighbours, late
-    again: at a fixed rate 60 nodes on two processors would never come to rest.
+    The rate is halved each time the event loop lags, and recovers linearly. Futile probes cause
+    more lag on this node and on others that share its host: at a fixed rate, 60 nodes on two CPUs
+    would never stabilize.
 
-    :param start: starts what is due for one member; returns whether that cost anything.
+    :param start: starts the probe of one member; returns whether it consumed a token.
     """
 
     def __init__(self, clock: IReactorTime, start: Callable[[str], bool]) -> None:
@@ -101,12 +101,12 @@ class ProbeRateLimiter:
         self._queue: OrderedDict[str, None] = OrderedDict()
         self._tokens = float(BURST)
         self._counted = self._slowed = clock.seconds()
-        self._least = float(RATE)  # the rate when it was last slowed down
+        self._least = float(RATE)  # the rate just after the last slowdown
         self._resumption: IDelayedCall | None = None
 
     @property
     def rate(self) -> float:
-        """How many a second it may be now."""
+        """The current limit, in probes per second."""
         return min(RATE, self._least + RISE * (self._clock.seconds() - self._slowed))
 
     @property
@@ -114,19 +114,19 @@ class ProbeRateLimiter:
         return max(1.0, BURST * self.rate / RATE)
 
     def slow_down(self) -> None:
-        """This node was late: it does too much, or has too little of a processor."""
+        """Halve the rate, because this node is overloaded or short of CPU."""
         self._least = max(SLOWEST, self.rate / 2)
         self._slowed = self._clock.seconds()
         self._tokens = min(self._tokens, self._burst)
 
     def add(self, members: Iterable[str]) -> None:
-        """Start for each of `members`, at once or as soon as the rate allows."""
+        """Queue a probe of each member, to start as soon as the rate allows."""
         for member in members:
             self._queue.setdefault(member, None)
-        self._work_off()
+        self._drain()
 
     def take(self) -> bool:
-        """Whether there is room for one more, which is then taken."""
+        """Consume a token if one is available, and return whether one was."""
         self._count()
         if self._tokens < 1:
             return False
@@ -134,7 +134,7 @@ class ProbeRateLimiter:
         return True
 
     def stop(self) -> None:
-        """Forget the queue."""
+        """Clear the queue."""
         self._queue.clear()
         if self._resumption is not None:
             self._resumption.cancel()
@@ -145,7 +145,7 @@ class ProbeRateLimiter:
         self._tokens = min(self._burst, self._tokens + (now - self._counted) * self.rate)
         self._counted = now
 
-    def _work_off(self) -> None:
+    def _drain(self) -> None:
         self._count()
         while self._queue and self._tokens >= 1:
             member, _ = self._queue.popitem(last=False)
@@ -159,26 +159,26 @@ class ProbeRateLimiter:
 
     def _resume(self) -> None:
         self._resumption = None
-        self._work_off()
+        self._drain()
 
 
 class PeerSearch:
-    """Asks one member after the other for as long as this node is out of touch.
+    """Pings unreachable peers, one at a time, while this node has no quorum.
 
-    :param ask: sends one question to somebody who has not answered of late.
+    :param ask: pings one peer that is not known to be reachable.
     """
 
     def __init__(self, clock: IReactorTime, ask: Callable[[], None]) -> None:
-        self._loop = repeating(clock, ask, "the search for other members")
+        self._loop = repeating(clock, ask, "the peer search")
 
     def follow(self, *, in_touch: bool) -> None:
-        """Begin when this node is out of touch, end when it is not."""
+        """Start searching if this node has no quorum, and stop if it has."""
         if in_touch:
             self.stop()
         elif not self._loop.running:
             self._loop.start(PERIOD, now=False)
 
     def stop(self) -> None:
-        """Ask no more."""
+        """Stop searching."""
         if self._loop.running:
             self._loop.stop()

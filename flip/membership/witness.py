@@ -1,8 +1,8 @@
-"""Whether this node reaches a witness: something outside the cluster that answers pings.
+"""Reachability of witnesses: hosts outside the cluster that respond to pings.
 
-Two nodes that lose each other cannot tell a death from a cut. A witness, the gateway say,
-does not tell it either, but it tells a node whether its own network works: one that
-reaches nobody at all must take nothing. docs/guides/two-nodes.md says what that is worth.
+Two nodes that lose contact cannot distinguish a crash from a network partition. A witness, such as
+the gateway, cannot either, but it shows a node whether its own network works: a node that reaches
+nothing must not acquire resources. See docs/guides/two-nodes.md for the limits.
 """
 
 from __future__ import annotations
@@ -18,23 +18,23 @@ from flip.log import Logger
 from flip.membership.repeat import repeating
 
 NEVER = float("-inf")
-PAUSE = 0.02  # seconds between two questions, however many ask for one
+PAUSE = 0.02  # minimum seconds between rounds of pings, however often one is requested
 
 _log = Logger()
 
 
 class Witnesses:
-    """Asks all witnesses all the time; any of them will do.
+    """Pings all witnesses continuously; a reply from any of them is sufficient.
 
-    An answer counts from when its question was sent, as everywhere here: what waits in the
-    socket of a process that stood still is as old as it is.
+    A reply is dated by the send time of its request, so that replies buffered in the socket during
+    a stall do not look fresh.
 
-    :param echo: asks, and hears the answers.
-    :param addresses: of the witnesses.
-    :param interval: seconds between two questions to each of them.
-    :param timeout: seconds for which a question that was answered counts.
+    :param echo: sends the requests and reports the replies.
+    :param addresses: the witnesses' addresses.
+    :param interval: seconds between pings to each witness.
+    :param timeout: seconds for which an answered ping counts.
     :param changed: called whenever `reached` may have changed.
-    :ivar last: when the newest question that each one answered was sent.
+    :ivar last: the send time of the newest ping that each witness answered.
     """
 
     def __init__(
@@ -57,10 +57,10 @@ class Witnesses:
         self._changed = changed
         self._newest = NEVER
         self._asked = NEVER
-        self._was_reached: bool | None = None  # None: too early to say
+        self._was_reached: bool | None = None  # None: not yet known
         self._started = NEVER
-        self._questions: dict[tuple[str, int], float] = {}
-        self._loop = repeating(clock, self._round, "asking the witnesses")
+        self._requests: dict[tuple[str, int], float] = {}
+        self._loop = repeating(clock, self._round, "the witness check")
 
     @classmethod
     def of(
@@ -71,82 +71,82 @@ class Witnesses:
         echo: Echo | None,
         changed: Callable[[], None],
     ) -> Witnesses | None:
-        """What a configuration says; None where it names no witness."""
+        """Create an instance from a configuration; return None without witnesses or `echo`."""
         named = config.witness
         if named is None or echo is None:
             return None
         return cls(clock, rng, echo, named.addresses, named.interval, named.timeout, changed)
 
     def start(self) -> None:
-        """Begin to ask."""
+        """Start pinging the witnesses."""
         self._started = self._clock.seconds()
         self._echo.start(self._answered)
         self._loop.start(self._interval)
 
     def stop(self) -> None:
-        """Ask no more."""
+        """Stop pinging the witnesses."""
         if self._loop.running:
             self._loop.stop()
             self._echo.stop()
 
     @property
     def trouble(self) -> str | None:
-        """Why no answer comes, as far as this host knows."""
+        """The known errors that prevent replies, or None."""
         return self._echo.trouble
 
     @property
     def missing(self) -> bool:
-        """Whether it is known that none of them answers."""
+        """True if all witnesses are known to be unreachable."""
         return self._was_reached is False
 
     def reached(self, since: float = NEVER) -> bool:
-        """Whether one of them has answered what was asked since then, and not too long ago."""
+        """Return whether a witness answered a ping sent since `since` and within the timeout."""
         return self._newest >= max(since, self._clock.seconds() - self._timeout)
 
     def ask(self) -> None:
-        """Ask all of them now, for somebody who is about to need the answer."""
+        """Ping all witnesses now, unless they were pinged less than `PAUSE` ago."""
         now = self._clock.seconds()
         if not self._loop.running or now - self._asked < PAUSE:
             return
         self._asked = now
         oldest = now - self._timeout
-        # In the order in which they were asked, so that the old ones are at the front.
-        while self._questions:
-            question = next(iter(self._questions))
-            if self._questions[question] > oldest:
+        # Requests are in send order, so the expired ones come first.
+        while self._requests:
+            request = next(iter(self._requests))
+            if self._requests[request] > oldest:
                 break
-            del self._questions[question]
+            del self._requests[request]
         for address in self.addresses:
             nonce = self._rng.getrandbits(64)
-            self._questions[address, nonce] = now
+            self._requests[address, nonce] = now
             self._echo.ask(address, nonce)
 
     def _round(self) -> None:
         self.ask()
-        self._look()
+        self._update()
 
     def _answered(self, address: str, nonce: int) -> None:
-        sent = self._questions.pop((address, nonce), None)
+        sent = self._requests.pop((address, nonce), None)
         if sent is None:
-            return  # it came too late, or nobody asked for it
+            return  # expired or unsolicited
         self.last[address] = max(sent, self.last.get(address, sent))
         self._newest = max(sent, self._newest)
-        self._look()
+        self._update()
 
-    def _look(self) -> None:
+    def _update(self) -> None:
         reached = self.reached()
         early = self._clock.seconds() - self._started < self._timeout
         if reached is self._was_reached or (not reached and self._was_reached is None and early):
             return
         self._was_reached = reached
         if reached:
-            nearest = max(self.last, key=self.last.__getitem__)
-            _log.info("a witness answers: {address}", address=nearest)
+            latest = max(self.last, key=self.last.__getitem__)
+            _log.info("witness {address} is reachable", address=latest)
         else:
             _log.warn(
-                "no witness has answered for {timeout:g} s ({trouble})",
+                "no witness has responded for {timeout:g} s ({trouble})",
                 timeout=self._timeout,
-                trouble=self.trouble or "no error is known",
+                trouble=self.trouble or "no error reported",
             )
         self._changed()
 
@@ -155,21 +155,21 @@ Answered = Callable[[str, int], None]
 
 
 class Echo(Protocol):
-    """Sends echo requests, and tells of the answers; `flip.membership.icmp` does it by ICMP.
+    """A transport for echo requests; `flip.membership.ping.Pinger` implements it with ICMP.
 
-    Only an answer that comes from the address that was asked, with the nonce of the
-    question, is told of. Anything may be lost, and nothing is ever tried again here.
+    A reply counts only if it comes from the pinged address and carries the request's nonce. Packets
+    may be lost, and the transport never retries.
     """
 
     def start(self, answered: Answered) -> None:
-        """Begin to listen; `answered` is called with the address and the nonce of each answer."""
+        """Start listening; `answered` is called with the address and nonce of each reply."""
 
     def ask(self, address: str, nonce: int) -> None:
-        """Send one echo request with a nonce of 64 bits; never raises for want of a network."""
+        """Send one echo request with a 64-bit nonce; network errors are never raised."""
 
     def stop(self) -> None:
-        """Listen no more; nothing is sent from now on."""
+        """Stop listening and sending."""
 
     @property
     def trouble(self) -> str | None:
-        """Why nothing can be sent or came back, as far as this host knows; None: nothing known."""
+        """The known errors that prevent requests or replies, or None."""

@@ -100,10 +100,10 @@ class ConfirmationsTests(ClockTestCase):
         """A member whose last probe was answered is not off."""
         self.quorum_tracker.vouched("b", self.clock.seconds())
         confirming = calling(self.confirmations.confirm).with_args(["b"])
-        assert_that(confirming, raises(CannotConfirm, "b answers this node"))
+        assert_that(confirming, raises(CannotConfirm, "b still responds to this node"))
 
     def test_none_or_all(self) -> None:
         """With one that cannot be confirmed, none is."""
         confirming = calling(self.confirmations.confirm).with_args(["b", "c"])
-        assert_that(confirming, raises(CannotConfirm, "not yet tried to reach c"))
+        assert_that(confirming, raises(CannotConfirm, "has not probed c yet"))
         assert_that(self.stands(), equal_to(False))

@@ -308,7 +308,7 @@ class StrangerTests(NodeTestCase):
             self.warnings(),
             has_item(
                 contains_string(
-                    f"version {PROTOCOL_VERSION + 1}; this node speaks 1 to {PROTOCOL_VERSION}"
+                    f"version {PROTOCOL_VERSION + 1}; this node supports 1 to {PROTOCOL_VERSION}"
                 )
             ),
         )
@@ -328,7 +328,7 @@ class StrangerTests(NodeTestCase):
         self.node.reactor.advance(COMPLAINT_PAUSE)
         self.receive(b"rubbish")
         assert_that(self.warnings(), has_length(2))
-        assert_that(self.warnings()[1], contains_string("1001 such so far"))
+        assert_that(self.warnings()[1], contains_string("1001 of this kind so far"))
 
     @settings(max_examples=50)
     @given(st.lists(st.binary(max_size=300), max_size=20))

@@ -194,7 +194,7 @@ class AckTests(ExchangeTestCase):
         _, _, nonce = self.sent.pop()
         self.exchange.forget(probe)
         self.receive("b", Ack(5, 0, nonce, "b", 5))
-        assert_that((self.quorum_tracker.last_ack, self.exchange._questions), equal_to(({}, {})))
+        assert_that((self.quorum_tracker.last_ack, self.exchange._requests), equal_to(({}, {})))
 
 
 class ErrandTests(ExchangeTestCase):
@@ -261,11 +261,11 @@ class ErrandTests(ExchangeTestCase):
         """A member that asks without end gets so many at a time, and takes nothing from others."""
         for nonce in range(10 * ERRANDS):
             self.receive("c", PingReq(5, 0, nonce, "b"))
-        assert_that(self.exchange._errands, has_length(ERRANDS))
+        assert_that(self.exchange._indirect_probes, has_length(ERRANDS))
         self.receive("d", PingReq(5, 0, 1, "b"))
-        assert_that(self.exchange._errands, has_length(ERRANDS + 1))
+        assert_that(self.exchange._indirect_probes, has_length(ERRANDS + 1))
         self.run_for(TIMEOUT / TRIES + TIMEOUT + 0.1)
-        assert_that(self.exchange._errands, empty())
+        assert_that(self.exchange._indirect_probes, empty())
         self.sent.messages.clear()
         self.send_out()
 
@@ -275,7 +275,7 @@ class ErrandTests(ExchangeTestCase):
             own = self.send_out(nonce=nonce)
             self.receive("b", Ack(5, 0, own, "b", 5))
             self.sent.messages.clear()
-        assert_that(self.exchange._errands, empty())
+        assert_that(self.exchange._indirect_probes, empty())
 
     def test_two_clients(self) -> None:
         """Each gets its own answer."""

@@ -158,7 +158,7 @@ class SyncProtocolTests(SynchronousTestCase):
             self.protocol.dataReceived(self.frame(b"x", MORE))
         self.assertNoResult(self.protocol.message)
         self.clock.advance(1)
-        self.refused(SyncFailed, "no whole message within 10 s")
+        self.refused(SyncFailed, "no complete message within 10 s")
 
     def test_too_long_a_frame(self) -> None:
         """A frame longer than any node sends is refused before it has come."""
@@ -231,7 +231,7 @@ class SyncProtocolTests(SynchronousTestCase):
     def test_unknown_flag(self) -> None:
         """A frame that is neither the last nor one of more."""
         self.protocol.dataReceived(self.frame(b"x", b"\x02"))
-        self.refused(MalformedPacket, "neither")
+        self.refused(MalformedPacket, "invalid continuation flag")
 
     def test_nothing_after_the_end(self) -> None:
         """What comes after a refusal or a whole message is not even opened."""

@@ -1,4 +1,4 @@
-"""`flip.membership.own_record`: a node defends its record, and two of them do not fight for ever."""
+"""Tests for `flip.membership.own_record`: publication, refutation and duplicate node IDs."""
 
 from __future__ import annotations
 

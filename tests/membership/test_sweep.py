@@ -1,4 +1,4 @@
-"""`flip.membership.triggered_probes`: a doubt is settled with few probes, and never for ever (S1)."""
+"""Tests for `Sweep` in `flip.membership.triggered_probes`."""
 
 from __future__ import annotations
 

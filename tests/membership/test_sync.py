@@ -249,7 +249,7 @@ class FailureTests(SyncTestCase):
             self.a.refused()
         assert_that(self.a.sync.errors["b"], contains_string("refused"))
         assert_that(self.warnings(), has_length(1))
-        assert_that(self.warnings()[0], contains_string("is TCP let through"))
+        assert_that(self.warnings()[0], contains_string("firewalls allow TCP"))
         self.a.sync.begin("b")
         exchange(self.a, self.b)
         assert_that(self.a.sync.errors, equal_to({}))
@@ -271,7 +271,7 @@ class FailureTests(SyncTestCase):
         self.a.sync.begin("b")
         self.a.connected()
         self.a.reactor.advance(TIME_LIMIT)
-        assert_that(self.a.sync.errors["b"], contains_string("no whole message within 10 s"))
+        assert_that(self.a.sync.errors["b"], contains_string("no complete message within 10 s"))
         assert_that(self.a.learnt, empty())
 
     def test_hung_up(self) -> None:
@@ -300,7 +300,7 @@ class FailureTests(SyncTestCase):
             self.a.dropped[0],
             contains_exactly(instance_of(UnauthenticPacket), equal_to(ADDRESSES["b"])),
         )
-        assert_that(self.warnings()[0], not_(contains_string("is TCP let through")))
+        assert_that(self.warnings()[0], not_(contains_string("firewalls allow TCP")))
 
     def test_answers_to_other_questions(self) -> None:
         """An answer counts from the peer that was asked, to the question that was asked."""
@@ -319,7 +319,7 @@ class FailureTests(SyncTestCase):
             else:
                 server.send("a", message)
             client.dataReceived(down.value())
-            assert_that(self.a.sync.errors["b"], contains_string("another question"))
+            assert_that(self.a.sync.errors["b"], contains_string("does not match the request"))
             assert_that(up.disconnecting, equal_to(True))
             assert_that(self.a.learnt, empty())
 

@@ -142,7 +142,7 @@ class WitnessTests(ClockTestCase):
         lines = [formatEvent(event) for event in logs]
         assert_that(lines, has_length(2))
         assert_that(lines[0], contains_string("Network is unreachable"))
-        assert_that(lines[1], equal_to(f"a witness answers: {ONE}"))
+        assert_that(lines[1], equal_to(f"witness {ONE} is reachable"))
 
     def test_stop(self) -> None:
         """Then nothing more is asked, by nobody."""
