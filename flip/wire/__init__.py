@@ -1,1 +1,1 @@
-"""What nodes say to one another, and how it is sealed."""
+"""The wire format: messages between nodes, their encoding and their encryption."""

@@ -1,10 +1,9 @@
-"""What a member holds, as bytes: bitmaps over the configured data.
+"""The encoding of a member's claims as bitmaps over the configured data points.
 
-A body is a msgpack map from system to [digest of the system's data list,
-{phase: bitmap}, {phase: [names]}]. Bit i of a bitmap (least significant first,
-trailing zero bytes left out) stands for the i-th data point. Names are for what
-is left from an older configuration. Equal claims are equal bytes, so a hash of
-the bytes names the claims.
+A body is a msgpack map from system to [digest of the system's data list, {phase: bitmap}, {phase:
+[names]}]. Bit i of a bitmap (least significant first, trailing zero bytes omitted) represents the
+i-th data point. Names are used for data points left over from an older configuration. The encoding
+is canonical, so a hash of the bytes identifies the claims.
 """
 
 from __future__ import annotations
@@ -24,12 +23,12 @@ import msgspec
 from flip.errors import FlipError, MalformedPacket
 
 DIGEST_SIZE = 8
-DEFLATED = b"\x78"  # what zlib's streams begin with, and no map of msgpack
-LARGEST = 1 << 20  # bytes of a body that is sent deflated
+DEFLATED = b"\x78"  # the first byte of a zlib stream, and never of a msgpack map
+LARGEST = 1 << 20  # maximum uncompressed bytes of a body that is sent compressed
 
 
 class Phase(enum.IntEnum):
-    """How far a claim has come (rule R2)."""
+    """The phase of a claim (rule R2)."""
 
     TAKING = 1
     HELD = 2
@@ -41,21 +40,21 @@ Claims = Mapping[str, Mapping[str, Phase]]
 _Body = dict[str, tuple[bytes, dict[Phase, bytes], dict[Phase, list[str]]]]
 
 _PHASES = tuple(Phase)
-_IS_ONE = bytes(byte == ord("1") for byte in range(256))  # of a digit, as a truth value
+_IS_ONE = bytes(byte == ord("1") for byte in range(256))  # translates ASCII digits to 0 or 1
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(_Body)
 
 
 class Phases(dict[str, Phase]):
-    """The claims of one system, by data point and as bitmaps; never changed once they are made.
+    """The claims of one system, by data point and as bitmaps; treated as immutable once built.
 
-    Of thousands of claims a few change at a time. By the bitmaps it takes no look at the others to
-    write them down, to read them, and to find which ones they are.
+    Only a few of thousands of claims change at a time. The bitmaps allow encoding, decoding and
+    diffing them without visiting the unchanged ones.
 
-    :param points: the configured data.
-    :ivar bits: by phase, which of them are in it; none is 0.
-    :ivar named: the claims to what is not among them.
+    :param points: the configured data points.
+    :ivar bits: the bitmap of the data points in each phase; empty bitmaps are omitted.
+    :ivar named: the claims to data points that are not in `points`.
     """
 
     __slots__ = ("bits", "named", "points")
@@ -66,40 +65,40 @@ class Phases(dict[str, Phase]):
         self.named: dict[str, Phase] = {}
 
     def amended(self, changes: Mapping[str, Phase | None]) -> Phases:
-        """The same but for these; None is no claim."""
+        """Return a copy with `changes` applied; None removes a claim."""
         new, place = Phases(self.points), _index(tuple(self.points)).place
         new.update(self)
         new.named.update(self.named)
-        turned = {phase: bytearray(len(self.points) // 8 + 1) for phase in _PHASES}
+        toggled = {phase: bytearray(len(self.points) // 8 + 1) for phase in _PHASES}
         for datum, phase in changes.items():
             before, at = new.pop(datum, None), place.get(datum)
             if phase is not None:
                 new[datum] = phase
             if at is not None:
                 for one in filter(None, (before, phase)):
-                    turned[one][at >> 3] ^= 1 << (at & 7)
+                    toggled[one][at >> 3] ^= 1 << (at & 7)
             elif phase is not None:
                 new.named[datum] = phase
             else:
                 new.named.pop(datum, None)
-        for one, bitmap in turned.items():
+        for one, bitmap in toggled.items():
             if bits := self.bits.get(one, 0) ^ int.from_bytes(bitmap, "little"):
                 new.bits[one] = bits
         return new
 
 
 def differing(old: Mapping[str, Phase], new: Mapping[str, Phase]) -> list[str]:
-    """The data points of one system whose claim began, ended or has another phase."""
+    """Return the data points of one system whose claim was added, removed or changed phase."""
     if isinstance(old, Phases) and isinstance(new, Phases) and old.points is new.points:
-        turned = reduce(or_, (old.bits.get(one, 0) ^ new.bits.get(one, 0) for one in _PHASES))
-        found = _marked(new.points, turned)
+        toggled = reduce(or_, (old.bits.get(one, 0) ^ new.bits.get(one, 0) for one in _PHASES))
+        found = _marked(new.points, toggled)
         return list(dict.fromkeys(found + differing(old.named, new.named)))
     both = {**old, **new}
     return list(compress(both, map(is_not, map(old.get, both), map(new.get, both))))
 
 
 class UnreadableClaims(FlipError):
-    """Claims were made over data lists that this node does not know."""
+    """The claims refer to data lists that this node does not have."""
 
     def __init__(self, missing: tuple[bytes, ...]) -> None:
         super().__init__(", ".join(digest.hex() for digest in missing))
@@ -107,19 +106,19 @@ class UnreadableClaims(FlipError):
 
 
 def data_digest(data: Sequence[str]) -> bytes:
-    """The 8 bytes that name a data list."""
+    """Return the 8-byte digest that identifies a data list."""
     return hashlib.sha256(msgspec.msgpack.encode(list(data))).digest()[:DIGEST_SIZE]
 
 
 def claims_hash(body: bytes) -> bytes:
-    """The 8 bytes that name a body; empty for no claims at all."""
+    """Return the 8-byte hash that identifies a body, or empty bytes for an empty body."""
     return hashlib.sha256(body).digest()[:DIGEST_SIZE] if body else b""
 
 
 def encode_claims(claims: Claims, data: Mapping[str, Sequence[str]]) -> bytes:
-    """Claims as bytes, empty when there are none.
+    """Encode claims; the result is empty if there are none.
 
-    :param data: system -> its configured data.
+    :param data: the configured data points of each system.
     """
     body: _Body = {}
     for system, phases in sorted(claims.items()):
@@ -130,12 +129,12 @@ def encode_claims(claims: Claims, data: Mapping[str, Sequence[str]]) -> bytes:
 
 
 def deflated(body: bytes) -> bytes:
-    """A body in few bytes: who has thousands of data points has runs of them, or every third."""
+    """Compress a body of up to `LARGEST` bytes; large bitmaps are usually runs or patterns."""
     return zlib.compress(body) if len(body) <= LARGEST else body
 
 
 def inflated(sent: bytes | None) -> bytes | None:
-    """A body that may have been `deflated`; whether it is the right one says its hash."""
+    """Decompress a body if it was `deflated`, or return None; the caller verifies its hash."""
     if sent is None or not sent.startswith(DEFLATED):
         return sent
     try:
@@ -145,9 +144,9 @@ def inflated(sent: bytes | None) -> bytes | None:
 
 
 def list_digests(body: bytes) -> frozenset[bytes]:
-    """The digests of the data lists that it takes to read a body.
+    """Return the digests of the data lists needed to decode a body.
 
-    :raises MalformedPacket: it is not what `encode_claims` makes.
+    :raises MalformedPacket: the body is not valid output of `encode_claims`.
     """
     return frozenset(digest for digest, bitmaps, _ in _decode(body).values() if bitmaps)
 
@@ -155,12 +154,12 @@ def list_digests(body: bytes) -> frozenset[bytes]:
 def decode_claims(
     body: bytes, lists: Mapping[bytes, Sequence[str]], before: Claims | None = None
 ) -> dict[str, Phases]:
-    """Bytes as claims.
+    """Decode a body into claims.
 
-    :param lists: known data lists by their `data_digest`.
-    :param before: claims that may be much the same.
-    :raises UnreadableClaims: some systems' lists are not known.
-    :raises MalformedPacket: it is not what `encode_claims` makes.
+    :param lists: the known data lists, by `data_digest`.
+    :param before: earlier, probably similar claims, which speed up decoding.
+    :raises UnreadableClaims: the data list of a system is unknown.
+    :raises MalformedPacket: the body is not valid output of `encode_claims`.
     """
     decoded = _decode(body)
     missing = {digest for digest, bitmaps, _ in decoded.values() if bitmaps} - lists.keys()
@@ -236,11 +235,11 @@ def _join(
 
 
 def _marked(points: Sequence[str], bits: int) -> list[str]:
-    """The data points whose bits are set."""
+    """Return the data points whose bits are set."""
     if not bits:
         return []
     first = (bits & -bits).bit_length() - 1
-    digits = f"{bits >> first:b}".encode()[::-1]  # the least significant first
-    if bits.bit_count() < len(digits) // 16:  # one of many members
+    digits = f"{bits >> first:b}".encode()[::-1]  # least significant first
+    if bits.bit_count() < len(digits) // 16:  # sparse, as for one of many members
         return [points[first + one.start()] for one in re.finditer(b"1", digits)]
     return list(compress(points[first : first + len(digits)], digits.translate(_IS_ONE)))

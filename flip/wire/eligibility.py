@@ -1,4 +1,4 @@
-"""How fit a member says that it is for a system: the order in which servers get data."""
+"""The eligibility state that a member advertises per system, which ranks it for placement."""
 
 from __future__ import annotations
 
@@ -9,58 +9,59 @@ from flip.wire.messages import Record
 
 
 class EligibilityState(enum.IntEnum):
-    """A member's own word on one system; of two, the higher one counts.
+    """A member's self-reported eligibility for one system; if two apply, the higher value wins.
 
-    All but FIT name the system in the record's `ineligible`.
+    In every state except FIT, the system is listed in the record's `ineligible`.
     """
 
     FIT = 0
-    RETURNED = 1  # it could serve; it was away, and waits until an operator lets it in again
-    DRAINED = 2  # it could serve, and an operator wants it not to
-    FAILING = 3  # `alive` kept failing, or it flaps, or cannot settle
-    UNFIT = 4  # its health check fails, or its link is down
-    UNKNOWN = 5  # its health check has not ended for the first time
+    RETURNED = 1  # able to serve, but back from an absence and waiting for failback
+    DRAINED = 2  # able to serve, but drained by an operator
+    FAILING = 3  # `alive` kept failing, or the node is flapping or cannot become ready
+    UNFIT = 4  # unhealthy: a health check fails, or a link is down
+    UNKNOWN = 5  # the first health check has not finished
 
 
 class UnhealthyReason(enum.IntEnum):
-    """What makes a member UNFIT, for people: nothing depends on it."""
+    """The reason for the UNFIT state; informational only."""
 
     UNTOLD = 0
-    CHECK = 1  # its health check fails
-    LINK = 2  # an interface is down, or not there
+    CHECK = 1  # a health check fails
+    LINK = 2  # an interface is down or missing
 
 
 def standing(record: Record | None, system: str) -> EligibilityState:
-    """What a member's record says; a member not yet heard of counts as fit.
+    """Return a member's eligibility state for a system; FIT if it has no record yet.
 
-    Of an older node's record, and of a newer one's words, only `ineligible` is understood.
+    A system listed in `ineligible` counts as FAILING if its state is missing (an older node) or
+    unrecognized (a newer node).
     """
     if record is None or system not in record.ineligible:
         return EligibilityState.FIT
     place = record.ineligible.index(system)
-    word = record.standings[place] if place < len(record.standings) else EligibilityState.FAILING
+    value = record.standings[place] if place < len(record.standings) else EligibilityState.FAILING
     return (
-        EligibilityState(word)
-        if EligibilityState.FIT < word <= EligibilityState.UNKNOWN
+        EligibilityState(value)
+        if EligibilityState.FIT < value <= EligibilityState.UNKNOWN
         else EligibilityState.FAILING
     )
 
 
 def ailment(record: Record, system: str) -> UnhealthyReason:
-    """Why a member is unfit, if it says so; an older one does not."""
+    """Return why a member is unhealthy, or UNTOLD if it gives no reason, as older nodes do."""
     if system not in record.ineligible:
         return UnhealthyReason.UNTOLD
     place = len(record.ineligible) + record.ineligible.index(system)
-    word = record.standings[place] if place < len(record.standings) else 0
-    return UnhealthyReason(word) if word <= max(UnhealthyReason) else UnhealthyReason.UNTOLD
+    value = record.standings[place] if place < len(record.standings) else 0
+    return UnhealthyReason(value) if value <= max(UnhealthyReason) else UnhealthyReason.UNTOLD
 
 
 def encode_standings(
     standings: Iterable[EligibilityState], ailments: Iterable[UnhealthyReason] = ()
 ) -> bytes:
-    """The record's `standings`, for the systems of its `ineligible` in their order.
+    """Encode a record's `standings`, in the order of the systems in its `ineligible`.
 
-    What comes after a byte for each of them older nodes pass over.
+    The reasons follow the one byte per system, where older nodes ignore them.
     """
-    told = bytes(ailments)
-    return bytes(standings) + (told if any(told) else b"")
+    reasons = bytes(ailments)
+    return bytes(standings) + (reasons if any(reasons) else b"")

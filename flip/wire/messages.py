@@ -1,15 +1,12 @@
-"""The messages that nodes exchange, and what they are made of.
+"""The messages that nodes exchange, and their component types.
 
-Every message is a msgpack array with a tag first. Fields are only ever added at
-the end, with a default: an older node ignores what it does not know and a newer
-one fills in what is missing, so that a rolling upgrade is no partition.
-docs/internals/protocol.md describes them for other implementations.
+Every message is a msgpack array that starts with a tag. Fields are only ever appended, with a
+default: an older node ignores unknown fields and a newer one fills in missing ones, so that a
+rolling upgrade does not partition the cluster. docs/internals/protocol.md is the specification.
 
-`Record` is what a member says of itself and nobody else may write. `Update` is
-what one node tells another about one member. UDP carries `Ping`, `Ack`,
-`PingReq`, `Nack` and `Gossip`, and for exclusive systems `GrantRequest`,
-`GrantAnswer`, `GrantRelease` and `GrantQuery`; TCP carries `SyncRequest` and
-`SyncResponse`, and `ConsensusRequest` and `ConsensusResponse` about the configuration that all agree on.
+A `Record` describes a member, and only that member writes it. An `Update` carries one node's
+knowledge of one member. `Datagram` lists the UDP messages: probes, gossip, and leases for exclusive
+systems. `SyncMessage` lists the TCP messages: anti-entropy, and consensus on the configuration.
 """
 
 from __future__ import annotations
@@ -21,38 +18,41 @@ import msgspec
 
 from flip.errors import MalformedPacket
 
-INCARNATIONS = 2**62  # clocks in milliseconds need 41 bits: nothing honest comes near it
+INCARNATIONS = 2**62  # millisecond timestamps need 41 bits, so valid values stay far below
 Incarnation = Annotated[int, msgspec.Meta(ge=0, lt=INCARNATIONS)]
-# What members make a node remember is bounded, even when one of them is out of order.
+# These limits bound the memory that a faulty peer can consume.
 Name = Annotated[str, msgspec.Meta(max_length=255)]
 Digest = Annotated[bytes, msgspec.Meta(max_length=64)]
 Standings = Annotated[bytes, msgspec.Meta(max_length=4096)]
-Datum = Annotated[str, msgspec.Meta(max_length=256)]  # of an exclusive system
-LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds, as configurations allow
+Datum = Annotated[str, msgspec.Meta(max_length=256)]  # a data point of an exclusive system
+LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configuration allows
 
 
 class Status(enum.IntEnum):
-    """What a member says of its own life."""
+    """A member's self-reported lifecycle status."""
 
-    JOINING = 0  # runs, but may not yet take anything over (R1)
+    JOINING = 0  # running, but not yet allowed to acquire resources (R1)
     ACTIVE = 1
-    LEAVING = 2  # is letting go of everything (R5)
+    LEAVING = 2  # releasing all resources (R5)
     LEFT = 3
 
 
 class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A member's head: always small enough for a datagram.
+    """A member's description of itself, without its claims; small enough for a datagram.
 
-    (incarnation, version) orders the records of one member. `birth` is the
-    incarnation that this life of the member started with and `boot` its random
-    identity; the life with the greater (birth, boot) is the younger one.
-    `claims_hash` names the claims that belong to this record; the claims travel
-    beside it when they fit. `ineligible` lists systems that must not be given
-    to this member, and `standings` why: a byte for each (`flip.wire.eligibility`).
-    `protocol` is the newest version that the member speaks. `revision` is one
-    more than the number of what it goes by of what all have agreed on; 1: nothing yet, 0: it knows
-    of no such thing. (An older node passes a record on without the last fields: their defaults must
-    be less than every value, or that would go before the record itself.)
+    :ivar version: with `incarnation`, orders the records of one member.
+    :ivar birth: the initial incarnation of this run. Of two runs, the one with the greater (birth,
+        boot) counts as started later.
+    :ivar boot: the random boot ID of this run.
+    :ivar claims_hash: identifies the record's claims, which are sent alongside it if they fit.
+    :ivar ineligible: the systems that must not be placed on this member.
+    :ivar protocol: the newest protocol version that the member supports.
+    :ivar standings: the eligibility state for each of `ineligible` (`flip.wire.eligibility`).
+    :ivar revision: the number of the member's active revision plus one; 1 if it has none yet, 0 if
+        it does not use revisions.
+
+    An older node relays a record without the trailing fields. Their defaults must therefore sort
+    below every other value, or the truncated copy would supersede the original.
     """
 
     member: Name
@@ -71,15 +71,15 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
     @property
     def stamp(self) -> tuple[int, int]:
-        """The order of the records of one member."""
+        """The sort key for the records of one member."""
         return self.incarnation, self.version
 
     @property
     def first_fields(self) -> tuple[object, ...]:
-        """The fields of protocol version 1, in order, which digests of states cover.
+        """The fields of protocol version 1, in order, which the state digest covers.
 
-        Fields that are added later stay out of it: an older node does not know
-        them, and nodes of two versions would never agree.
+        Later fields are excluded because older nodes do not know them, and the digests of different
+        versions would never match.
         """
         return (
             self.member,
@@ -97,11 +97,11 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Update(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What the sender knows of one member.
+    """The sender's knowledge of one member.
 
-    `record` is absent when the sender has none. `claims` (wire.claims encodes
-    it) is absent when it is unknown or too large. `voters` accuse `member` at
-    incarnation `accused`; part of the set may travel, because votes unite.
+    `record` is None if the sender has none. `claims` (encoded by `flip.wire.claims`) is None if
+    unknown or too large. `voters` have cast failure votes against `member` at incarnation
+    `accused`; a subset may be sent, because votes are merged by union.
     """
 
     member: Name
@@ -112,10 +112,9 @@ class Update(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Ping(msgspec.Struct, array_like=True, tag=1, gc=False):
-    """Are you there? `nonce` is answered by exactly one `Ack`.
+    """A direct probe, answered by exactly one `Ack` with the same `nonce`.
 
-    `incarnation` and `digest` (of the sender's whole state) describe the sender
-    in every message.
+    In every message, `incarnation` and `digest` (of the whole roster) are the sender's.
     """
 
     incarnation: Incarnation
@@ -125,7 +124,7 @@ class Ping(msgspec.Struct, array_like=True, tag=1, gc=False):
 
 
 class Ack(msgspec.Struct, array_like=True, tag=2, gc=False):
-    """`target` is alive: it answered the ping `nonce`, now, maybe through a helper."""
+    """Proof that `target` answered the ping `nonce`, directly or through a helper."""
 
     incarnation: Incarnation
     digest: int
@@ -136,7 +135,7 @@ class Ack(msgspec.Struct, array_like=True, tag=2, gc=False):
 
 
 class PingReq(msgspec.Struct, array_like=True, tag=3, gc=False):
-    """Please ping `target` for me; answer `nonce` with an `Ack` or a `Nack`."""
+    """A request to probe `target` indirectly, answered by an `Ack` or `Nack` with `nonce`."""
 
     incarnation: Incarnation
     digest: int
@@ -146,7 +145,7 @@ class PingReq(msgspec.Struct, array_like=True, tag=3, gc=False):
 
 
 class Nack(msgspec.Struct, array_like=True, tag=4, gc=False):
-    """A helper's word that it is alive itself but has no answer from the target yet."""
+    """A helper's report that it is alive but has no ack from the target yet."""
 
     incarnation: Incarnation
     digest: int
@@ -155,7 +154,7 @@ class Nack(msgspec.Struct, array_like=True, tag=4, gc=False):
 
 
 class Gossip(msgspec.Struct, array_like=True, tag=5, gc=False):
-    """News that could not wait for the next ping. Nobody answers it."""
+    """Updates pushed ahead of the next ping. There is no reply."""
 
     incarnation: Incarnation
     digest: int
@@ -163,9 +162,9 @@ class Gossip(msgspec.Struct, array_like=True, tag=5, gc=False):
 
 
 class SyncRequest(msgspec.Struct, array_like=True, tag=6, gc=False):
-    """Everything the sender knows; the receiver answers with the same of its own.
+    """The sender's full state; the receiver responds with its own.
 
-    `wanted` are digests of data lists (wire.claims) that the sender lacks.
+    `wanted` has the digests of the data lists (`flip.wire.claims`) that the sender lacks.
     """
 
     incarnation: Incarnation
@@ -175,10 +174,10 @@ class SyncRequest(msgspec.Struct, array_like=True, tag=6, gc=False):
 
 
 class SyncResponse(msgspec.Struct, array_like=True, tag=7, gc=False):
-    """The answer to the `SyncRequest` with this `nonce`.
+    """The response to the `SyncRequest` with this `nonce`.
 
-    `lists` hands over the wanted data lists by their digest, so that claims made
-    under another configuration can be read by name.
+    `lists` has the wanted data lists by digest, so that claims made under a different configuration
+    can be decoded.
     """
 
     incarnation: Incarnation
@@ -188,25 +187,23 @@ class SyncResponse(msgspec.Struct, array_like=True, tag=7, gc=False):
 
 
 class ClaimNumber(NamedTuple):
-    """Names one claim of one member to a data point; a later one has a greater number.
+    """The identifier of one member's claim to a data point; later claims have greater numbers.
 
-    `generation` belongs to one life of the member: the incarnation that it has
-    risen to, or what it had to leap to above an earlier life's. `counter` counts the
-    claims of that generation.
+    `generation` belongs to one run of the member: its incarnation, or a value that it leapt to in
+    order to exceed an earlier run's. `counter` counts the claims within that generation.
     """
 
     generation: Incarnation
     counter: Incarnation
 
 
-Numbered = tuple[Datum, ClaimNumber]  # a data point, and a claim to it
+Numbered = tuple[Datum, ClaimNumber]  # a data point and the number of a claim to it
 
 
 class GrantRequest(msgspec.Struct, array_like=True, tag=8, gc=False):
-    """Grant me these data points, or go on doing so; answer with `nonce`.
+    """A request to grant or renew leases on data points, answered with the same `nonce`.
 
-    `voters` is the hash of the list of voters that the sender goes by, `lease`
-    the milliseconds for which it will count an answer.
+    `voters` is the hash of the sender's voter list, and `lease` the lease duration in milliseconds.
     """
 
     incarnation: Incarnation
@@ -220,11 +217,11 @@ class GrantRequest(msgspec.Struct, array_like=True, tag=8, gc=False):
 
 
 class GrantAnswer(msgspec.Struct, array_like=True, tag=9, gc=False):
-    """What a voter says to the `GrantRequest` with this `nonce`.
+    """A lease voter's response to the `GrantRequest` with this `nonce`.
 
-    `granted` are claims that the voter's grants stand for now; `refused` are data
-    points that it has not granted, with the greatest claim number that it has seen
-    of the claimant. A claim that was refused may be granted by a second answer.
+    `granted` has the claims that the voter has granted. `refused` has the other data points, each
+    with the greatest claim number that the voter has seen from the claimant. A refused claim may be
+    granted by a second response.
     """
 
     incarnation: Incarnation
@@ -237,9 +234,9 @@ class GrantAnswer(msgspec.Struct, array_like=True, tag=9, gc=False):
 
 
 class GrantRenewal(msgspec.Struct, array_like=True, tag=14, gc=False):
-    """Go on granting me all that you have granted me; as a `GrantRequest`, but in a few bytes.
+    """A compact `GrantRequest` that renews all of the sender's grants in one system.
 
-    `points` is the hash of these claims. The answer is an `AllGranted`.
+    `points` is the hash of these claims. The response is an `AllGranted`.
     """
 
     incarnation: Incarnation
@@ -253,9 +250,10 @@ class GrantRenewal(msgspec.Struct, array_like=True, tag=14, gc=False):
 
 
 class AllGranted(msgspec.Struct, array_like=True, tag=15, gc=False):
-    """Whether the `GrantRenewal` with this `nonce` names what the voter has granted.
+    """A lease voter's response to the `GrantRenewal` with this `nonce`.
 
-    If so all of it stands; if not, it has to be asked for by name.
+    If `same`, the hash matched the voter's grants and all of them are renewed. Otherwise the
+    claimant must request them by name.
     """
 
     incarnation: Incarnation
@@ -267,7 +265,7 @@ class AllGranted(msgspec.Struct, array_like=True, tag=15, gc=False):
 
 
 class GrantRelease(msgspec.Struct, array_like=True, tag=10, gc=False):
-    """The sender's claims up to and including these numbers are over. Nobody answers it."""
+    """The release of the sender's claims up to and including these numbers. There is no reply."""
 
     incarnation: Incarnation
     digest: int
@@ -277,7 +275,7 @@ class GrantRelease(msgspec.Struct, array_like=True, tag=10, gc=False):
 
 
 class GrantQuery(msgspec.Struct, array_like=True, tag=11, gc=False):
-    """Do you still pursue these claims? Those that are over are answered with a release."""
+    """A voter's check whether claims are still active; ended ones are answered with a release."""
 
     incarnation: Incarnation
     digest: int
@@ -287,7 +285,7 @@ class GrantQuery(msgspec.Struct, array_like=True, tag=11, gc=False):
 
 
 class Ballot(NamedTuple):
-    """Names one try to decide; no two are equal, for `boot` names a life of its proposer."""
+    """A Paxos ballot; unique because `boot` identifies one run of the proposer."""
 
     number: Annotated[int, msgspec.Meta(ge=0, lt=INCARNATIONS)]
     boot: int
@@ -295,18 +293,18 @@ class Ballot(NamedTuple):
 
 
 class RequestType(enum.IntEnum):
-    """What a `ConsensusRequest` is about."""
+    """The type of a `ConsensusRequest`."""
 
-    TELL = 0  # which revision is in force?
-    EXAMINE = 1  # what is wrong with this one, on that host?
-    PREPARE = 2  # promise to accept nothing older, and say what was accepted
+    TELL = 0  # return the committed revision
+    EXAMINE = 1  # validate a proposed revision on the receiver's host
+    PREPARE = 2  # promise to reject lower ballots, and return the accepted value
     ACCEPT = 3
 
 
 class ConsensusRequest(msgspec.Struct, array_like=True, tag=12, gc=False):
-    """One step towards the revision `number`; see `flip.consensus.paxos`.
+    """A request in the consensus on revision `number`; see `flip.consensus.paxos`.
 
-    `disk` is that of the sender.
+    `disk` is the sender's storage ID.
     """
 
     incarnation: Incarnation
@@ -319,7 +317,7 @@ class ConsensusRequest(msgspec.Struct, array_like=True, tag=12, gc=False):
 
 
 class Unservable(NamedTuple):
-    """Data points that a host could not serve: those on `interface`, or all if that is empty."""
+    """Data points that a host cannot serve: those on `interface`, or all if that is empty."""
 
     system: str
     interface: str
@@ -327,17 +325,17 @@ class Unservable(NamedTuple):
 
 
 class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
-    """What a member says to the `ConsensusRequest` with this `nonce`.
+    """A node's response to the `ConsensusRequest` with this `nonce`.
 
-    `disk` is the one by which it has a say. `promised` is the greatest ballot that it has
-    promised; `accepted` and `document` are what it has accepted last. `in_force` is the
-    number of the revision that it goes by; where that is `number` or a later one, `document`
-    is that revision. `complaints` are sentences.
+    `disk` is the storage ID under which the node is an acceptor. `promised` is the highest ballot
+    that it has promised; `accepted` and `document` are the ballot and value that it accepted last.
+    `in_force` is the number of its committed revision; if that is the request's `number` or later,
+    `document` is that revision. `complaints` are human-readable error messages.
 
-    Older nodes omit the remaining fields. `running` is the digest of the cluster-wide settings
-    that the member runs, and `pending` that of a file with which it started and whose edits are
-    not committed. `released` is the number of its revision once it has released everything that
-    the revision no longer configures. `unservable` answers `RequestType.EXAMINE`.
+    Older nodes omit the remaining fields. `running` is the digest of the cluster-wide settings that
+    the member runs, and `pending` that of a file with which it started and whose edits are not
+    committed. `released` is the number of its revision once it has released everything that the
+    revision no longer configures. `unservable` answers `RequestType.EXAMINE`.
     """
 
     incarnation: Incarnation
@@ -368,16 +366,16 @@ _encoder = msgspec.msgpack.Encoder()
 _datagrams = msgspec.msgpack.Decoder(Datagram)
 _sync_messages = msgspec.msgpack.Decoder(SyncMessage)
 
-# Broken UTF-8 and endless nesting surface as the interpreter's own errors.
+# Invalid UTF-8 and excessive nesting raise built-in exceptions.
 _UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 
 encode = _encoder.encode
 
 
 def decode_datagram(payload: bytes) -> Datagram:
-    """Parse the payload of a datagram.
+    """Decode the payload of a datagram.
 
-    :raises MalformedPacket: it is not one of the `Datagram` messages.
+    :raises MalformedPacket: the payload is not a `Datagram` message.
     """
     try:
         message: Datagram = _datagrams.decode(payload)
@@ -387,9 +385,9 @@ def decode_datagram(payload: bytes) -> Datagram:
 
 
 def decode_sync(payload: bytes | bytearray) -> SyncMessage:
-    """Parse the payloads of TCP frames, joined.
+    """Decode the concatenated payloads of TCP frames.
 
-    :raises MalformedPacket: it is not one of the `SyncMessage` messages.
+    :raises MalformedPacket: the payload is not a `SyncMessage`.
     """
     try:
         message: SyncMessage = _sync_messages.decode(payload)

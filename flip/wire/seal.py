@@ -1,16 +1,17 @@
-"""The seal on every packet: who sent it, unaltered, and never twice.
+"""Authenticated encryption ("sealing") and replay protection for every packet.
 
-AES-256-SIV (RFC 5297) under a subkey of one sender's one life (HKDF-SHA256, RFC 5869).
-The header is in clear and authenticated, and has a counter:
+Packets use AES-256-SIV (RFC 5297) with a subkey per sender and run (HKDF-SHA256, RFC 5869). The
+header is authenticated but not encrypted, and includes a counter:
 
     version 1 | channel 1 | length of sender 1 | sender | boot 8 | counter 8
 
-The version byte says how to read everything after it. A node opens versions
-`OLDEST_VERSION` to `PROTOCOL_VERSION`; its record announces the newest. Version 1 has
-AES-256-GCM with the counter as nonce: a virtual machine that is reverted to a snapshot of its
-memory counts from there again, and two packets under one nonce give GCM's authentication key
-away. SIV gives away no more than that two packets are equal. So version 1 is for members that
-speak nothing else, and for the first words to a life of which nothing is known yet.
+The version byte determines the format of the rest. A node accepts versions `OLDEST_VERSION` to
+`PROTOCOL_VERSION`, and its record advertises the newest.
+
+Version 1 uses AES-256-GCM with the counter as nonce. A virtual machine that is reverted to a memory
+snapshot reuses counters, and nonce reuse reveals GCM's authentication key, whereas SIV reveals only
+whether two packets are equal. Version 1 is therefore used only for peers that support nothing
+newer, and for the first packets to a run whose record is not known yet.
 """
 
 from __future__ import annotations
@@ -45,27 +46,27 @@ OLDEST_VERSION = 1
 VERSIONS = range(OLDEST_VERSION, PROTOCOL_VERSION + 1)
 KEY_SIZE = 32
 TAG_SIZE = 16
-LIVES = 4  # of one sender, whose replay windows are remembered
+LIVES = 4  # runs per sender whose replay windows are kept
 
 Ciphers = Callable[[bytes, str, int], "Cipher"]
 
 _BOOT_AND_COUNTER = struct.Struct(">QQ")
 _NONCE_PREFIX = bytes(4)  # a nonce has 12 bytes, a counter 8
 
-WIDTH = 4096  # counters below the highest that may still arrive late
+WIDTH = 4096  # counters below the highest that are still accepted out of order
 
 
 class Transport(enum.IntEnum):
-    """Where a packet travels: one sealed for UDP is refused on TCP."""
+    """The channel of a packet; a packet sealed for one channel is rejected on the other."""
 
     UDP = 0
     TCP = 1
 
 
 class Opened(NamedTuple):
-    """An authentic packet.
+    """An authenticated, decrypted packet.
 
-    :ivar key: the one that opened it.
+    :ivar key: the cluster key that decrypted it.
     """
 
     sender: str
@@ -76,10 +77,10 @@ class Opened(NamedTuple):
 
 @lru_cache(maxsize=8)
 def stretch(key: str) -> bytes:
-    """The 32 bytes of a configured key.
+    """Derive the 32 key bytes from a configured cluster key.
 
-    Base64 of 32 bytes (``flip keygen``) is used as it is; anything else is a
-    passphrase and stretched with scrypt (RFC 7914), once: that takes 50 ms.
+    Base64 of 32 bytes (``flip keygen``) is only decoded. Anything else is a passphrase and is
+    stretched with scrypt (RFC 7914), which takes 50 ms, so the result is cached.
     """
     try:
         decoded = base64.b64decode(key, validate=True)
@@ -91,43 +92,43 @@ def stretch(key: str) -> bytes:
 
 
 @dataclass(slots=True)
-class _Life:
-    """What is remembered of one life of a sender."""
+class _Run:
+    """The ciphers and replay windows for one run of a sender."""
 
     ciphers: list[Cipher]
     windows: list[ReplayWindow | None] = field(default_factory=lambda: [None] * len(Transport))
 
     def window(self, channel: Transport) -> ReplayWindow:
-        """The window of one channel, made when its first packet comes."""
+        """Return the replay window of a channel, creating it on first use."""
         window = self.windows[channel]
         if window is None:
             window = self.windows[channel] = ReplayWindow()
         return window
 
 
-_NONE: dict[int, _Life] = {}
+_NONE: dict[int, _Run] = {}
 
 
 class Cipher:
-    """What seals and opens the packets of one life of a sender, in every version."""
+    """Encrypts and decrypts the packets of one run of a sender, in every protocol version."""
 
     __slots__ = ("_gcm", "_siv")
 
     def __init__(self, key: bytes, sender: str, boot: int) -> None:
-        life = b"\0" + boot.to_bytes(8, "big") + sender.encode()
-        self._gcm = AESGCM(_subkey(key, b"flip packet" + life, KEY_SIZE))
-        self._siv = AESSIV(_subkey(key, b"flip packet 2" + life, 2 * KEY_SIZE))
+        run = b"\0" + boot.to_bytes(8, "big") + sender.encode()
+        self._gcm = AESGCM(_subkey(key, b"flip packet" + run, KEY_SIZE))
+        self._siv = AESSIV(_subkey(key, b"flip packet 2" + run, 2 * KEY_SIZE))
 
     def encrypt(self, header: bytes, payload: bytes) -> bytes:
-        """Seal a payload, as the version in its header has it."""
+        """Encrypt a payload with the algorithm of the version in `header`."""
         if header[0] == 1:
             return self._gcm.encrypt(_NONCE_PREFIX + header[-8:], payload, header)
         return self._siv.encrypt(payload, [header])
 
     def decrypt(self, header: bytes, sealed: bytes) -> bytes:
-        """The payload behind a header.
+        """Authenticate and decrypt the payload that follows `header`.
 
-        :raises InvalidTag: it was not sealed by this life, or is not as it was.
+        :raises InvalidTag: the packet was modified, or sealed with a different subkey.
         """
         if header[0] == 1:
             return self._gcm.decrypt(_NONCE_PREFIX + header[-8:], sealed, header)
@@ -139,14 +140,14 @@ def _subkey(key: bytes, info: bytes, size: int) -> bytes:
 
 
 class Seal:
-    """Seals this life's packets and opens those of the members.
+    """Seals this node's packets and unseals those of its peers.
 
-    :param keys: 32 bytes each; the first seals, all open.
-    :param boot: this life's random identity, 64 bits.
-    :param members: whose packets are opened at all.
-    :param ciphers: makes a `Cipher`; many nodes in one process may share them.
-    :param wall: seconds of the wall clock, for `renumber`.
-    :ivar revoked: former keys. Over TCP, a packet in one of them is recognized but not opened.
+    :param keys: 32 bytes each; the first encrypts, and any of them decrypts.
+    :param boot: the random 64-bit boot ID of this run.
+    :param members: the senders whose packets are accepted.
+    :param ciphers: creates a `Cipher`; many nodes in one process may share them.
+    :param wall: the wall clock in seconds, for `renumber`.
+    :ivar revoked: former keys. Over TCP, a packet sealed with one is recognized but rejected.
     """
 
     def __init__(
@@ -165,9 +166,9 @@ class Seal:
         self._counter = 0
         self._ciphers = ciphers
         self._wall = wall
-        self._lives: dict[str, dict[int, _Life]] = {}  # of each sender, the oldest first
+        self._runs: dict[str, dict[int, _Run]] = {}  # per sender, by boot ID, oldest first
         self._kept: dict[str, int] = {}
-        self._spoken: dict[str, int] = {}  # to whom in which version
+        self._spoken: dict[str, int] = {}  # protocol version per peer
         self._own = {key: ciphers(key, sender, boot) for key in self._keys}
         self._cipher = self._own[self._keys[0]]
         self._headers = {
@@ -184,9 +185,9 @@ class Seal:
     def switch(
         self, keys: Sequence[bytes], members: Collection[str], guests: Collection[str] = ()
     ) -> None:
-        """Go by other keys and members; what was opened before is still not opened twice.
+        """Apply new keys and members, keeping the replay windows.
 
-        :param guests: who is heard over TCP only, for they are to become members.
+        :param guests: joining nodes, which are accepted over TCP only.
         """
         self.admit(members, guests)
         if tuple(keys) == self._keys:
@@ -194,21 +195,21 @@ class Seal:
         self._keys = tuple(keys)
         self._own = {key: self._ciphers(key, self._sender, self._boot) for key in self._keys}
         self._cipher = self._own[self._keys[0]]
-        for sender, lives in self._lives.items():
-            for boot, life in lives.items():
-                life.ciphers = [self._ciphers(key, sender, boot) for key in self._keys]
+        for sender, runs in self._runs.items():
+            for boot, run in runs.items():
+                run.ciphers = [self._ciphers(key, sender, boot) for key in self._keys]
 
     def admit(self, members: Collection[str], guests: Collection[str]) -> None:
-        """Open the packets of `members`, and over TCP those of `guests` as well."""
+        """Accept packets from `members`, and over TCP from `guests` as well."""
         by_udp, _ = _senders(tuple(members))
         _, by_tcp = _senders((*members, *guests))
         self._senders = by_udp, by_tcp
 
     def seal(self, payload: bytes, channel: Transport, peer: str, key: bytes = b"") -> bytes:
-        """One packet, in the version that `speak` was told of `peer`, or the oldest.
+        """Build a packet in the version that `speak` set for `peer`, by default the oldest.
 
-        :param payload: at least a byte, as every message is.
-        :param key: the one that opened what this answers, for a peer that may know no other.
+        :param payload: at least one byte, as every message is.
+        :param key: for a reply, the key that decrypted the request; the peer may have no other.
         """
         self._counter += 1
         start = self._headers[self.spoken(peer), channel]
@@ -219,22 +220,22 @@ class Seal:
         return header + cipher.encrypt(header, payload)
 
     def renumber(self) -> None:
-        """Go on with numbers that no packet of this life has had.
+        """Advance the counter to the wall clock in microseconds, beyond any value already used.
 
-        A virtual machine that is reverted to a snapshot of its memory would use them again, and
-        be a replay to everybody. At less than a packet per microsecond the clock is ahead of all.
+        A virtual machine that is reverted to a memory snapshot reuses counters, so peers reject its
+        packets as replays. Below one packet per microsecond, the clock stays ahead of the counter.
         """
         self._counter = max(self._counter, int(self._wall() * 1_000_000))
 
     def unseal(self, packet: bytes, channel: Transport) -> Opened:
-        """Authenticate and open one packet.
+        """Authenticate and decrypt one packet.
 
-        :raises MalformedPacket: there is no whole header, or it is for the other channel.
-        :raises UnknownProtocolVersion: this node does not speak that version.
+        :raises MalformedPacket: the header is incomplete, or is for the other channel.
+        :raises UnknownProtocolVersion: this node does not support the packet's version.
         :raises UnknownSender: the sender is not a member.
-        :raises UnauthenticPacket: none of the keys opens it.
-        :raises RevokedKeyPacket: only a revoked key does.
-        :raises ReplayedPacket: it was opened before, or is too old to tell.
+        :raises UnauthenticPacket: none of the keys decrypts the packet.
+        :raises RevokedKeyPacket: only a revoked key decrypts the packet.
+        :raises ReplayedPacket: the packet was already received, or is outside the replay window.
         """
         named = 3 + packet[2] if len(packet) > 2 else 3
         end = named + _BOOT_AND_COUNTER.size
@@ -243,9 +244,9 @@ class Seal:
             raise _unreadable(packet, channel)
         boot, counter = _BOOT_AND_COUNTER.unpack_from(packet, named)
         if boot == self._boot and sender == self._sender:
-            raise ReplayedPacket("(an echo of this node itself)")
-        life = self._lives.get(sender, _NONE).get(boot)
-        ciphers = life.ciphers if life else [self._ciphers(key, sender, boot) for key in self._keys]
+            raise ReplayedPacket("(sent by this node itself)")
+        run = self._runs.get(sender, _NONE).get(boot)
+        ciphers = run.ciphers if run else [self._ciphers(key, sender, boot) for key in self._keys]
         header = packet[:end]
         try:
             payload, key = _open(ciphers, header, packet[end:], sender)
@@ -255,34 +256,34 @@ class Seal:
             former = [self._ciphers(key, sender, boot) for key in self.revoked]
             _, key = _open(former, header, packet[end:], sender)
             raise RevokedKeyPacket(sender, self.revoked[key]) from None
-        if life is None:
-            life = self._lives.setdefault(sender, {})[boot] = _Life(ciphers)
-            self._forget_lives(sender)
-        if not life.window(channel).admit(counter):
-            raise ReplayedPacket(f"(number {counter} of {sender})")
+        if run is None:
+            run = self._runs.setdefault(sender, {})[boot] = _Run(ciphers)
+            self._evict_runs(sender)
+        if not run.window(channel).admit(counter):
+            raise ReplayedPacket(f"(packet {counter} from {sender})")
         return Opened(sender, boot, payload, self._keys[key])
 
     def speak(self, peer: str, version: int) -> None:
-        """From now on seal for `peer` in this version, or the newest before it that is known."""
+        """Set the protocol version for `peer`, capped at the newest that this node supports."""
         self._spoken[peer] = min(version, PROTOCOL_VERSION)
 
     def spoken(self, peer: str) -> int:
-        """In which version this node speaks to `peer`."""
+        """Return the protocol version used for packets to `peer`."""
         return self._spoken.get(peer, OLDEST_VERSION)
 
     def keep(self, sender: str, boot: int) -> None:
-        """This is the sender's present life: its replay window must not be forgotten.
+        """Mark `boot` as the sender's current run, so that its replay window is never evicted.
 
-        Who records the packets of many former lives and plays them again can
-        make a node forget former lives only, whose news is old.
+        An attacker who replays packets of many earlier runs can then evict only the windows of
+        earlier runs, whose updates are obsolete.
         """
         self._kept[sender] = boot
 
-    def _forget_lives(self, sender: str) -> None:
-        lives = self._lives[sender]
-        if len(lives) > LIVES:
+    def _evict_runs(self, sender: str) -> None:
+        runs = self._runs[sender]
+        if len(runs) > LIVES:
             kept = self._kept.get(sender)
-            del lives[next(boot for boot in lives if boot != kept)]
+            del runs[next(boot for boot in runs if boot != kept)]
 
 
 def _header(version: int, channel: Transport, sender: str) -> bytes:
@@ -292,7 +293,7 @@ def _header(version: int, channel: Transport, sender: str) -> bytes:
 
 @lru_cache(maxsize=8)
 def _senders(members: tuple[str, ...]) -> tuple[Mapping[bytes, str], ...]:
-    """By channel, the members by the start of their packets."""
+    """Return, for each channel, a map from header prefix to member ID."""
     return tuple(
         {_header(version, channel, id): id for version in VERSIONS for id in members}
         for channel in Transport
@@ -300,18 +301,18 @@ def _senders(members: tuple[str, ...]) -> tuple[Mapping[bytes, str], ...]:
 
 
 def _unreadable(packet: bytes, channel: Transport) -> WireError:
-    """What is wrong with a packet that has no whole header of a member of the cluster."""
+    """Return the error for a packet that lacks a complete header from a known member."""
     if len(packet) < 3:
         return MalformedPacket(f"({len(packet)} bytes)")
     version, sealed_for, length = packet[:3]
     if not OLDEST_VERSION <= version <= PROTOCOL_VERSION:
         return UnknownProtocolVersion(
-            f"(version {version}; this node speaks {OLDEST_VERSION} to {PROTOCOL_VERSION})"
+            f"(version {version}; this node supports {OLDEST_VERSION} to {PROTOCOL_VERSION})"
         )
     if sealed_for != channel:
         return MalformedPacket(f"({len(packet)} bytes for channel {sealed_for})")
     if len(packet) < 3 + length + _BOOT_AND_COUNTER.size + TAG_SIZE:
-        return MalformedPacket(f"(cut off after {len(packet)} bytes)")
+        return MalformedPacket(f"(truncated after {len(packet)} bytes)")
     return UnknownSender(f"({packet[3 : 3 + length].decode(errors='replace')!r})")
 
 
@@ -323,20 +324,20 @@ def _open(
             return cipher.decrypt(header, sealed), key
         except InvalidTag:
             continue
-    raise UnauthenticPacket(f"(from {sender}, or somebody who says so)")
+    raise UnauthenticPacket(f"(claims to be from {sender})")
 
 
 class ReplayWindow:
-    """Which counters of one sender's life have been seen on one channel."""
+    """A sliding window of the counters seen from one run of a sender on one channel."""
 
     __slots__ = ("_highest", "_seen")
 
     def __init__(self) -> None:
         self._highest = -1
-        self._seen = 0  # bit i stands for the counter highest - i
+        self._seen = 0  # bit i represents the counter highest - i
 
     def admit(self, counter: int) -> bool:
-        """Whether a counter is new; it is not any more afterwards."""
+        """Record a counter; return whether it is new and not older than the window."""
         ahead = counter - self._highest
         if ahead > 0:
             self._seen = ((self._seen << ahead) | 1) & _MASK if ahead < WIDTH else 1

@@ -201,7 +201,7 @@ class SealTests(SynchronousTestCase):
             with self.assertRaises(UnknownProtocolVersion) as caught:
                 self.b.unseal(packet, Transport.UDP)
             assert_that(str(caught.exception), contains_string(f"version {version};"))
-            assert_that(str(caught.exception), contains_string(f"speaks 1 to {PROTOCOL_VERSION}"))
+            assert_that(str(caught.exception), contains_string(f"supports 1 to {PROTOCOL_VERSION}"))
 
     def test_echo(self) -> None:
         """A node does not hear itself, but it does hear another process with its id."""
@@ -245,14 +245,14 @@ class SealTests(SynchronousTestCase):
         """Packets of lives that never were leave nothing behind."""
         for boot in range(100):
             self.refused(seal("a", boot, OTHER).seal(b"", Transport.UDP, "b"), UnauthenticPacket)
-        assert_that(self.b._lives.get("a", {}), has_length(0))
+        assert_that(self.b._runs.get("a", {}), has_length(0))
 
     def test_few_lives_are_remembered(self) -> None:
         """However many lives a member has had, the last `LIVES` are remembered."""
         for boot in range(100):
             self.b.unseal(seal("a", boot).seal(b"", Transport.UDP, "b"), Transport.UDP)
-            assert_that(len(self.b._lives["a"]), less_than_or_equal_to(LIVES))
-        assert_that(list(self.b._lives["a"]), equal_to(list(range(100 - LIVES, 100))))
+            assert_that(len(self.b._runs["a"]), less_than_or_equal_to(LIVES))
+        assert_that(list(self.b._runs["a"]), equal_to(list(range(100 - LIVES, 100))))
 
     def test_present_life_is_never_forgotten(self) -> None:
         """Recordings of many former lives cannot make the present one's packets good again."""
@@ -262,7 +262,7 @@ class SealTests(SynchronousTestCase):
         for boot in range(10, 30):
             self.b.unseal(seal("a", boot).seal(b"", Transport.UDP, "b"), Transport.UDP)
         self.refused(present, ReplayedPacket)
-        assert_that(self.b._lives["a"], has_length(LIVES))
+        assert_that(self.b._runs["a"], has_length(LIVES))
 
 
 class StretchTests(SynchronousTestCase):
