@@ -1,1 +1,1 @@
-"""Grants: the right to serve a data point of an exclusive system, given by its voters."""
+"""Leases for exclusive systems: a node serves a data point only while its voters grant it."""

@@ -1,4 +1,4 @@
-"""Claim numbers: each claim of this node gets one that is above all before it (E1)."""
+"""Strictly increasing numbers for this node's claims (E1)."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from collections.abc import Callable
 
 from flip.wire.messages import INCARNATIONS, ClaimNumber
 
-# How far to rise, at most, above an earlier life that had come further: at random, for
-# another life that had to rise, too, must not have used the same numbers.
+# The maximum jump above an earlier run's generation. The jump is random, so that two runs that both
+# had to jump are unlikely to use the same numbers.
 LEAP = 2**16
 
 
 class ClaimNumberSource:
-    """The numbers of one life of this node.
+    """The generator of claim numbers for one run of this node.
 
-    :param birth: the incarnation that this life started with.
-    :param risen: called with each new generation, so that the next life starts above it.
+    :param birth: the initial incarnation of this run.
+    :param risen: called with each generation jumped to, so that the next run starts above it.
     """
 
     def __init__(self, birth: int, rng: random.Random, risen: Callable[[int], None]) -> None:
@@ -25,29 +25,28 @@ class ClaimNumberSource:
         self._risen = risen
 
     def follow(self, incarnation: int) -> None:
-        """This node has raised its incarnation: above everything that was seen of it.
+        """Raise the generation to this node's new incarnation, if that is higher.
 
-        So are the claims from here on: a release by an earlier life that was ahead, and
-        is still under way, frees none of them.
+        The incarnation exceeds every one seen for this node, so a delayed release from an earlier
+        run that was ahead cannot free later claims.
         """
         if incarnation > self.last.generation:
             self.last = ClaimNumber(incarnation, 0)
 
     @property
     def floor(self) -> ClaimNumber:
-        """Every number of an earlier life, as far as is known, is at most this one."""
+        """An upper bound on the known claim numbers of earlier runs."""
         return ClaimNumber(self.last.generation, 0)
 
     def next(self) -> ClaimNumber:
-        """The number of a new claim."""
+        """Return the number for a new claim."""
         self.last = ClaimNumber(self.last.generation, self.last.counter + 1)
         return self.last
 
     def rise_above(self, number: ClaimNumber) -> None:
-        """A voter has seen this number of this node: what comes next is greater.
+        """Ensure that later numbers exceed `number`, which a voter has seen from this node.
 
-        Numbers of this life are no news. Those above come from a life whose journal
-        is lost, and whose clock was ahead of this one's.
+        A number above this run's comes from a run whose journal was lost and whose clock was ahead.
         """
         if number > self.last:
             leap = self._rng.randrange(1, LEAP)

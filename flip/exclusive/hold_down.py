@@ -1,7 +1,9 @@
-"""A voter that cannot know what was granted says nothing until all of that is over (E4).
+"""The hold-down of a lease voter that may have lost grants (E4), and clock jump detection.
 
-It cannot after a lost disk, nor when most other voters are gone for good, nor when two clocks have
-stepped apart: the sign that one of them stood still, or was set.
+After losing its state, or after a forced reconfiguration, a voter cannot know which leases were
+granted, so it does not vote until all of them have expired. Similarly, a lease holder cannot trust
+its leases after the wall clock and the monotonic clock diverge, which indicates a pause or a clock
+step.
 """
 
 from __future__ import annotations
@@ -15,62 +17,63 @@ from flip.exclusive.lease import kept
 from flip.journal.journal import Journal
 from flip.log import Logger
 
-TOLERANCE = 0.5  # seconds; time servers correct a clock in smaller steps
+TOLERANCE = 0.5  # seconds; time synchronization corrects a clock in smaller steps
 
 _log = Logger()
 
 
 class VoterHoldDown:
-    """From the start of a node until it may vote.
+    """The period after startup or a forced reconfiguration during which this node may not vote.
 
-    Its journal says that it has all grants that this node ever gave: on the disk of
-    another node, or on a new one, it does not. It says so only after a whole silence, so
-    that a node which is restarted meanwhile begins another one.
+    A marker in the journal states that it has every grant that this node has made; a new disk, or
+    another node's, lacks the marker. It is written only after a full hold-down, so a restart in the
+    meantime starts the hold-down again.
 
-    :ivar until: when it ends, in seconds of the clock; in the past without one.
+    :ivar until: the clock time at which the hold-down ends; not in the future if there is none.
     """
 
     def __init__(self, config: Config, clock: IReactorTime, journal: Journal) -> None:
         self._clock = clock
         self._journal = journal
         self._name = _name(config)
-        self._anew = False  # since another era has begun
+        self._forced = False  # the cause is a forced reconfiguration
         self._timer: IDelayedCall | None = None
-        self._whole = journal.has_grants_of(self._name)
+        self._complete = journal.has_grants_of(self._name)
         self._began = clock.seconds()
         self.until = self._began + self._needed(config)
 
     def switch(self, config: Config) -> None:
-        """Go by another configuration: a vote in more systems may have been this node's before.
+        """Apply a new configuration, extending or restarting the hold-down if necessary.
 
-        With a new era voters are gone: what they have granted nobody knows.
+        This node may have voted before in a system that is added. A forced reconfiguration removes
+        voters, and the leases that they granted are unknown.
         """
         if self._name != _name(config):
             self._name, self._began = _name(config), self._clock.seconds()
-            self._whole, self._anew = False, True
+            self._complete, self._forced = False, True
         until, now = self._began + self._needed(config), self._clock.seconds()
         if until > max(self.until, now):
             self.until = until
             self.stop()
             self.begin()
         elif until <= now and any(config.id in one.voters for one in config.systems.values()):
-            self._end()  # what an earlier life granted is over, and what this one grants is here
+            self._end()  # earlier runs' grants have expired, and this run's are in the journal
 
     def _needed(self, config: Config) -> float:
-        """Seconds from the start on, after which all grants of an earlier life are over."""
-        if self._whole:
+        """Return the seconds from the start of the hold-down until all unknown grants expire."""
+        if self._complete:
             return 0.0
         voted = (one for one in config.systems.values() if config.id in one.voters)
         return max((kept(system.lease) for system in voted), default=0.0)
 
     @property
     def alarm(self) -> str:
-        """What an operator has to know, empty when there is nothing."""
+        """The alarm message during the hold-down, otherwise an empty string."""
         left = self.until - self._clock.seconds()
         return self._describe(left) if left > 0 else ""
 
     def begin(self) -> None:
-        """Say why nothing is said, and end it in time."""
+        """Log the hold-down, if there is one, and schedule its end."""
         left = self.until - self._clock.seconds()
         if left > 0:
             text = self._describe(left)
@@ -79,42 +82,40 @@ class VoterHoldDown:
             self._timer = self._clock.callLater(left, self._end)
 
     def stop(self) -> None:
-        """The node ends before the silence does."""
+        """Cancel the timer without completing the hold-down."""
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = None
 
     def _describe(self, seconds: float) -> str:
-        return (
-            f"as a voter of exclusive systems this node is silent for {seconds:.1f} s: {self._why}"
-        )
+        return f"lease voter hold-down: this node grants no leases for {seconds:.1f} s: {self._why}"
 
     @property
     def _why(self) -> str:
-        if self._anew:
-            return "other voters are gone for good, and with them what they had granted"
-        return "its state directory is new, or has lost what this node had granted"
+        if self._forced:
+            return "a forced reconfiguration removed voters whose leases may not have expired"
+        return "its state directory is new or has lost the record of earlier grants"
 
     def _end(self) -> None:
         if self._journal.has_grants_of(self._name):
             return
-        self._journal.keep_grants_of(self._name).addCallback(self._tell)
+        self._journal.keep_grants_of(self._name).addCallback(self._log_end)
 
-    def _tell(self, kept: bool) -> None:
+    def _log_end(self, kept: bool) -> None:
         if kept:
-            _log.info("this node votes for exclusive systems from now on")
+            _log.info("lease voter hold-down is over: this node now votes for exclusive systems")
 
 
 def _name(config: Config) -> str:
-    """Of a voter, in its journal."""
+    """Return this voter's identity in the journal, which a forced reconfiguration changes."""
     return f"{config.id}\n{config.era}" if config.era else config.id
 
 
 class ClockJumpDetector:
-    """Compares the wall clock with the monotonic one.
+    """Detects jumps of the wall clock relative to the monotonic clock.
 
-    A virtual machine that was paused may go on with a monotonic clock that knows of
-    no pause. Its lease may have ended then, and only the wall clock tells.
+    The monotonic clock of a virtual machine may not advance while it is paused. Its leases may then
+    have expired, and only the wall clock reveals the pause.
     """
 
     def __init__(self, seconds: Callable[[], float], wall: Callable[[], float]) -> None:
@@ -123,7 +124,7 @@ class ClockJumpDetector:
         self._apart = wall() - seconds()
 
     def look(self) -> float:
-        """By how much the wall clock ran ahead since the last look; 0 within the tolerance."""
+        """Return the wall clock's jump in seconds since the last call, or 0 within `TOLERANCE`."""
         apart = self._wall() - self._seconds()
         step, self._apart = apart - self._apart, apart
         return step if abs(step) > TOLERANCE else 0.0

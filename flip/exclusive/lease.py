@@ -1,8 +1,7 @@
-"""The arithmetic of leases: how long a grant counts, and how long a voter has to keep it.
+"""Lease arithmetic: how long the holder may rely on a grant, and how long a voter must keep it.
 
-Of two clocks that run within `DRIFT` of real time, what lasts `lease` by the
-claimant's takes at most lease / (1 - r) of real time, and lease x (1 + r) / (1 - r)
-by the voter's.
+If both clocks run within r = `DRIFT` of real time, a lease by the claimant's clock lasts at most
+lease / (1 - r) in real time, and at most lease x (1 + r) / (1 - r) by the voter's clock.
 """
 
 from __future__ import annotations
@@ -18,39 +17,39 @@ from flip.config.address_settings import KERNEL_DELAY
 from flip.guard.interface import RESOLUTION
 from flip.wire.messages import ClaimNumber, Datum
 
-DRIFT = 0.05  # how much faster or slower than real time any clock may run
-NOTICE = 0.05  # seconds before the guard has to act at which the daemon does so itself
-RENEWALS = 4  # within the time for which a grant permits
-Point = tuple[str, Datum]  # system, datum
+DRIFT = 0.05  # maximum rate error of any clock, relative to real time
+NOTICE = 0.05  # seconds before the guard's deadline at which the daemon starts the release itself
+RENEWALS = 4  # renewals per `LeaseTerms.permit` period
+Point = tuple[str, Datum]  # system, data point
 
 
 def kept(lease: float) -> float:
-    """Seconds that a voter keeps a grant after its last answer, by its own clock."""
+    """Return the seconds, by its own clock, that a voter keeps a grant after the last renewal."""
     return lease * (1 + DRIFT) / (1 - DRIFT)
 
 
 def majority(voters: int) -> int:
-    """How many of the voters make a quorum, whatever the cluster's `quorum` is."""
+    """Return the quorum of lease voters, which is independent of the cluster's `quorum`."""
     return voters // 2 + 1
 
 
 def voters_hash(voters: Iterable[str]) -> bytes:
-    """8 bytes that name a list of voters, in whatever order."""
+    """Return the 8-byte hash of a voter list, independent of its order."""
     return hashlib.sha256(msgspec.msgpack.encode(sorted(voters))).digest()[:8]
 
 
 def claims_hash(claims: Mapping[Datum, ClaimNumber]) -> bytes:
-    """16 bytes that name data points with the numbers of claims to them."""
+    """Return the 16-byte hash of a set of data points and their claim numbers."""
     return hashlib.sha256(msgspec.msgpack.encode(sorted(claims.items()))).digest()[:16]
 
 
 @dataclass(frozen=True, slots=True)
 class LeaseTerms:
-    """What the grants of one exclusive system are about; times in seconds.
+    """The lease parameters of one exclusive system; times are in seconds.
 
-    :ivar margin: before the end of the lease, for `down` to end in: a hook's time
-        limit, its killing included, and how late the guard may be. With a provider no hook
-        runs, and the kernel is the guard.
+    :ivar margin: the time reserved at the end of the lease for `down` to finish: the hook timeout,
+        the time to kill the hook, and the guard's latency. With a provider no hook runs, and the
+        margin covers the kernel's delay in expiring an address.
     """
 
     voters: tuple[str, ...]
@@ -59,26 +58,26 @@ class LeaseTerms:
 
     @classmethod
     def of(cls, system: System) -> LeaseTerms:
-        """The terms that a system's configuration sets."""
+        """Derive the terms from a system's configuration."""
         if system.provider is not None:
             return cls(system.voters, system.lease, KERNEL_DELAY / 1000)
         return cls(system.voters, system.lease, system.hook_timeout + RESOLUTION)
 
     @property
     def quorum(self) -> int:
-        """How many voters must have granted a data point."""
+        """The number of voters that must grant a lease."""
         return majority(len(self.voters))
 
     @property
     def permit(self) -> float:
-        """Seconds from the asking on for which an answer permits to serve."""
+        """Seconds for which a grant permits serving, counted from when the request was sent."""
         return self.lease - self.margin
 
     @property
     def renewal(self) -> float:
-        """Seconds between two questions to one voter."""
+        """Seconds between renewals with one voter."""
         return self.permit / RENEWALS
 
     def asked_for(self) -> int:
-        """The lease in whole milliseconds, as requests say it: never less than it is."""
+        """Return the lease in whole milliseconds, rounded up, as sent in requests."""
         return int(-(-self.lease * 1000 // 1))

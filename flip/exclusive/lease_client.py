@@ -1,7 +1,7 @@
-"""This node as a claimant: what it asks the voters for, and what follows from their answers.
+"""The client side of the lease protocol: sends requests and renewals, and handles responses.
 
-What is new is said in `act`: at the end of the keeper's turn, or when an answer calls for
-it. Who has to be asked again is found by a timer (E8).
+New requests and releases are sent by `act`, at the end of a reconciliation pass or when a response
+requires it. A timer drives retries and renewals (E8).
 """
 
 from __future__ import annotations
@@ -32,18 +32,19 @@ from flip.wire.messages import (
     Numbered,
 )
 
-# Data points that a voter is asked for again by name at a time; and a mute one, until it answers.
+# Maximum data points requested again by name at a time: from a responsive voter, and from an
+# unresponsive one.
 BURST, SAMPLE = 1500, 50
-SLICE = 150  # of them in one turn
+SLICE = 150  # data points requested from a voter per event-loop iteration
 
 
 class LeaseClient:
-    """The rights of this server's exclusive systems.
+    """Acquires, renews and releases the leases of this node's exclusive systems.
 
-    :param guards: by system, what runs its hooks and lets go in time.
-    :param wall: seconds of the wall clock.
-    :param note: called with what an operator may ask about: see `Journal.note_event`.
-    :ivar rights: by system.
+    :param guards: per system, the guard that runs its hooks and releases at the deadline.
+    :param wall: the wall clock, in seconds.
+    :param note: records an event for operators; see `Journal.note_event`.
+    :ivar rights: the permit of each system.
     """
 
     def __init__(
@@ -66,11 +67,11 @@ class LeaseClient:
         self._numbers = numbers
         self._observers: list[Callable[[str, Sequence[str]], None]] = []
         self._hashes: dict[str, bytes] = {}
-        self._sums: dict[str, tuple[Claims, bytes]] = {}  # renewed last
+        self._digests: dict[str, tuple[Claims, bytes]] = {}  # last renewed claims and their hash
         self._unasked: dict[tuple[str, str], dict[str, ClaimNumber]] = {}  # by system and voter
         self._timers = Timers(clock)
-        self._steps = ClockJumpDetector(clock.seconds, wall)
-        self._guards: list[Guard] = []  # whose word is heard
+        self._clock_jumps = ClockJumpDetector(clock.seconds, wall)
+        self._guards: list[Guard] = []  # guards already subscribed to
         self._era = config.era
         self.switch(config, guards)
         post.answer(GrantAnswer, self._answered)
@@ -78,9 +79,9 @@ class LeaseClient:
         post.answer(GrantQuery, self._queried)
 
     def switch(self, config: Config, guards: Mapping[str, Guard]) -> None:
-        """Go by another configuration; what is permitted stays so until its deadline.
+        """Apply a new configuration; existing leases stay valid until their deadlines.
 
-        :param guards: see `LeaseClient`. A system has the guard that it began with.
+        :param guards: see `LeaseClient`. An existing system keeps its guard.
         """
         self._patience = config.ping_timeout
         if config.era != self._era:
@@ -92,9 +93,9 @@ class LeaseClient:
                 continue
             terms = LeaseTerms.of(system)
             self._hashes[system.name] = voters_hash(terms.voters)
-            right = self.rights.get(system.name)
-            if right is not None:
-                right.claimant.switch(terms, system.data, self._patience)
+            permit = self.rights.get(system.name)
+            if permit is not None:
+                permit.claimant.switch(terms, system.data, self._patience)
                 continue
             claimant = Claimant(
                 terms, system.data, self._numbers, self._rng, patience=self._patience
@@ -110,43 +111,43 @@ class LeaseClient:
             )
             if guard not in self._guards:
                 self._guards.append(guard)
-                guard.on_let_go(self._let_go)
+                guard.on_let_go(self._on_forced_release)
 
     def retire(self, system: str) -> None:
-        """Nothing of a system is here any more, and it is not asked for again."""
+        """Forget a system whose resources have all been released."""
         self.rights.pop(system, None)
 
     def on_changed(self, observer: Callable[[str, Sequence[str]], None]) -> None:
-        """Call `observer` with a system and the data points whose right came or went."""
+        """Call `observer` with a system and the data points whose lease was gained or lost."""
         self._observers.append(observer)
 
     def act(self) -> None:
-        """Say what has to be said now: what is over, and what is new."""
+        """Send the pending releases and new requests to the voters."""
         now = self._now()
-        for name, right in self.rights.items():
-            over, right.over = right.over, []
-            fresh = right.claimant.fresh()
-            for voter in right.claimant.terms.voters if over or fresh else ():
+        for name, permit in self.rights.items():
+            over, permit.over = permit.over, []
+            fresh = permit.claimant.fresh()
+            for voter in permit.claimant.terms.voters if over or fresh else ():
                 self._post.release(voter, name, over)
                 self._ask(name, voter, fresh, now)
         self._wait()
 
     def _ask_again(self) -> None:
         now = self._now()
-        for right in self.rights.values():
-            right.over += right.claimant.expire(now)
+        for permit in self.rights.values():
+            permit.over += permit.claimant.expire(now)
         self.act()
-        for name, right in self.rights.items():
-            for voter in right.claimant.terms.voters:
-                self._renew(name, right.claimant, voter, now)
+        for name, permit in self.rights.items():
+            for voter in permit.claimant.terms.voters:
+                self._renew(name, permit.claimant, voter, now)
         self._wait()
 
     def stop(self) -> None:
-        """Ask for nothing any more."""
+        """Stop the timers for retries, renewals and expiry."""
         self._timers.stop()
 
     def _renew(self, name: str, claimant: Claimant, voter: str, now: float) -> None:
-        """Ask a voter for what is due: what it has granted already all at once."""
+        """Send a voter the requests that are due, with renewals in one message if possible."""
         if self._post.renews(voter):
             most = SAMPLE if claimant.is_mute(voter, now) else BURST
             whole, named = claimant.renewal(voter, now, most)
@@ -158,19 +159,19 @@ class LeaseClient:
 
     def _ask_for_all(self, name: str, voter: str, claims: Claims, now: float) -> None:
         claimant = self.rights[name].claimant
-        known, digest = self._sums.get(name, ({}, b""))
+        known, digest = self._digests.get(name, ({}, b""))
         if claims is not known and claims != known:
             digest = claims_hash(claims)
-        self._sums[name] = claims, digest
+        self._digests[name] = claims, digest
         nonce, lease = self._rng.getrandbits(63), claimant.terms.asked_for()
         claimant.asked(nonce, voter, claims, now)
         self._post.send(voter, GrantRenewal(0, 0, nonce, name, self._hashes[name], lease, digest))
 
     def _all_granted(self, sender: str, answer: AllGranted) -> None:
-        right = self.rights.get(answer.system)
-        if right is None:
+        permit = self.rights.get(answer.system)
+        if permit is None:
             return
-        claimant, now = right.claimant, self._now()
+        claimant, now = permit.claimant, self._now()
         claimant.heard(sender, answer.nonce)
         if answer.same:
             self._gained(answer.system, claimant.answered(sender, answer.nonce, None, now))
@@ -179,7 +180,7 @@ class LeaseClient:
             self._ask(answer.system, sender, named, now)
 
     def _ask(self, name: str, voter: str, points: Sequence[Numbered], now: float) -> None:
-        """Ask a voter for claims by name: for a `SLICE` now, for the others in the next turns."""
+        """Request claims by name: one `SLICE` now, the rest in later event-loop iterations."""
         if not points:
             return
         if len(points) > SLICE:
@@ -197,22 +198,22 @@ class LeaseClient:
     def _ask_for_more(self) -> None:
         now, unasked, self._unasked = self._now(), self._unasked, {}
         for (name, voter), claims in unasked.items():
-            right = self.rights.get(name)
-            if right is not None and voter in right.claimant.terms.voters:
-                left = [one for one in claims.items() if right.claimant.number(one[0]) == one[1]]
+            permit = self.rights.get(name)
+            if permit is not None and voter in permit.claimant.terms.voters:
+                left = [one for one in claims.items() if permit.claimant.number(one[0]) == one[1]]
                 self._ask(name, voter, left, now)
 
     def _answered(self, sender: str, answer: GrantAnswer) -> None:
-        right = self.rights.get(answer.system)
-        if right is None:
+        permit = self.rights.get(answer.system)
+        if permit is None:
             return
-        right.claimant.heard(sender, answer.nonce)
-        gain = right.claimant.answered(sender, answer.nonce, answer.granted, self._now())
+        permit.claimant.heard(sender, answer.nonce)
+        gain = permit.claimant.answered(sender, answer.nonce, answer.granted, self._now())
         self._gained(answer.system, gain)
-        # Late answers to claims that are over are answered with their end (E6).
-        self._post.release(sender, answer.system, right.claimant.over(answer.granted))
-        right.over += right.claimant.refused(answer.refused, self._now())
-        if right.over:
+        # A late grant for a claim that has ended is answered with a release (E6).
+        self._post.release(sender, answer.system, permit.claimant.over(answer.granted))
+        permit.over += permit.claimant.refused(answer.refused, self._now())
+        if permit.over:
             self._act_soon()
 
     def _gained(self, name: str, gain: LeaseExtension) -> None:
@@ -222,58 +223,58 @@ class LeaseClient:
         self._wait()
 
     def _queried(self, sender: str, query: GrantQuery) -> None:
-        right = self.rights.get(query.system)
-        if right is not None:
-            right.claimant.contested(query.points, self._now())
-            self._post.release(sender, query.system, right.claimant.over(query.points))
+        permit = self.rights.get(query.system)
+        if permit is not None:
+            permit.claimant.contested(query.points, self._now())
+            self._post.release(sender, query.system, permit.claimant.over(query.points))
 
-    def _let_go(self, step: ForcedRelease) -> None:
-        """The guard acts by itself: whatever was granted, a data point is not served any more."""
+    def _on_forced_release(self, step: ForcedRelease) -> None:
+        """Handle a release forced by the guard, which voids the data point's grants."""
         system, datum = step.point
-        right = self.rights.get(system)
-        if right is None:
+        permit = self.rights.get(system)
+        if permit is None:
             return
         if step.stage is ReleaseStage.BEGAN:
-            right.claimant.forfeit((datum,))
-            text = f"{system}: the guard lets go of {datum}: {step.details}"
+            permit.claimant.forfeit((datum,))
+            text = f"{system}: the lease watchdog is releasing {datum}: {step.details}"
             self._note("guarded", text, EventDetails(system, (datum,)))
         self._changed(system, (datum,))
 
     def _now(self) -> float:
-        step = self._steps.look()
-        if step and any(right.claimant.active for right in self.rights.values()):
-            for right in self.rights.values():
-                right.claimant.forfeit()
+        step = self._clock_jumps.look()
+        if step and any(permit.claimant.active for permit in self.rights.values()):
+            for permit in self.rights.values():
+                permit.claimant.forfeit()
             self._note(
                 "clock",
-                f"the wall clock ran {step:+.1f} s ahead of the monotonic one: this host may have"
-                " stood still, so it lets go of everything exclusive and asks for it again",
+                f"the wall clock jumped {step:+.1f} s relative to the monotonic clock: this host"
+                " may have been paused; releasing all exclusive resources to request new leases",
                 EventDetails(),
             )
             self._timers.at("lapse", self._clock.seconds(), self._look_for_lapses)
         return self._clock.seconds()
 
     def _wait(self) -> None:
-        """Set the timers by what is going on now."""
-        if any(right.claimant.active for right in self.rights.values()):
+        """Schedule the next retry and the next check for expired leases."""
+        if any(permit.claimant.active for permit in self.rights.values()):
             pause = self._patience / FEWEST_TRIES
             self._timers.at("asking", self._clock.seconds() + pause, self._ask_again)
         if not self._timers.is_set("lapse"):
-            ends = [right.ends() for right in self.rights.values()]
+            ends = [permit.ends() for permit in self.rights.values()]
             first = min((end for end in ends if end is not None), default=None)
             if first is not None:
                 self._watch(first)
 
     def _watch(self, time: float) -> None:
-        # Renewals move what it waits for on; it looks again, and so is never late.
+        # Renewals only postpone the expiry, so the timer may fire early and re-arm, but never late.
         self._timers.at("lapse", time, self._look_for_lapses)
 
     def _act_soon(self) -> None:
         self._timers.at("acting", self._clock.seconds(), self.act)
 
     def _look_for_lapses(self) -> None:
-        for name, right in self.rights.items():
-            lapsed, lines = right.lapses()
+        for name, permit in self.rights.items():
+            lapsed, lines = permit.lapses()
             for line in lines:
                 self._note("lapsed", f"{name}: {line}", EventDetails(name))
             self._changed(name, lapsed)

@@ -1,4 +1,4 @@
-"""The permit of an exclusive system: a claimant's grants, and the guard that watches them."""
+"""The permit of an exclusive system: a claimant's leases, and the guard that enforces them."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from flip.wire.messages import ClaimNumber
 
 
 class LeasePermit:
-    """Implements `flip.exclusive.permit.Permit`.
+    """The lease-based implementation of `flip.exclusive.permit.Permit`.
 
-    :param seconds: the clock that daemon and guard share.
-    :param asked: called when there is something to say to the voters.
-    :param watched: called with the time at which a right ends unless it is renewed.
+    :param seconds: the clock shared by the daemon and the guard.
+    :param asked: called when there are requests or releases to send to the voters.
+    :param watched: called with the time at which a lease lapses unless it is renewed.
     :ivar guard: runs the hooks.
-    :ivar over: claims that the voters have yet to hear the end of.
+    :ivar over: ended claims whose release has not been sent to the voters yet.
     """
 
     def __init__(
@@ -40,8 +40,8 @@ class LeasePermit:
         self._seconds = seconds
         self._asked = asked
         self._watched = watched
-        self._downs: dict[str, HookCall] = {}  # of what was begun
-        self._told: set[str] = set()  # which of it has lapsed, and that was said
+        self._downs: dict[str, HookCall] = {}  # for each data point whose `alive` was started
+        self._reported: set[str] = set()  # lapses that were already reported
 
     def permitted(self, datum: str) -> bool:
         return self.claimant.permitted(datum, self._seconds())
@@ -65,7 +65,7 @@ class LeasePermit:
         self.guard.kill((self._system, datum))
 
     def relinquish(self, datum: str) -> None:
-        self._told.discard(datum)
+        self._reported.discard(datum)
         if self._downs.pop(datum, None) is not None:
             self.guard.disarm([(self._system, datum)])
         number = self.claimant.relinquish(datum)
@@ -74,25 +74,25 @@ class LeasePermit:
             self._asked()
 
     def arm(self, data: Collection[str]) -> None:
-        """Tell the guard the new deadline of a lot, as far as it was begun."""
+        """Send the guard the new deadline for the started data points of a batch."""
         at, downs = self.claimant.deadline(next(iter(data))), self._downs
         if len(data) < self.claimant.count:
             downs = {datum: downs[datum] for datum in data if datum in downs}
         if at is not None and downs:
             self.guard.arm(CommonDeadline(self._system, downs, at))
 
-    def _lots(self) -> Iterator[tuple[str, Collection[str]]]:
-        """Those of which something was begun, each with a data point that speaks for it."""
+    def _batches(self) -> Iterator[tuple[str, Collection[str]]]:
+        """Yield (a started data point, its batch) for each batch that has one."""
         for data in self.claimant.alike() if self._downs else ():
             for datum in islice(filter(self._downs.__contains__, data), 1):
                 yield datum, data
 
     def lapses(self) -> tuple[list[str], list[str]]:
-        """What was begun and has no right any more; and sentences about what is new of it."""
-        lots = (data for datum, data in self._lots() if not self.permitted(datum))
-        lapsed = [datum for data in lots for datum in data if datum in self._downs]
-        fresh = [datum for datum in lapsed if datum not in self._told]
-        self._told = set(lapsed)
+        """Return the started data points whose lease has lapsed, and messages for new lapses."""
+        batches = (data for datum, data in self._batches() if not self.permitted(datum))
+        lapsed = [datum for data in batches for datum in data if datum in self._downs]
+        fresh = [datum for datum in lapsed if datum not in self._reported]
+        self._reported = set(lapsed)
         reasons: dict[str, list[str]] = {}
         for datum in fresh:
             reason = self._explain(datum)
@@ -101,7 +101,7 @@ class LeasePermit:
         return lapsed, [f"{few(data)}: {reason}" for reason, data in reasons.items()]
 
     def _explain(self, datum: str) -> str:
-        """Why a quorum is missing; empty when that was said for all at once."""
+        """Describe why a lease lapsed; return "" after a forfeit, which is reported separately."""
         now, terms = self._seconds(), self.claimant.terms
         answers = self.claimant.grants(datum)
         if len(answers) < terms.quorum:
@@ -109,13 +109,13 @@ class LeasePermit:
         newest = sorted(answers.values())[-terms.quorum]
         silent = [id for id in terms.voters if answers.get(id, 0.0) <= newest]
         return (
-            f"no quorum of voters has answered for {now - newest:.1f} s"
-            f" ({', '.join(silent)} silent): this node lets go before its lease ends"
+            f"lease not renewed by a quorum of voters for {now - newest:.1f} s"
+            f" (no response from {', '.join(silent)}); releasing before the lease expires"
         )
 
     def ends(self) -> float | None:
-        """When the first right to what was begun ends, unless it is renewed."""
+        """Return when the first lease of a started data point lapses unless renewed, or None."""
         deadlines = [
-            self.claimant.deadline(datum) for datum, _ in self._lots() if self.permitted(datum)
+            self.claimant.deadline(datum) for datum, _ in self._batches() if self.permitted(datum)
         ]
         return min((at - NOTICE for at in deadlines if at is not None), default=None)

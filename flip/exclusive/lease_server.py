@@ -1,4 +1,4 @@
-"""This node as a voter: requests come in, answers and questions go out."""
+"""The server side of the lease protocol: connects a `Voter` to the network, disk and timers."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ from flip.wire.messages import (
     Numbered,
 )
 
-COMPLAINT_PAUSE = 60.0  # seconds between two log lines about one member's configuration
+COMPLAINT_PAUSE = 60.0  # seconds between log lines about one peer's configuration mismatch
 
 _log = Logger()
 
 
 class LeaseServer:
-    """Answers what claimants ask, among them this node itself.
+    """Handles the lease requests of all claimants, including this node.
 
-    :param keep: keeps new grants; fires with whether that is durable.
+    :param keep: persists new grants; fires with whether they are durable.
     """
 
     def __init__(
@@ -45,13 +45,13 @@ class LeaseServer:
         self._post = post
         self._keep = keep
         self._timers = Timers(clock)
-        self._complained: dict[tuple[str, str], float] = {}
+        self._last_allowed: dict[tuple[str, str], float] = {}
         post.answer(GrantRequest, self._requested)
         post.answer(GrantRenewal, self._renewed)
         post.answer(GrantRelease, self._released)
 
     def stop(self) -> None:
-        """Grant nothing by itself any more."""
+        """Stop the timer that passes expired grants on to waiting claimants."""
         self._timers.stop()
 
     def _requested(self, sender: str, request: GrantRequest) -> None:
@@ -76,7 +76,7 @@ class LeaseServer:
     def _refuses(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
         objection = self.voter.objection(request)
         if objection is not None:
-            self._complain(sender, request.system, objection)
+            self._log_mismatch(sender, request.system, objection)
         return objection is not None
 
     def _released(self, sender: str, release: GrantRelease) -> None:
@@ -88,7 +88,7 @@ class LeaseServer:
         self._wait()
 
     def _wait(self, points: Iterable[Point] | None = None) -> None:
-        """Somebody may wait for the grant of one of these to run out; None: of any."""
+        """Schedule the next expiry that a claimant is waiting for, among `points` or all grants."""
         expiry = self.voter.next_expiry(points)
         if expiry is not None:
             self._timers.at("expiry", expiry, self._expire)
@@ -106,7 +106,7 @@ class LeaseServer:
             answers.setdefault((grant.node, nonce, system), []).append((datum, grant.number))
         for (node, nonce, system), granted in answers.items():
             self._answer(node, nonce, system, granted)
-        self._wait(award.point for award in awards)  # others may wait for what is granted only now
+        self._wait(award.point for award in awards)  # other claimants may await the new grants
 
     def _answer(
         self,
@@ -122,14 +122,14 @@ class LeaseServer:
         for some in self._post.split(refused, bare):
             self._post.send(to, GrantAnswer(0, 0, nonce, system, (), some))
 
-    def _complain(self, sender: str, system: str, objection: str) -> None:
+    def _log_mismatch(self, sender: str, system: str, objection: str) -> None:
         now = self._clock.seconds()
-        last = self._complained.get((sender, system))
+        last = self._last_allowed.get((sender, system))
         if last is None or now - last >= COMPLAINT_PAUSE:
-            self._complained[sender, system] = now
+            self._last_allowed[sender, system] = now
             _log.error(
-                "{system}: {sender} {objection} than this node, so it is granted nothing here"
-                " until both run the same configuration",
+                "{system}: {sender} {objection} than this node; its lease requests are ignored"
+                " until both nodes run the same configuration",
                 system=system,
                 sender=sender,
                 objection=objection,

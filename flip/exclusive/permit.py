@@ -1,4 +1,4 @@
-"""What a system's keeper sees of grants: whether it may serve a data point."""
+"""The reconciler's interface to leases, which decides whether it may serve a data point."""
 
 from __future__ import annotations
 
@@ -8,29 +8,29 @@ from flip.programs.call import HookCall
 
 
 class Permit(Protocol):
-    """The right to serve the data points of one system."""
+    """Permission to serve the data points of one system."""
 
     def permitted(self, datum: str) -> bool:
-        """Whether `alive` may run now, and what it made live may stay."""
+        """Return whether `alive` may run now, and the resource may stay active."""
 
     def lapsed(self, datum: str) -> bool:
-        """Whether `alive` was begun and the right to it is gone: `down` must run now."""
+        """Return whether the lease was lost after `alive` started, so that `down` must run now."""
 
     def pursue(self, datum: str) -> None:
-        """Ask for the right; does nothing while that is done already."""
+        """Request the lease, unless it is already requested or held."""
 
     def begin(self, datum: str, down: HookCall) -> None:
-        """`alive` is about to run; `down` undoes it when the right ends."""
+        """Record that `alive` is about to run, and register `down` for when the lease ends."""
 
     def kill(self, datum: str) -> None:
-        """End a running `alive` at once: it would stand in the way of `down`."""
+        """Kill a running `alive`, which would otherwise delay `down`."""
 
     def relinquish(self, datum: str) -> None:
-        """Nothing of it is here any more: others may have the right."""
+        """Give up the lease once the resource is inactive here, so that a peer can acquire it."""
 
 
 class UnrestrictedPermit:
-    """The permit of ordinary systems: nobody has to be asked."""
+    """The permit of non-exclusive systems, which need no lease."""
 
     def permitted(self, datum: str) -> bool:
         return True

@@ -1,7 +1,7 @@
-"""Claims that have the same answers are one lot: to renew thousands costs what one does.
+"""Batches of claims with identical grants, so that renewing thousands costs the same as one.
 
-Whatever concerns a part of a lot makes that part a lot of its own first. So each claim has the
-answers that it would have alone, or fewer; never more.
+An event that affects part of a batch first splits that part off. A claim therefore never has more
+grants than it would have if tracked individually.
 """
 
 from __future__ import annotations
@@ -12,18 +12,18 @@ from dataclasses import dataclass, field, replace
 
 from flip.wire.messages import ClaimNumber
 
-NEVER = float("-inf")  # the deadline of what no quorum has granted
+NEVER = float("-inf")  # the deadline of a claim that no quorum has granted
 Claims = Mapping[str, ClaimNumber]  # by data point
 
 
 @dataclass(slots=True, eq=False)
 class RenewalBatch:
-    """Claims, and what the voters have said to each of them.
+    """A set of claims that share the same grants and renewal schedule.
 
-    :ivar granted: by voter, when the newest question that it answered with yes was sent.
-    :ivar due: by voter, when it is asked next; at once where it is missing.
-    :ivar deadline: when what they permit has to be let go of.
-    :ivar split: since when some have granted them and no quorum has.
+    :ivar granted: per voter, the send time of the newest request that it granted.
+    :ivar due: per voter, the time of the next request; a missing voter is due at once.
+    :ivar deadline: the time at which the resources must be released.
+    :ivar split: the time since which some voters, but no quorum, have granted the claims.
     """
 
     claims: dict[str, ClaimNumber] = field(default_factory=dict)
@@ -34,104 +34,105 @@ class RenewalBatch:
 
     @property
     def blank(self) -> bool:
-        """Whether it is as if nobody had been asked."""
+        """True if the batch is still in its initial state, before any request."""
         return not (self.granted or self.due) and (self.deadline, self.split) == (NEVER, None)
 
 
 class RenewalBatches:
-    """The claims to the data points of one system.
+    """The claims of one system, partitioned into renewal batches.
 
-    :ivar of: by data point, the lot of its claim.
+    :ivar of: the batch of each claimed data point.
     """
 
     def __init__(self) -> None:
         self.of: dict[str, RenewalBatch] = {}
-        self._lots: dict[RenewalBatch, None] = {}  # oldest first; none is empty
-        self._all: Claims | None = None  # until a claim comes or goes
+        self._batches: dict[RenewalBatch, None] = {}  # oldest first; no batch is empty
+        self._all: Claims | None = None  # cached until a claim is added or removed
 
     def __iter__(self) -> Iterator[RenewalBatch]:
-        return iter(self._lots)
+        return iter(self._batches)
 
     def __len__(self) -> int:
-        return len(self._lots)
+        return len(self._batches)
 
     def add(self, datum: str, number: ClaimNumber) -> None:
-        """A new claim takes the place of any other to a data point."""
+        """Add a claim, replacing any existing claim to the data point."""
         self.remove(datum)
-        lot = next(reversed(self._lots), None)
-        if lot is None or not lot.blank:
-            lot = RenewalBatch()
-            self._lots[lot] = None
-        lot.claims[datum], self.of[datum], self._all = number, lot, None
+        batch = next(reversed(self._batches), None)
+        if batch is None or not batch.blank:
+            batch = RenewalBatch()
+            self._batches[batch] = None
+        batch.claims[datum], self.of[datum], self._all = number, batch, None
 
     def remove(self, datum: str) -> ClaimNumber | None:
-        """End the claim to a data point; returns its number, if there was one."""
-        lot = self.of.pop(datum, None)
-        if lot is None:
+        """Remove the claim to a data point; return its number, or None if there was none."""
+        batch = self.of.pop(datum, None)
+        if batch is None:
             return None
         self._all = None
-        if len(lot.claims) == 1:
-            del self._lots[lot]
-        return lot.claims.pop(datum)
+        if len(batch.claims) == 1:
+            del self._batches[batch]
+        return batch.claims.pop(datum)
 
     def claims(self, lots: list[RenewalBatch]) -> Claims:
-        """Those of some lots, as they are now. Of all it is the same object until they change."""
-        if len(lots) < len(self._lots):
+        """Return a snapshot of the batches' claims; for all batches, it is a cached object."""
+        if len(lots) < len(self._batches):
             return _united(lots)
         if self._all is None:
             self._all = _united(lots)
         return self._all
 
     def apart(self, claims: Claims) -> list[RenewalBatch]:
-        """Lots that consist of just these claims, as far as they are not over."""
+        """Split off and return batches with exactly these claims, ignoring claims that ended."""
         if claims is self._all:
-            return list(self._lots)
+            return list(self._batches)
         parts: defaultdict[RenewalBatch, dict[str, ClaimNumber]] = defaultdict(dict)
         for datum, number in claims.items():
-            lot = self.of.get(datum)
-            if lot is not None and lot.claims[datum] == number:
-                parts[lot][datum] = number
-        return [self._cut(lot, part) for lot, part in parts.items()]
+            batch = self.of.get(datum)
+            if batch is not None and batch.claims[datum] == number:
+                parts[batch][datum] = number
+        return [self._split_off(batch, part) for batch, part in parts.items()]
 
-    def _cut(self, lot: RenewalBatch, claims: dict[str, ClaimNumber]) -> RenewalBatch:
-        if len(claims) == len(lot.claims):
-            return lot
-        part = replace(lot, claims=claims, granted=dict(lot.granted), due=dict(lot.due))
-        self._lots[part] = None
+    def _split_off(self, batch: RenewalBatch, claims: dict[str, ClaimNumber]) -> RenewalBatch:
+        if len(claims) == len(batch.claims):
+            return batch
+        part = replace(batch, claims=claims, granted=dict(batch.granted), due=dict(batch.due))
+        self._batches[part] = None
         for datum in claims:
-            del lot.claims[datum]
+            del batch.claims[datum]
             self.of[datum] = part
         return part
 
     def join(self, now: float, oldest: float) -> None:
-        """Make one of the lots that have a quorum by the same answers.
+        """Merge the batches that have a quorum from the same grants.
 
-        The others stay apart, so that each has its turn when not all can be asked for.
+        Batches without a quorum stay separate, so that each is requested in turn when there are too
+        many claims to request at once.
 
-        :param oldest: answers to what was asked until then count no more.
+        :param oldest: grants for requests sent at or before this time have expired.
         """
         alike: defaultdict[Hashable, list[RenewalBatch]] = defaultdict(list)
-        for lot in self._lots if len(self._lots) > 1 else ():
-            if lot.deadline > now:
-                counting = frozenset(one for one in lot.granted.items() if one[1] > oldest)
-                alike[lot.deadline, lot.split, counting].append(lot)
-        for lots in alike.values():
-            *others, largest = sorted(lots, key=lambda lot: len(lot.claims))
-            for lot in others:
-                largest.claims.update(lot.claims)
-                largest.granted = _earlier(largest.granted, lot.granted)
-                largest.due = _earlier(largest.due, lot.due)
-                self.of.update(dict.fromkeys(lot.claims, largest))
-                del self._lots[lot]
+        for batch in self._batches if len(self._batches) > 1 else ():
+            if batch.deadline > now:
+                counting = frozenset(one for one in batch.granted.items() if one[1] > oldest)
+                alike[batch.deadline, batch.split, counting].append(batch)
+        for group in alike.values():
+            *others, largest = sorted(group, key=lambda batch: len(batch.claims))
+            for batch in others:
+                largest.claims.update(batch.claims)
+                largest.granted = _earlier(largest.granted, batch.granted)
+                largest.due = _earlier(largest.due, batch.due)
+                self.of.update(dict.fromkeys(batch.claims, largest))
+                del self._batches[batch]
 
 
-def _united(lots: list[RenewalBatch]) -> Claims:
+def _united(batches: list[RenewalBatch]) -> Claims:
     claims: dict[str, ClaimNumber] = {}
-    for lot in lots:
-        claims.update(lot.claims)
+    for batch in batches:
+        claims.update(batch.claims)
     return claims
 
 
 def _earlier(one: Mapping[str, float], other: Mapping[str, float]) -> dict[str, float]:
-    """For each voter the earlier of two times; none is earlier than any."""
+    """Return the earlier time for each voter; a voter missing from either mapping is omitted."""
     return {voter: min(at, other[voter]) for voter, at in one.items() if voter in other}

@@ -1,4 +1,4 @@
-"""Named timers, of which each rings at the earliest time that it was set to."""
+"""Named timers, each of which fires at the earliest time requested for it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 
 class Timers:
-    """Timers that may ring too early, never too late: who is called looks at the clock."""
+    """Timers that may fire early but are never postponed; callbacks must check the clock."""
 
     def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock
@@ -16,7 +16,7 @@ class Timers:
         self._stopped = False
 
     def at(self, name: str, time: float, call: Callable[[], None]) -> None:
-        """Call then, unless the timer of that name rings before."""
+        """Schedule `call` for `time`, unless the named timer is already due by then."""
         pending = self._calls.get(name)
         if pending is not None and pending.active():
             if pending.getTime() <= time:
@@ -27,12 +27,12 @@ class Timers:
             self._calls[name] = self._clock.callLater(delay, call)
 
     def is_set(self, name: str) -> bool:
-        """Whether a timer is going to ring."""
+        """Return whether the named timer is pending."""
         pending = self._calls.get(name)
         return pending is not None and pending.active()
 
     def stop(self) -> None:
-        """No timer rings any more."""
+        """Cancel all timers, and ignore later requests."""
         self._stopped = True
         for pending in self._calls.values():
             if pending.active():

@@ -1,4 +1,4 @@
-"""Messages about grants: to other members by the protocol, to this node itself at once."""
+"""The transport for lease messages: UDP to peers, and a direct call to this node itself."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from flip.wire.messages import (
 from flip.wire.seal import OLDEST_VERSION
 
 LARGEST_NUMBER = ClaimNumber(INCARNATIONS - 1, INCARNATIONS - 1)
-HEADERS = 40  # bytes: what a message's own numbers and lengths take more than zeros do
+HEADERS = 40  # bytes that a message's real numbers and lengths need beyond zero placeholders
 
 
 class LeaseTransport:
-    """Sends messages, and brings those that arrive to who registered for their kind.
+    """Sends lease messages, and dispatches incoming ones to the handler for their type.
 
-    :param room: bytes that a message may have.
+    :param room: the maximum size of a message, in bytes.
     """
 
     def __init__(self, me: str, protocol: GossipProtocol, room: int) -> None:
@@ -33,38 +33,38 @@ class LeaseTransport:
         self._room = room
 
     def switch(self, room: int) -> None:
-        """Messages may have so many bytes from now on."""
+        """Apply a new maximum message size, in bytes."""
         self._room = room
 
     def answer(self, kind: type[GrantMessage], answer: Callable[[str, Any], None]) -> None:
-        """Call `answer` with the sender and each message of this kind."""
+        """Register `answer` to be called with the sender and each message of this type."""
         self._protocol.answers[kind] = answer
 
     def send(self, to: str, message: GrantMessage) -> None:
-        """Send a message, which is complete but for what it says of the sender."""
+        """Send a message; the protocol fills in the sender's incarnation and digest."""
         if to == self.me:
             self._protocol.answers[type(message)](to, message)
         else:
             self._protocol.grant(to, message)
 
     def renews(self, to: str) -> bool:
-        """Whether a voter understands a `GrantRenewal`."""
+        """Return whether a voter supports `GrantRenewal`."""
         return to == self.me or self._protocol.speaks(to) > OLDEST_VERSION
 
     def release(self, to: str, system: str, points: Collection[Numbered]) -> None:
-        """Tell a voter that claims of this node are over."""
+        """Notify a voter that these claims of this node have ended."""
         for some in self.split(points, GrantRelease(0, 0, system, ())):
             self.send(to, GrantRelease(0, 0, system, some))
 
     def query(self, to: str, system: str, points: Collection[Numbered]) -> None:
-        """Ask a member whether its claims are over."""
+        """Ask a lease holder whether these claims have ended."""
         for some in self.split(points, GrantQuery(0, 0, system, ())):
             self.send(to, GrantQuery(0, 0, system, some))
 
     def split(
         self, points: Collection[Numbered], bare: GrantMessage
     ) -> Iterator[tuple[Numbered, ...]]:
-        """As many of the points at a time as fit a message that is `bare` without them."""
+        """Yield `points` in chunks that each fit a message; `bare` is that message when empty."""
         if not points:
             return
         room = self._room - len(encode(bare)) - HEADERS

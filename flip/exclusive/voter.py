@@ -1,7 +1,7 @@
-"""A voter: to which claim it has granted each data point, and who else waits for it.
+"""The lease voter's state machine: the grant for each data point, and the waiting claimants.
 
-Pure: what happened and when come in as arguments, answers go out as values. The
-rules have their names (E1 to E9) from docs/internals/leases.md.
+It does no network I/O: events and the time are arguments, and responses are return values. Rules E1
+to E9 are defined in docs/internals/leases.md.
 """
 
 from __future__ import annotations
@@ -17,27 +17,27 @@ from flip.wire.messages import ClaimNumber, GrantRenewal, GrantRequest, Numbered
 
 
 class Grants(Protocol):
-    """Where a voter keeps its grants over its own end."""
+    """Durable storage for a voter's grants."""
 
     @property
     def doubtful(self) -> Collection[Point]:
-        """Where disk and memory may differ, since a write failed."""
+        """The data points for which disk and memory may differ after a failed write."""
 
     def grants(self) -> Mapping[Point, Grant]:
-        """All of them."""
+        """Return all grants."""
 
     def revoke(self, points: Iterable[Point]) -> None:
-        """These are granted to nobody."""
+        """Remove the grants for these data points."""
 
 
 @dataclass(slots=True)
 class Reply:
-    """What a voter says because of one message.
+    """A voter's response to one request.
 
-    :ivar granted: what the claimant has and keeps.
-    :ivar refused: the data points, each with the greatest number seen of the claimant.
-    :ivar queries: by the owner of a grant that is in the way, what to ask it about (E7).
-    :ivar awards: what the claimant gets.
+    :ivar granted: the claimant's existing grants that were renewed.
+    :ivar refused: the refused data points, each with the claimant's greatest number seen.
+    :ivar queries: per holder of a conflicting grant, the claims to query it about (E7).
+    :ivar awards: the claimant's new grants, which must be persisted first.
     """
 
     granted: list[tuple[str, ClaimNumber]] = field(default_factory=list)
@@ -47,7 +47,7 @@ class Reply:
 
 
 class PendingGrant(NamedTuple):
-    """A new grant, as the answer to a question: nobody may hear of it before it is on disk (E1)."""
+    """A new grant and its request's nonce; it must not be sent before it is on disk (E1)."""
 
     point: Point
     grant: Grant
@@ -56,7 +56,7 @@ class PendingGrant(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class _Waiting:
-    """A request that may still be granted, until `until`."""
+    """A refused request that may still be granted until `until`."""
 
     number: ClaimNumber
     lease: int
@@ -66,9 +66,9 @@ class _Waiting:
 
 @dataclass(slots=True)
 class _History:
-    """What a voter knows of one member's claims to one data point.
+    """A voter's history of one node's claims to one data point.
 
-    `seen` is the greatest number, `over` the greatest that was released.
+    `seen` is the greatest claim number seen, and `over` the greatest released.
     """
 
     seen: ClaimNumber
@@ -76,10 +76,10 @@ class _History:
 
 
 @dataclass(slots=True)
-class _Sum:
-    """All that one member has, while nothing is granted or released.
+class _GrantDigest:
+    """A cached digest of one holder's grants, valid until a grant or release changes them.
 
-    :ivar renewed: when that was answered last, unless each data point has it noted.
+    :ivar renewed: the time of the last renewal, or None once it is copied to each data point.
     """
 
     hash: bytes
@@ -87,17 +87,17 @@ class _Sum:
     renewed: float | None = None
 
 
-NONE = ClaimNumber(0, 0)  # lies under every claim
+NONE = ClaimNumber(0, 0)  # lower than every real claim number
 
 
 class Voter:
-    """Grants the data points of the systems that it has a vote in.
+    """Grants leases on the data points of the systems for which this node is a voter.
 
     :param patience: seconds for which a refused request is remembered.
-    :param now: when this process started; what is on its disk counts as answered then (E4).
-    :param barred: returns whether this node has no vote, whatever its configuration says.
-    :param silent_until: when it may speak: at once, or after everything that an
-        earlier life may have granted, and this one cannot know of, has run out.
+    :param now: the start time of this process; stored grants count as renewed then (E4).
+    :param barred: returns whether this node is barred from voting, regardless of configuration.
+    :param silent_until: the end of the hold-down, by which any unknown grants of an earlier run
+        have expired.
     """
 
     def __init__(
@@ -112,7 +112,7 @@ class Voter:
     ) -> None:
         self.barred = barred
         self._store = store
-        self._sums: dict[tuple[str, str, int], _Sum] = {}  # by member, system and lease
+        self._digests: dict[tuple[str, str, int], _GrantDigest] = {}  # by holder, system and lease
         self.switch(config, patience, silent_until)
         self._answered = dict.fromkeys(store.grants(), now)
         self._histories: dict[tuple[Point, str], _History] = {}
@@ -120,9 +120,9 @@ class Voter:
         self._awarded: dict[Point, PendingGrant] = {}  # not on disk yet
 
     def switch(self, config: Config, patience: float, silent_until: float) -> None:
-        """Go by another configuration; what is granted stays so until it is over."""
+        """Apply a new configuration; existing grants last until they are released or expire."""
         self._silent_until = silent_until
-        self._forget_sums()
+        self._drop_digests()
         self._patience = patience
         self._claimants: dict[str, frozenset[str]] = {}
         self._data: dict[str, frozenset[str]] = {}
@@ -137,11 +137,11 @@ class Voter:
 
     @property
     def systems(self) -> Iterable[str]:
-        """Those that this node has a vote in."""
+        """The names of the systems for which this node is a voter."""
         return self._data.keys()
 
     def granted(self) -> dict[Point, tuple[Grant, float]]:
-        """What is granted to whom, and when that was last answered."""
+        """Return the grant of each data point, with the time of its last renewal."""
         return {
             point: (grant, self._last_answer(point))
             for point, grant in self._store.grants().items()
@@ -152,22 +152,22 @@ class Voter:
         return now < self._silent_until or self.barred()
 
     def objection(self, request: GrantRequest | GrantRenewal) -> str | None:
-        """Why a request is not answered: it goes by another configuration than this node (E9).
+        """Return the configuration mismatch for which a request is ignored, or None (E9).
 
-        A lease that is longer than this node's own is as bad as other voters: should this
-        node lose its disk, it would be silent for its own lease only (E4).
+        A longer lease is as unsafe as a different voter list: if this node lost its disk, its
+        hold-down would cover only its own configured lease (E4).
         """
         name = request.system
         if name not in self._hashes:
             return None
         if request.voters != self._hashes[name]:
-            return "goes by another list of voters"
+            return "uses a different voter list"
         if request.lease > self._leases[name]:
-            return f"asks for a longer lease ({request.lease} ms)"
+            return f"requests a longer lease ({request.lease} ms)"
         return None
 
     def request(self, sender: str, request: GrantRequest, now: float) -> Reply | None:
-        """Grant, go on granting, or refuse; None is silence."""
+        """Grant, renew or refuse each claim; return None if the request must be ignored."""
         name = request.system
         if self._is_silent(now) or sender not in self._claimants.get(name, ()):
             return None
@@ -186,7 +186,7 @@ class Voter:
             elif grant is not None and (grant.node, grant.number) == (sender, number):
                 if grant.lease < request.lease:
                     reply.awards.append(award)
-                elif point in self._awarded:  # the answer will be as young as this question
+                elif point in self._awarded:  # respond to the newest request
                     self._awarded[point] = self._awarded[point]._replace(nonce=request.nonce)
                 else:
                     self._answered[point] = now
@@ -203,9 +203,9 @@ class Voter:
         return reply
 
     def renew(self, sender: str, renewal: GrantRenewal, now: float) -> bool | None:
-        """Go on granting all that the sender has; whether that is what it names.
+        """Renew all of the sender's grants if their hash matches, and return whether it did.
 
-        None is silence.
+        Return None if the request must be ignored.
         """
         name = renewal.system
         if self._is_silent(now) or sender not in self._claimants.get(name, ()):
@@ -213,16 +213,18 @@ class Voter:
         if self.objection(renewal) is not None:
             return None
         key = sender, name, renewal.lease
-        if key not in self._sums:
+        if key not in self._digests:
             claims = dict(self._claims(*key))
-            self._sums[key] = _Sum(claims_hash(claims), [(name, datum) for datum in claims])
-        if self._sums[key].hash != renewal.points or self._store.doubtful:
+            self._digests[key] = _GrantDigest(
+                claims_hash(claims), [(name, datum) for datum in claims]
+            )
+        if self._digests[key].hash != renewal.points or self._store.doubtful:
             return False
-        self._sums[key].renewed = now
+        self._digests[key].renewed = now
         return True
 
     def _claims(self, node: str, system: str, lease: int) -> Iterator[Numbered]:
-        """What `request` would go on granting without another word."""
+        """Yield the claims of `node` that `request` would renew without a disk write."""
         for point, grant in self._store.grants().items():
             name, datum = point
             if name != system or grant.node != node or grant.lease < lease:
@@ -233,12 +235,12 @@ class Voter:
             if history is None or history.over < grant.number == history.seen:
                 yield datum, grant.number
 
-    def _forget_sums(self) -> None:
+    def _drop_digests(self) -> None:
         self._note_renewals()
-        self._sums.clear()
+        self._digests.clear()
 
     def _note_renewals(self) -> None:
-        for one in self._sums.values():
+        for one in self._digests.values():
             if one.renewed is not None:
                 for point in one.points:
                     self._answered[point] = max(one.renewed, self._answered[point])
@@ -247,7 +249,7 @@ class Voter:
     def release(
         self, sender: str, system: str, points: Iterable[Numbered], now: float
     ) -> list[PendingGrant]:
-        """These claims of the sender, and all before them, are over; who waited gets them."""
+        """Release the sender's claims up to these numbers; return grants for waiting claimants."""
         freed = []
         for datum, number in points:
             if datum not in self._data.get(system, ()) or sender not in self._claimants[system]:
@@ -264,23 +266,23 @@ class Voter:
         return self._serve_waiting(freed, now)
 
     def expire(self, now: float) -> list[PendingGrant]:
-        """Grants may have run out: who waited for them gets them."""
+        """Reassign expired grants to waiting claimants, and return the new grants."""
         return self._serve_waiting(list(self._waiting), now)
 
     def next_expiry(self, points: Iterable[Point] | None = None) -> float | None:
-        """When `expire` may have something to do about these, or about any; None if never."""
+        """Return the next expiry that a claimant awaits, among `points` or all grants, or None."""
         grants = self._store.grants()
         wanted = self._waiting if points is None else filter(self._waiting.__contains__, points)
         awaited = (one for one in wanted if one in grants and one not in self._awarded)
         return min((self._until(point, grants[point]) for point in awaited), default=None)
 
     def settle(self, awards: Iterable[PendingGrant], now: float) -> list[PendingGrant]:
-        """The disk has answered about these; returns those that are still wanted.
+        """Complete pending grants after their disk write; return those that are still current.
 
-        Their leases begin now, also of what is not sure to be there: it may be.
+        Their leases start now even if the write failed, because they may have reached the disk.
         """
         wanted = []
-        self._forget_sums()
+        self._drop_digests()
         for award in awards:
             latest = self._awarded.get(award.point)
             if latest is not None and latest.grant == award.grant:
@@ -290,7 +292,7 @@ class Voter:
         return wanted
 
     def _award(self, awards: Iterable[PendingGrant]) -> None:
-        self._forget_sums()
+        self._drop_digests()
         self._awarded.update((award.point, award) for award in awards)
 
     def _serve_waiting(self, points: Iterable[Point], now: float) -> list[PendingGrant]:
@@ -320,7 +322,7 @@ class Voter:
     def _heard(self, point: Point, node: str, number: ClaimNumber) -> _History:
         history = self._histories.setdefault((point, node), _History(NONE, NONE))
         history.seen = max(history.seen, number)
-        self._forget_sums()
+        self._drop_digests()
         return history
 
     def _is_over(self, point: Point, grant: Grant, now: float) -> bool:

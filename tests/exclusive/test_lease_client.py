@@ -412,8 +412,8 @@ class GuardTests(AskingTestCase):
             self.notes,
             equal_to(
                 [
-                    "ip: a: no quorum of voters has answered for 3.7 s (flip1, flip2, flip3"
-                    " silent): this node lets go before its lease ends"
+                    "ip: a: lease not renewed by a quorum of voters for 3.7 s (no response from"
+                    " flip1, flip2, flip3); releasing before the lease expires"
                 ]
             ),
         )
@@ -423,7 +423,7 @@ class GuardTests(AskingTestCase):
         self.hold("a", "b")
         self.clock.pump([0.1] * 80)
         assert_that(len(self.notes), equal_to(1))
-        assert_that(self.notes[0], contains_string("ip: a, b: no quorum"))
+        assert_that(self.notes[0], contains_string("ip: a, b: lease not renewed"))
         self.grant("flip1", "flip2")
         self.clock.pump([0.1] * 80)
         assert_that(len(self.notes), equal_to(2))
@@ -464,7 +464,9 @@ class GuardTests(AskingTestCase):
             [self.right.lapsed("a"), self.right.lapsed("b"), self.changed],
             equal_to([True, False, ["a"]]),
         )
-        assert_that(self.notes, equal_to(["ip: the guard lets go of a: its deadline has passed"]))
+        assert_that(
+            self.notes, equal_to(["ip: the lease watchdog is releasing a: its deadline has passed"])
+        )
         for observer in self.guard.observers:
             observer(ForcedRelease(("ip", "a"), ReleaseStage.ENDED, "", 0.1))
         assert_that(self.changed, equal_to(["a", "a"]))
@@ -478,7 +480,9 @@ class GuardTests(AskingTestCase):
         assert_that(self.right.lapsed("a"), equal_to(True))
         self.clock.advance(0)
         assert_that(self.changed, equal_to(["a"]))
-        assert_that(self.notes, has_item(contains_string("ran +0.6 s ahead of the monotonic one")))
+        assert_that(
+            self.notes, has_item(contains_string("jumped +0.6 s relative to the monotonic"))
+        )
         for to, request in late:
             self.wire.hear(to, GrantAnswer(0, 0, request.nonce, "ip", request.points))
         assert_that(self.right.permitted("a"), equal_to(False))

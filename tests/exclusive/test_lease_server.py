@@ -188,7 +188,7 @@ class AnswerTests(GrantingTestCase):
             self.clock.advance(COMPLAINT_PAUSE)
             self.wire.hear("flip1", request)
         assert_that(logs, has_length(2))
-        assert_that(logs[0]["objection"], contains_string("another list of voters"))
+        assert_that(logs[0]["objection"], contains_string("a different voter list"))
         assert_that([self.wire.news(), self.journal.grants()], equal_to([[], {}]))
 
     def test_longer_lease(self) -> None:
@@ -197,7 +197,7 @@ class AnswerTests(GrantingTestCase):
             digest = voters_hash(VOTERS)
             request = GrantRequest(0, 0, 1, "ip", digest, 5001, (("a", FIRST),))
             self.wire.hear("flip1", request)
-        assert_that(logs[0]["objection"], contains_string("asks for a longer lease (5001 ms)"))
+        assert_that(logs[0]["objection"], contains_string("requests a longer lease (5001 ms)"))
         assert_that([self.wire.news(), self.journal.grants()], equal_to([[], {}]))
 
     def test_stop(self) -> None:
@@ -223,7 +223,7 @@ class SilenceTests(GrantingTestCase):
         """It says nothing for as long as a voter keeps a grant, and is then whole for good."""
         silence = self.silence()
         assert_that(silence.until, equal_to(self.clock.seconds() + kept(LEASE)))
-        assert_that(silence.alarm, contains_string("silent for 5.5 s"))
+        assert_that(silence.alarm, contains_string("grants no leases for 5.5 s"))
         assert_that(self.journal.events(1)[0].kind, equal_to("silent"))
         self.clock.advance(kept(LEASE) - 0.01)
         assert_that(self.journal.has_grants_of("me"), equal_to(False))
