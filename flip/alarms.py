@@ -1,7 +1,7 @@
 """The catalog of alarms: each has a stable code, a severity and a remedy.
 
-Codes are a public interface, listed in docs/operations/troubleshooting.md. Messages and remedies are prose:
-they may change, and no logic may depend on them.
+Codes are a public interface, listed in docs/operations/troubleshooting.md. Messages and remedies
+are prose: they may change, and no logic may depend on them.
 """
 
 from __future__ import annotations
@@ -47,7 +47,11 @@ class AlarmCode(enum.StrEnum):
     NODE_UNREACHABLE = "node-unreachable", WARNING, None
     NODE_CONFIRMED_DOWN = "node-confirmed-down", WARNING, "Restart that node, or remove it"
     SYNC_FAILED = "sync-failed", WARNING, "Open TCP on the same port as UDP"
-    WITNESS_UNREACHABLE = "witness-unreachable", WARNING, "Check that this node can ping it"
+    WITNESS_UNREACHABLE = (
+        "witness-unreachable",
+        WARNING,
+        "Check that this node can ping the witness",
+    )
     DUPLICATE_ID = "duplicate-id", WARNING, "Give every node its own ID and address"
 
     # This host
@@ -62,19 +66,19 @@ class AlarmCode(enum.StrEnum):
     CONFIG_MISMATCH = "config-mismatch", WARNING, "Deploy the same file on all nodes and reload"
     CONFIG_UNCOMMITTED = "config-uncommitted", WARNING, "Run 'flip reload', or undo the edit"
     REVISION_UNUSABLE = "revision-unusable", WARNING, "Fix the cause on this host"
-    NODE_REMOVED = "node-removed", WARNING, "It no longer serves anything; stop it"
-    NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a member, then 'flip join' here"
-    KEY_REVOKED = "key-revoked", CRITICAL, "Run 'flip invite' on a member, then 'flip join' here"
+    NODE_REMOVED = "node-removed", WARNING, "Stop this node; it no longer serves anything"
+    NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a peer, then 'flip join' here"
+    KEY_REVOKED = "key-revoked", CRITICAL, "Run 'flip invite' on a peer, then 'flip join' here"
     JOIN_INCOMPLETE = "join-incomplete", WARNING, "Check that UDP and TCP reach the other nodes"
 
     # Data points
     UNSERVED = "unserved", CRITICAL, "See FAILED and WAITING in 'flip status' on each node"
-    SPLIT_BRAIN = "split-brain", WARNING, "Restore the network between them; one then releases"
-    CHECK_FAILED = "check-failed", WARNING, "Fix the service that it checks"
+    SPLIT_BRAIN = "split-brain", WARNING, "Restore the network between the owners"
+    CHECK_FAILED = "check-failed", WARNING, "Fix the checked service"
     NOT_ELIGIBLE = "not-eligible", WARNING, "Fix the cause on this host"
     NO_HEALTHY_NODE = "no-healthy-node", WARNING, "Fix the service, or its health check"
     HOOK_FAILED = "hook-failed", WARNING, "Fix the hook, then run 'flip retry'"
-    STATE_HOOK_FAILED = "state-hook-failed", WARNING, "Fix the program; it is being retried"
+    STATE_HOOK_FAILED = "state-hook-failed", WARNING, "Fix the hook; flip keeps retrying it"
     QUARANTINED = "quarantined", WARNING, "Fix the cause, then run 'flip retry'"
     RELEASE_FAILED = "release-failed", WARNING, "Fix the down hook, then run 'flip retry'"
 
@@ -88,8 +92,8 @@ class AlarmCode(enum.StrEnum):
 
     # Exclusive systems
     LEASE_EXPIRED = "lease-expired", CRITICAL, "Stop the resource on this host immediately"
-    VOTERS_UNREACHABLE = "voters-unreachable", WARNING, "Start them, or restore the network"
-    VOTER_HOLD_DOWN = "voter-hold-down", WARNING, "Wait until that time has passed"
+    VOTERS_UNREACHABLE = "voters-unreachable", WARNING, "Start the voters, or restore the network"
+    VOTER_HOLD_DOWN = "voter-hold-down", WARNING, "Wait for the hold-down period to end"
     GUARD_UNAVAILABLE = "guard-unavailable", WARNING, "Check the memory and load of this host"
 
     UNCLASSIFIED = "unclassified", WARNING, ""  # reported by a version that has no codes

@@ -1,1 +1,1 @@
-"""How people and programs ask a running node."""
+"""The control socket, through which the CLI queries and commands a running node."""

@@ -1,4 +1,4 @@
-"""Asking a running node, from a program that has no reactor."""
+"""A blocking client of the control socket, for programs without a reactor."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ MAX_ANSWER = 64 * 1024 * 1024  # bytes
 
 
 def request(path: Path, command: str, *, timeout: float = 5.0, **arguments: Any) -> Any:
-    """What the node behind the socket answers. Blocks up to `timeout` seconds.
+    """Send a command to the node and return its result, blocking for up to `timeout` seconds.
 
-    :raises ControlUnavailable: nobody answers; says why and what to do.
-    :raises RequestRefused: the node answers that it cannot.
+    :raises ControlUnavailable: there is no valid response; the message gives cause and remedy.
+    :raises RequestRefused: the node responded with an error.
     """
     line = json.dumps({"command": command, **arguments}).encode() + b"\n"
     try:
@@ -27,26 +27,26 @@ def request(path: Path, command: str, *, timeout: float = 5.0, **arguments: Any)
         refusal = answer["error"]
     except FileNotFoundError as error:
         raise ControlUnavailable(
-            f"There is no {path}: the node is not running, or it runs with another configuration."
+            f"{path} does not exist: the node is not running, or uses a different configuration."
         ) from error
     except ConnectionRefusedError as error:
         raise ControlUnavailable(
-            f"Nobody listens on {path}: the node was killed. Its log says more."
+            f"No process is listening on {path}: the node was killed or crashed. Check its log."
         ) from error
     except PermissionError as error:
         raise ControlUnavailable(
-            f"{path}: permission denied. Ask as the user that runs the node, or with sudo."
+            f"{path}: permission denied. Run this command as the node's user, or with sudo."
         ) from error
     except TimeoutError as error:
         raise ControlUnavailable(
-            f"No answer on {path} within {timeout:g} s: the node hangs or is overloaded. "
-            "Its log says more."
+            f"No response on {path} within {timeout:g} s: the node is stalled or overloaded. "
+            "Check its log."
         ) from error
     except OSError as error:
         raise ControlUnavailable(f"{path}: {error}") from error
     except (ValueError, LookupError, TypeError, RecursionError) as error:
         raise ControlUnavailable(
-            f"What answers on {path} is not flip, or ended just now ({error})."
+            f"Invalid response on {path}: the process is not flip, or has just exited ({error})."
         ) from error
     raise RequestRefused(refusal)
 

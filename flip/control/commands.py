@@ -1,4 +1,4 @@
-"""What can be asked of a running node over its control socket."""
+"""The commands that a node accepts on its control socket."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ def commands(
     reload: Callable[[], Deferred[list[str]]],
     further: Mapping[str, Command] = MappingProxyType({}),
 ) -> dict[str, Command]:
-    """The commands by name; each takes the request and returns its JSON-able result.
+    """Return the commands by name; each takes a request and returns a JSON-serializable result.
 
     :param running: returns the parts of the running node.
-    :param reload: has it take its configuration anew.
-    :param further: commands of others.
+    :param reload: reloads the node's configuration.
+    :param further: additional commands that other components provide.
     """
 
     def retry(request: Mapping[str, Any]) -> None:
@@ -45,24 +45,24 @@ def commands(
         return running().reconciler.failback.undrain(systems(request))
 
     def systems(request: Mapping[str, Any]) -> list[str]:
-        """The one that the request names, or all of this node's."""
+        """Return the system named in the request, or by default all of this node's systems."""
         known = running().reconciler.systems
         system = request.get("system")
         if not known:
-            raise BadRequest("This node has no systems: it only votes.")
+            raise BadRequest("This node is an arbiter: it has no systems.")
         if system is None:
             return [*known]
         if not isinstance(system, str) or system not in known:
             listed = ", ".join(known)
-            raise BadRequest(f"This node has no system {system!r}, only: {listed}.")
+            raise BadRequest(f"This node has no system {system!r}. Its systems: {listed}.")
         return [system]
 
     def release(request: Mapping[str, Any]) -> None:
         system, datum = (_text(request, name) for name in ("system", "datum"))
         if request.get("force") is not True:
             raise CannotRelease(
-                f"Without this claim another node runs alive for {system}: {datum} at once."
-                " Make sure that nothing of it is left on this node, then repeat with --force."
+                f"Dropping this claim lets another node acquire {system}: {datum} immediately."
+                " Make sure that the resource is stopped on this node, then repeat with --force."
             )
         if not running().state_hooks.abandon(system, datum):
             running().reconciler.forsake(system, datum)
@@ -70,16 +70,18 @@ def commands(
     def confirm_down(request: Mapping[str, Any]) -> None:
         ids = request.get("ids")
         if not isinstance(ids, list) or not ids or not all(isinstance(id, str) for id in ids):
-            raise BadRequest(f"ids has to be a list of one or more ids, not {ids!r}.")
+            raise BadRequest(f"ids must be a non-empty list of node IDs, not {ids!r}.")
         named = ", ".join(ids)
         if request.get("force") is not True:
             raise CannotConfirm(
-                f"The others take over what {named} may still serve. Make sure that it is off or"
-                " cut off for good, then repeat with --force."
+                f"The other nodes will take over resources that may still be active on {named}."
+                " Make sure that each named node is powered off or permanently isolated, then"
+                " repeat with --force."
             )
         by = _text(request, "by")
         running().membership.confirm_down(ids)
-        running().membership_log.warn("confirmed-down", f"{by} confirmed here that {named} is off")
+        text = f"{by} ran confirm-down on this node for {named}"
+        running().membership_log.warn("confirmed-down", text)
 
     return {
         "status": lambda request: status(running()),
@@ -98,5 +100,5 @@ def commands(
 def _text(request: Mapping[str, Any], name: str) -> str:
     value = request.get(name)
     if not isinstance(value, str):
-        raise BadRequest(f"{name} has to be a string, not {value!r}.")
+        raise BadRequest(f"{name} must be a string, not {value!r}.")
     return value

@@ -1,7 +1,7 @@
-"""Events for who asks on the control socket: a page at a time, or as soon as something happens.
+"""The ``events`` command: paginated reads of the event log, with optional long polling.
 
-Who follows asks again and again, each time for what came after the last that it has. So nobody's
-slowness costs the node anything, and a restart of either side loses nothing.
+A client follows the log by repeatedly requesting the events after the last ID it has seen. A slow
+client therefore costs the node nothing, and no event is lost if either side restarts.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ from flip.journal.journal import Event
 from flip.monitoring.events import LARGEST, EventLog, plain
 
 LONGEST_WAIT = 60.0  # seconds
-MOST_DATA = 5000  # data points that one answer names, unless a single event has more
+MOST_DATA = 5000  # data points per response, unless a single event has more
 
 Answer = dict[str, Any]
 
 
 def read_events(log: EventLog, clock: IReactorTime, request: Mapping[str, Any]) -> Deferred[Answer]:
-    """Answer a request for events, oldest first.
+    """Return one page of events, oldest first.
 
-    Of these one has to be there: `after`, the id of an event; `since`, seconds of the wall clock;
-    or `last`, how many. With `wait` an empty answer comes only after so many seconds.
+    The request must contain `after` (an event ID), `since` (Unix time) or `last` (a count). If no
+    event matches `after` or `since`, `wait` gives the seconds to wait for one.
 
-    :returns: `events`, and `after`: what to ask with for those that follow.
+    :returns: `events`, and `after`, the cursor for the next request.
     """
     wait = _number(request, "wait") or 0.0
     after, since, last = (_number(request, name) for name in ("after", "since", "last"))
@@ -38,7 +38,7 @@ def read_events(log: EventLog, clock: IReactorTime, request: Mapping[str, Any]) 
     if since is not None:
         after = log.since(since)
     if after is None:
-        raise BadRequest("It has to say which: after (an id), since (a time) or last (how many).")
+        raise BadRequest("Specify one of: after (an event ID), since (a time) or last (a count).")
     events = log.after(int(after))
     if events or not wait:
         return succeed(_page(events, int(after)))
@@ -46,7 +46,7 @@ def read_events(log: EventLog, clock: IReactorTime, request: Mapping[str, Any]) 
 
 
 def _next(log: EventLog, clock: IReactorTime, after: int, wait: float) -> Deferred[Answer]:
-    """What comes after an event that is the last one by now."""
+    """Wait up to `wait` seconds for an event that follows `after`, then return the page."""
     answer: Deferred[Answer] = Deferred()
 
     def finish(event: Event | None = None) -> None:
@@ -76,5 +76,5 @@ def _number(request: Mapping[str, Any], name: str) -> float | None:
     if value is None:
         return None
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= LARGEST:
-        raise BadRequest(f"{name} has to be a number from 0 to {LARGEST}, not {value!r}.")
+        raise BadRequest(f"{name} must be a number from 0 to {LARGEST}, not {value!r}.")
     return value

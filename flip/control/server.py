@@ -1,6 +1,6 @@
-"""The UNIX socket on which a running node answers questions.
+"""The server side of the control socket, a UNIX socket.
 
-A connection carries one request and its answer, each one JSON object on a line:
+A connection carries one request and one response, each a JSON object on a single line:
 
     {"command": "status"}              {"ok": true, "result": {...}}
     {"command": "statsu"}              {"ok": false, "error": "..."}
@@ -32,26 +32,26 @@ from flip.process.preflight import answers
 
 Command = Callable[[Mapping[str, Any]], Any]
 
-PATIENCE = 10.0  # seconds for a client to send its request, and to read the answer
+PATIENCE = 10.0  # seconds for a client to send its request, and again to read the response
 MAX_CONNECTIONS = 64
 
 _log = Logger()
 
 
 class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
-    """The server's side of one connection: one request and its answer."""
+    """The server side of one connection: one request and its response."""
 
     delimiter = b"\n"
-    MAX_LENGTH = 20 * 1024 * 1024  # bytes of a request: a whole configuration may be in it
+    MAX_LENGTH = 20 * 1024 * 1024  # bytes per request, which may hold a whole configuration
 
     factory: ControlFactory
-    transport: Any  # zope's interfaces mean nothing to mypy
+    transport: Any  # mypy cannot check zope interfaces here
 
     def __init__(self) -> None:
         self._asked = False
 
     def callLater(self, period: float, func: Callable[[], None]) -> Any:
-        """Where `TimeoutMixin` takes its time from."""
+        """Schedule the timeouts of `TimeoutMixin` on the factory's clock."""
         return self.factory.clock.callLater(period, func)
 
     def connectionMade(self) -> None:
@@ -69,7 +69,7 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
         if self._asked:
             return
         self._asked = True
-        self.setTimeout(None)  # a command may take its time
+        self.setTimeout(None)  # commands have no time limit
         answer = maybeDeferred(self.factory.run, line)
         answer.addCallback(lambda result: {"ok": True, "result": result})
         self._answer(answer)
@@ -79,11 +79,11 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
             self.transport.abortConnection()
             return
         self._asked = True
-        error = BadRequest(f"It is longer than {self.MAX_LENGTH} bytes.")
+        error = BadRequest(f"The size limit is {self.MAX_LENGTH} bytes.")
         self._answer(fail(error))
 
     def _answer(self, answer: Deferred[dict[str, Any]]) -> None:
-        answer.addCallback(_encode).addErrback(_excuse).addCallback(self._send)
+        answer.addCallback(_encode).addErrback(_error_response).addCallback(self._send)
 
     def _send(self, line: bytes) -> None:
         if self in self.factory.connections:
@@ -96,19 +96,19 @@ def _encode(answer: dict[str, Any]) -> bytes:
     return json.dumps(answer, allow_nan=False).encode()
 
 
-def _excuse(failure: Failure) -> bytes:
+def _error_response(failure: Failure) -> bytes:
     if failure.check(FlipError):
         return _encode({"ok": False, "error": str(failure.value)})
     _log.failure("a control command failed", failure)
-    return _encode({"ok": False, "error": "internal error, see the log"})
+    return _encode({"ok": False, "error": "internal error; see the node's log"})
 
 
 class ControlFactory(Factory):
-    """Runs the commands that connections ask for.
+    """A factory that dispatches requests to commands.
 
-    A command gets the rest of the request and returns what JSON can say, or a
-    Deferred of it. A `FlipError` is the client's answer; anything else that it
-    raises is a bug, which goes to the log.
+    A command receives the request without its `command` field, and returns a JSON-serializable
+    value or a Deferred of one. A `FlipError` is sent to the client as the error response; any other
+    exception is a bug and is logged.
     """
 
     noisy = False
@@ -126,25 +126,25 @@ class ControlFactory(Factory):
         return connection
 
     def run(self, line: bytes) -> Any:
-        """The result of the command that a request line names.
+        """Run the command in a request line and return its result.
 
-        :raises BadRequest: it names none.
+        :raises BadRequest: the request is malformed or names no known command.
         """
         try:
             request = json.loads(line)
         except (ValueError, RecursionError) as error:
-            raise BadRequest(f"It is not JSON: {error}") from error
+            raise BadRequest(f"Invalid JSON: {error}") from error
         if not isinstance(request, dict):
             raise BadRequest('Expected an object like {"command": "status"}.')
         name = request.pop("command", None)
         if not isinstance(name, str) or name not in self._commands:
             known = ", ".join(sorted(self._commands))
-            raise BadRequest(f"There is no command {name!r}; there are: {known}")
+            raise BadRequest(f"Unknown command {name!r}. Valid commands: {known}")
         return self._commands[name](request)
 
 
 class ControlService(Service):
-    """Listens for as long as the node runs, on a socket that only its user may use."""
+    """A service that listens on the control socket, accessible only to the node's user."""
 
     def __init__(
         self,
@@ -153,10 +153,11 @@ class ControlService(Service):
         commands: Mapping[str, Command],
         directory: Path | None = None,
     ) -> None:
-        """
+        """Create the service.
+
         :param reactor: an `IReactorUNIX` and `IReactorTime`.
-        :param path: of the socket; its directory is made when missing.
-        :param directory: where it can be found by who does not know its path.
+        :param path: the socket's path; its directory is created if missing.
+        :param directory: the runtime directory in which to make the socket discoverable.
         """
         self._reactor = reactor
         self._path = path
@@ -165,14 +166,15 @@ class ControlService(Service):
         self._port: Port | None = None
 
     def startService(self) -> None:
-        """
-        :raises CannotListen: somebody else answers there, or it cannot be made.
+        """Start listening.
+
+        :raises CannotListen: the socket is in use or cannot be created.
         """
         self._port = self._listen(self._path)
-        self._show(self._path)
+        self._advertise(self._path)
         super().startService()
 
-    def _show(self, path: Path) -> None:
+    def _advertise(self, path: Path) -> None:
         if self._directory is None:
             return
         try:
@@ -189,15 +191,15 @@ class ControlService(Service):
             reason = getattr(error, "socketError", error)
             raise CannotListen(
                 f'{path}: {reason}. Set "control" in the configuration to a path of at most '
-                "100 bytes in a directory that this user may write."
+                "100 bytes in a directory that this user can write to."
             ) from error
         return port
 
     @contextmanager
     def moving(self, path: Path) -> Iterator[None]:
-        """Listen at another path, too, and after the context only there; open connections stay.
+        """Listen on both paths in the block, then only on the new one; connections stay open.
 
-        :raises CannotListen: nobody could; then nothing has changed.
+        :raises CannotListen: the new path cannot be used; nothing has changed.
         """
         if path == self._path:
             yield
@@ -208,9 +210,9 @@ class ControlService(Service):
         except BaseException:
             port.stopListening()
             raise
-        self._hide()
+        self._withdraw()
         former, self._port, self._path = self._port, port, path
-        self._show(path)
+        self._advertise(path)
         if former is not None:
             maybeDeferred(former.stopListening).addErrback(self._missed)
 
@@ -218,32 +220,32 @@ class ControlService(Service):
         super().stopService()
         for connection in list(self._factory.connections):
             connection.transport.loseConnection()
-        self._hide()
+        self._withdraw()
         if self._port is None:
             return succeed(None)
         port, self._port = self._port, None
         return maybeDeferred(port.stopListening).addErrback(self._missed)
 
-    def _hide(self) -> None:
+    def _withdraw(self) -> None:
         if self._directory is not None:
             remove_link(self._directory, self._path)
 
     def _missed(self, failure: Failure) -> None:
         failure.trap(FileNotFoundError)
-        _log.warn("somebody removed the control socket {path}", path=self._path)
+        _log.warn("control socket {path} was removed by a different process", path=self._path)
 
 
 def _remove_stale(path: Path) -> None:
-    """Remove the socket of a node that was killed.
+    """Remove the stale socket of a node that was killed.
 
-    :raises CannotListen: it is not a socket, or somebody answers.
+    :raises CannotListen: the path is not a socket, or a process is listening on it.
     """
     try:
         mode = path.lstat().st_mode
     except FileNotFoundError:
         return
     if not stat.S_ISSOCK(mode):
-        raise CannotListen(f'{path} is in the way: not a socket. Move it, or set "control".')
+        raise CannotListen(f'{path} exists and is not a socket. Move it, or set "control".')
     if answers(path):
-        raise CannotListen(f"Somebody answers on {path}: this node runs already.")
+        raise CannotListen(f"{path} is in use: this node is already running.")
     path.unlink()

@@ -1,7 +1,7 @@
-"""Which nodes run on this host, for who does not say which one is meant.
+"""Discovery of the nodes on this host, for commands that do not specify a node.
 
-One directory has the control socket of each: the socket itself, which is there by default, or a
-link to it. A node that was killed leaves both behind, so whoever looks tries them.
+The runtime directory holds each node's control socket (the default) or a symlink to it. A killed
+node leaves both behind, so discovery tries to connect to each socket.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from typing import NamedTuple
 from flip.config.paths import run_directory
 from flip.process.preflight import answers
 
-VARIABLE = "FLIP_RUNTIME_DIR"  # another directory; empty: none
+VARIABLE = "FLIP_RUNTIME_DIR"  # overrides the runtime directory; empty disables discovery
 SOCKET, LINK = ".sock", ".link"
 
 
 class DiscoveredSockets(NamedTuple):
-    """The control sockets that were found.
+    """The control sockets found on this host.
 
-    :ivar answering: somebody listens.
-    :ivar silent: nobody does, or this user may not ask.
+    :ivar answering: sockets that accept a connection.
+    :ivar silent: sockets that have no listener, or that this user may not access.
     """
 
     answering: list[Path]
@@ -34,7 +34,7 @@ class DiscoveredSockets(NamedTuple):
 
 
 def directories(environ: Mapping[str, str], user: int) -> list[Path]:
-    """Where a user's nodes leave a link, which is the first one, and where to look for others."""
+    """Return the directories to search; the user's own nodes register in the first one."""
     if VARIABLE in environ:
         return [Path(environ[VARIABLE])] if environ[VARIABLE] else []
     own = run_directory(environ, user) or Path(gettempdir(), f"flip-{user}")
@@ -43,15 +43,15 @@ def directories(environ: Mapping[str, str], user: int) -> list[Path]:
 
 
 def leave_link(directory: Path, control: Path) -> None:
-    """Let others find a control socket; links to what is there no more are removed.
+    """Make a control socket discoverable through a symlink, and remove dangling symlinks.
 
-    :raises OSError: there is no such directory, and it cannot be made.
+    :raises OSError: the directory or the symlink cannot be created.
     """
     if control.parent == directory and control.suffix == SOCKET:
         return
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for link in directory.glob(f"*{LINK}"):
-        with suppress(OSError):  # another user's, say
+        with suppress(OSError):  # for example, a different user's link
             if not link.exists():
                 link.unlink()
     new = directory / f"{os.getpid()}.new"
@@ -61,8 +61,8 @@ def leave_link(directory: Path, control: Path) -> None:
 
 
 def remove_link(directory: Path, control: Path) -> None:
-    """Undo that."""
-    with suppress(OSError):  # whoever looks tries whether somebody answers
+    """Remove the symlink that `leave_link` created."""
+    with suppress(OSError):  # a stale link is harmless: discovery tries to connect
         _link(directory, control).unlink()
 
 
@@ -71,10 +71,10 @@ def _link(directory: Path, control: Path) -> Path:
 
 
 def look(places: Iterable[Path], user: int) -> DiscoveredSockets:
-    """Find the control sockets in these directories, unless they are a stranger's."""
+    """Find the control sockets in the given directories, skipping untrusted directories."""
     found = DiscoveredSockets([], [])
     for directory in places:
-        with suppress(OSError):  # it is not there, or not for this user
+        with suppress(OSError):  # the directory is missing, or this user may not read it
             if not _trusted(directory, user):
                 continue
             for path in sorted(directory.iterdir()):
@@ -86,7 +86,7 @@ def look(places: Iterable[Path], user: int) -> DiscoveredSockets:
 
 
 def _trusted(directory: Path, user: int) -> bool:
-    """Not one that anybody could have made, as in /tmp."""
+    """Return whether the user or root owns a directory, or its parent is not world-writable."""
     owned = directory.lstat().st_uid in (user, 0)
     return owned or not directory.parent.stat().st_mode & stat.S_IWOTH
 

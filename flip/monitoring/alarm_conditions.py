@@ -1,4 +1,4 @@
-"""Derives alarms from the current state of a node's components."""
+"""Alarms that are derived from the current state of a node's components."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     yield from _releases(node)
     yield from lease_status.alarms(node)
     if node.journal.error:
-        yield Alarm(AlarmCode.STATE_UNWRITABLE, f"the journal is unreliable: {node.journal.error}")
+        message = f"the state database is unreliable: {node.journal.error}"
+        yield Alarm(AlarmCode.STATE_UNWRITABLE, message)
     if node.journal.trouble:
         yield Alarm(AlarmCode.GRANTS_UNWRITABLE, node.journal.trouble)
 
@@ -47,34 +48,32 @@ def _eligibility(node: NodeParts) -> Iterator[Alarm]:
 
 def _membership(node: NodeParts) -> Iterator[Alarm]:
     for id in sorted(node.membership.roster.confirmed - {node.config.id}):
-        message = f"an operator confirmed that {id} is off: it counts as down until it returns"
+        message = f"an operator confirmed that {id} is down; this applies until {id} rejoins"
         yield Alarm(AlarmCode.NODE_CONFIRMED_DOWN, message, id)
     witness = node.membership.witness
     if witness is not None and witness.missing:
         why = f" ({witness.trouble})" if witness.trouble else ""
-        message = (
-            f"no witness answers{why}: if a node fails now, there may be no quorum to fail over"
-        )
+        message = f"no witness responds{why}: if a node fails, there may be no quorum to fail over"
         yield Alarm(AlarmCode.WITNESS_UNREACHABLE, message)
 
 
 def _releases(node: NodeParts) -> Iterator[Alarm]:
     for (name, datum), error in node.reconciler.orphaned.errors.items():
-        yield _release_failed(name, datum, f"left from an older configuration; {error}")
+        yield _release_failed(name, datum, f"left over from an earlier configuration; {error}")
     for name, reconciler in node.reconciler.systems.items():
-        right = node.grants.rights.get(name)
-        threshold = RELEASE_FAILURES if right is None else 1
+        permit = node.grants.rights.get(name)
+        threshold = RELEASE_FAILURES if permit is None else 1
         for datum, holding in reconciler.holdings.items():
             if holding.failures < threshold:
                 continue
-            if right is not None and right.lapsed(datum):
+            if permit is not None and permit.lapsed(datum):
                 yield _lease_expired(name, datum, holding.error)
             elif holding.phase is Phase.RELEASING:
                 yield _release_failed(name, datum, holding.error)
 
 
 def _release_failed(system: str, datum: str, error: str | None) -> Alarm:
-    message = f"{system}: {datum} cannot be released, so no other node can take it ({error})"
+    message = f"{system}: {datum} cannot be released, so no other node can acquire it ({error})"
     action = f"Fix the down hook, or stop the resource and run {_force(system, datum)}"
     return Alarm(AlarmCode.RELEASE_FAILED, message, f"{system}/{datum}", system, action)
 

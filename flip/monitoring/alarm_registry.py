@@ -33,7 +33,7 @@ _log = Logger()
 
 
 class AlarmRegistry:
-    """Holds the alarms that components report, and those derived from the node's state.
+    """The alarms that components report, together with those derived from the node's state.
 
     :param alarms: returns the derived alarms.
     """
@@ -68,7 +68,7 @@ class AlarmRegistry:
         self._schedule()
 
     def active(self) -> list[Alarm]:
-        """Return the current alarms; beyond `LISTED` with one code, the rest are counted."""
+        """Return the active alarms; more than `LISTED` with one code are summarized as a count."""
         by_code = defaultdict[AlarmCode, list[Alarm]](list)
         for alarm in (*self._reported.values(), *self._derived()):
             by_code[alarm.code].append(alarm)

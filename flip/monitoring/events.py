@@ -1,6 +1,6 @@
-"""What happened to the cluster, and why: for all who want to hear of it, over restarts too.
+"""A node's persistent event log, and subscriptions to it.
 
-An event is a `flip.journal.journal.Event`: whatever a node notes in its journal is one.
+Every `flip.journal.journal.Event` that the node records in its journal is part of the log.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.journal.journal import Event, Journal
 from flip.log import Logger
 
-PAGE = 200  # events that one follower is told of at once; a probe is answered in between
-LARGEST = 2**63 - 1  # id of an event that there could be
+PAGE = 200  # events per delivery batch; probes are answered between batches
+LARGEST = 2**63 - 1  # the largest possible event ID
 
 _log = Logger()
 
@@ -22,80 +22,81 @@ _log = Logger()
 class EventLog:
     """The events of one node.
 
-    Each has an id that is greater than those before it, also those of earlier lives of this node.
-    So whoever remembers the id of the last one that it has dealt with can go on from there, after
-    a restart of its own or of the node: nothing is lost nor told twice. The last 10,000 are kept.
+    Event IDs increase monotonically, also across restarts of the node. A consumer that remembers
+    the last ID it processed can resume from there after either side restarts, without gaps or
+    duplicates. The last 10,000 events are retained.
     """
 
     def __init__(self, journal: Journal, clock: IReactorTime) -> None:
         self._journal = journal
         self._clock = clock
-        self._followers: list[EventSubscriber] = []
-        journal.on_event(self._happened)
+        self._subscribers: list[EventSubscriber] = []
+        journal.on_event(self._on_event)
 
     @property
     def newest(self) -> int:
-        """The id of the last event; 0: there never was one."""
+        """The ID of the latest event, or 0 if there has never been one."""
         return self._journal.newest_event
 
     @property
     def inherited(self) -> int:
-        """The id of the last event of this node's earlier lives: to go on after, from its start."""
+        """The ID of the last event of earlier runs; this run's events follow it."""
         return self._journal.inherited_event
 
     def after(self, id: int, limit: int = PAGE) -> list[Event]:
-        """The first events after the one with an id, oldest first; 0: from the first one on."""
+        """Return up to `limit` events that follow `id`, oldest first; 0 starts at the beginning."""
         return self._journal.events_after(id, limit)
 
     def last(self, count: int) -> list[Event]:
-        """The last events, oldest first."""
+        """Return the latest `count` events, at most `PAGE`, oldest first."""
         return self._journal.events(min(count, PAGE))
 
     def since(self, time: float) -> int:
-        """An id to go on after, for what happened from a time on.
+        """Return the ID to pass to `after` to get the events from a given time on.
 
-        :param time: seconds of the wall clock.
+        :param time: Unix time.
         """
         return min(max(int(time * 1000) - 1, 0), LARGEST)
 
     def follow(
         self, observer: Callable[[Event], None], after: int | None = None
     ) -> EventSubscriber:
-        """Call `observer` with each event, in order, each once, soon after it happened.
+        """Call `observer` once for each event, in order, soon after the event is recorded.
 
-        It is called by the reactor, never within this call nor in the midst of what happened, and
-        must not block. Should it raise, that is logged, and it goes on with the next event.
+        The observer runs from the reactor, never within this call or while an event is being
+        recorded, and must not block. If it raises, the error is logged and delivery continues with
+        the next event.
 
-        :param after: begin with what happened after the event with this id; None: from now on.
-        :returns: `stop` it when nobody is interested any more.
+        :param after: start after the event with this ID; None delivers only new events.
+        :returns: the subscription; call its `stop` to unsubscribe.
         """
         follower = EventSubscriber(
             self, observer, self._clock, self.newest if after is None else after
         )
-        self._followers.append(follower)
+        self._subscribers.append(follower)
         follower.wake()
         return follower
 
     def stop(self) -> None:
-        """Tell everybody what is left, and nothing more."""
-        for follower in list(self._followers):
+        """Deliver the pending events, then stop all subscriptions."""
+        for follower in list(self._subscribers):
             follower.catch_up()
             follower.stop()
 
     def forget(self, follower: EventSubscriber) -> None:
-        """It has stopped."""
-        if follower in self._followers:
-            self._followers.remove(follower)
+        """Remove a subscription that has stopped."""
+        if follower in self._subscribers:
+            self._subscribers.remove(follower)
 
-    def _happened(self) -> None:
-        for follower in self._followers:
+    def _on_event(self) -> None:
+        for follower in self._subscribers:
             follower.wake()
 
 
 class EventSubscriber:
-    """Somebody who is told of each event; made by `EventLog.follow`.
+    """A subscription to the event log, created by `EventLog.follow`.
 
-    :ivar last: the id of the last event that it was told of.
+    :ivar last: the ID of the last event delivered.
     """
 
     def __init__(
@@ -110,60 +111,60 @@ class EventSubscriber:
         self._observer = observer
         self._clock = clock
         self._call: IDelayedCall | None = None
-        self._held = self._stopped = False
+        self._paused = self._stopped = False
 
     def stop(self) -> None:
-        """Tell it nothing more."""
+        """Stop delivering events permanently."""
         self._stopped = True
         self._events.forget(self)
-        self._sleep()
+        self._cancel_delivery()
 
     def pause(self) -> None:
-        """Wait with what happens, until `resume`: whoever reads is slow."""
-        self._held = True
+        """Suspend delivery until `resume`, to apply backpressure for a slow consumer."""
+        self._paused = True
 
     def resume(self) -> None:
-        """Go on with the first event that it was not told of."""
-        self._held = False
+        """Resume delivery with the first undelivered event."""
+        self._paused = False
         self.wake()
 
     def catch_up(self) -> None:
-        """Be told of all that has happened by now, within this call, unless it waits."""
+        """Deliver all pending events synchronously, unless paused or stopped."""
         before = -1
-        while before < self.last < self._events.newest and not (self._held or self._stopped):
+        while before < self.last < self._events.newest and not (self._paused or self._stopped):
             before = self.last
-            self._sleep()
+            self._cancel_delivery()
             try:
-                self._tell()
+                self._deliver()
             except Exception:  # noqa: BLE001
-                _log.failure("who follows the events failed at one")
+                _log.failure("an event subscriber failed to process an event")
 
-    def _sleep(self) -> None:
+    def _cancel_delivery(self) -> None:
         if self._call is not None:
             self._call.cancel()
             self._call = None
 
     def wake(self) -> None:
-        """There may be something to tell."""
-        if self._call is None and not (self._held or self._stopped):
-            self._call = self._clock.callLater(0, self._tell)
+        """Schedule the delivery of any pending events."""
+        if self._call is None and not (self._paused or self._stopped):
+            self._call = self._clock.callLater(0, self._deliver)
 
-    def _tell(self) -> None:
+    def _deliver(self) -> None:
         self._call = None
         before = self.last
         try:
             for event in self._events.after(self.last):
-                if self._held or self._stopped:
+                if self._paused or self._stopped:
                     return
                 self.last = event.id
                 self._observer(event)
-        finally:  # also when it raised, which the reactor logs
+        finally:  # continue even if the observer raised; the reactor logs the error
             if before < self.last < self._events.newest:
                 self.wake()
 
 
 def plain(event: Event) -> dict[str, Any]:
-    """An event as JSON has it; what there is nothing to say about is left out."""
+    """Return the JSON representation of an event, omitting the fields that do not apply."""
     about = event.about
     fields: dict[str, Any] = {
         "system": about.system,

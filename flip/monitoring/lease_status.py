@@ -13,10 +13,10 @@ from flip.monitoring.status_types import Granted, GrantsStatus, PointStatus, Vot
 
 def claimed(node: NodeParts, system: str) -> GrantsStatus | None:
     """Return this node's leases in a system, or None if the system needs no leases."""
-    right = node.grants.rights.get(system)
-    if right is None:
+    permit = node.grants.rights.get(system)
+    if permit is None:
         return None
-    terms = right.claimant.terms
+    terms = permit.claimant.terms
     return {
         "voters": list(terms.voters),
         "quorum": terms.quorum,
@@ -24,13 +24,13 @@ def claimed(node: NodeParts, system: str) -> GrantsStatus | None:
         "points": {
             datum: point
             for datum in node.config.systems[system].data
-            if (point := _point(right, datum, node.clock.seconds())) is not None
+            if (point := _point(permit, datum, node.clock.seconds())) is not None
         },
     }
 
 
-def _point(right: LeasePermit, datum: str, now: float) -> PointStatus | None:
-    claimant = right.claimant
+def _point(permit: LeasePermit, datum: str, now: float) -> PointStatus | None:
+    claimant = permit.claimant
     number, deadline = claimant.number(datum), claimant.deadline(datum)
     if number is None:
         return None
@@ -47,22 +47,22 @@ def _point(right: LeasePermit, datum: str, now: float) -> PointStatus | None:
 
 def why_waiting(node: NodeParts, system: str, datum: str) -> str:
     """Return why this node does not yet serve a data point that only it claims."""
-    right = node.grants.rights.get(system)
-    if right is None or right.permitted(datum):
-        return "its turn comes"
-    terms, granted = right.claimant.terms, right.claimant.grants(datum)
+    permit = node.grants.rights.get(system)
+    if permit is None or permit.permitted(datum):
+        return "queued for processing"
+    terms, granted = permit.claimant.terms, permit.claimant.grants(datum)
     missing = [id for id in terms.voters if id not in granted]
     return (
-        f"{len(granted)} of the {terms.quorum} voters that it needs have granted it; it has asked"
-        f" {', '.join(missing)}"
+        f"waiting for a lease: {len(granted)} of {terms.quorum} required grants received;"
+        f" requested from {', '.join(missing)}"
     )
 
 
 def voting(node: NodeParts) -> Voting:
     """Return this node's state as a lease voter."""
-    now, lease_server = node.clock.seconds(), node.lease_server.voter.granted()
+    now, grants = node.clock.seconds(), node.lease_server.voter.granted()
     granted: dict[str, dict[str, Granted]] = {name: {} for name in node.lease_server.voter.systems}
-    for (system, datum), (grant, answered) in sorted(lease_server.items()):
+    for (system, datum), (grant, answered) in sorted(grants.items()):
         granted[system][datum] = {
             "to": grant.node,
             "number": list(grant.number),
@@ -77,16 +77,16 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
     if node.silence.alarm:
         yield Alarm(AlarmCode.VOTER_HOLD_DOWN, node.silence.alarm)
     now = node.clock.seconds()
-    for name, right in node.grants.rights.items():
-        silent, terms = right.claimant.silent(now), right.claimant.terms
+    for name, permit in node.grants.rights.items():
+        silent, terms = permit.claimant.silent(now), permit.claimant.terms
         if silent:
             left = len(terms.voters) - len(silent)
             message = (
-                f"{name}: this node is granted nothing by {_told(silent)}; {left} of"
-                f" {len(terms.voters)} voters are left, and {terms.quorum} are needed"
+                f"{name}: no lease grants from {_describe(silent)}; {left} of"
+                f" {len(terms.voters)} voters remain, {terms.quorum} required"
             )
             yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, name)
 
 
-def _told(silent: Mapping[str, float]) -> str:
-    return ", ".join(f"{id} (silent for {seconds:.0f} s)" for id, seconds in silent.items())
+def _describe(silent: Mapping[str, float]) -> str:
+    return ", ".join(f"{id} (no response for {seconds:.0f} s)" for id, seconds in silent.items())

@@ -1,8 +1,8 @@
-"""Adds the `taken` and `released` events about this node that cluster-wide moves do not cover.
+"""The `taken` and `released` events about this node that cluster-wide moves do not cover.
 
 A move is reported only once the next owner is known, and not at all if the same node keeps a data
-point after a split brain. Notify programs infer local ownership from these events, so they are
-compared with what the node really holds.
+point after a split brain. Notify programs infer local ownership from these events, so this module
+compares the events with what the node actually holds and adds the missing ones.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from flip.reconciler.local_ownership import Resource
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase
 
-DELAY = GATHER + 0.5  # seconds in which an ordinary move is reported, here and on the other node
+DELAY = GATHER + 0.5  # seconds within which both nodes report an ordinary move
 
 
 class LocalMoves:
-    """Makes the last event about each of this node's resources match its state."""
+    """A tracker that makes the last event about each local resource match its actual state."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class LocalMoves:
         self._stopped = False
 
     def start(self) -> None:
-        """Start from what the previous process held."""
+        """Start tracking, beginning with the resources that the previous run held."""
         for held in self._journal.held():
             if held.phase in (Phase.HELD, Phase.RELEASING):
                 self._reported |= {(held.system, member): held.datum for member in held.members}
@@ -53,7 +53,7 @@ class LocalMoves:
         self._moves.observers.append(self._moved)
 
     def stop(self) -> None:
-        """Report what is outstanding."""
+        """Report the outstanding changes and stop."""
         self._stopped = True
         if self._timer is not None:
             self._timer.cancel()
@@ -119,6 +119,6 @@ class LocalMoves:
                 self._moves.report_kept(system, members)
 
     def _undecided(self, resource: Resource) -> bool:
-        """Whether the node may yet keep the resource, as after a restart."""
+        """Return whether the node may still keep the resource, as after a restart."""
         system = self._reconciler.systems.get(resource[0])
         return system is not None and system.claims().get(self._reported[resource]) is Phase.UNSURE

@@ -1,4 +1,4 @@
-"""What an operator wants to read: one line per thing that happened to the cluster."""
+"""Log lines and events for changes in membership, quorum and readiness."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from flip.membership.service import Membership
 from flip.wire.eligibility import EligibilityState, standing
 from flip.wire.messages import Record, Status
 
-VOTES_TOLD = 8  # of one member, each in a line; of more only when their number has doubled
+VOTES_TOLD = 8  # failure votes per member that are logged singly; then only each doubling
 
 _log = Logger()
 
 
 class MembershipLogger:
-    """Turns changes of membership into log lines and journal events."""
+    """An observer that turns membership changes into log lines and journal events."""
 
     def __init__(self, config: Config, membership: Membership, journal: Journal) -> None:
         self._config = config
@@ -26,27 +26,27 @@ class MembershipLogger:
         self._journal = journal
         self._in_touch = self._settled = False
         membership.roster.subscribe(self._changed)
-        membership.on_touch(self._touch_changed)
-        incarnation, all = membership.own.record.incarnation, len(config.servers)
-        waits = f"waits until it reaches {config.quorum} of {all} members, itself included"
-        self.note("started", f"{config.id} started (incarnation {incarnation}): {waits}")
+        membership.on_touch(self._quorum_changed)
+        incarnation, total = membership.own.record.incarnation, len(config.servers)
+        waiting = f"waiting for quorum ({config.quorum} of {total} nodes, including this one)"
+        self.note("started", f"{config.id} started (incarnation {incarnation}); {waiting}")
 
     def switch(self, config: Config) -> None:
-        """Go by another configuration."""
+        """Apply a new configuration."""
         self._config = config
 
     def warn(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
-        """Something that an operator will ask about."""
+        """Log a warning and record it as an event."""
         _log.warn("{text}", text=text)
         self._journal.note_event(kind, text, about)
 
     def note(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
-        """Something that needs nobody."""
+        """Log an informational message and record it as an event."""
         _log.info("{text}", text=text)
         self._journal.note_event(kind, text, about)
 
-    def _say(self, member: str, kind: str, text: str) -> None:
-        """What has become of a member."""
+    def _note_member(self, member: str, kind: str, text: str) -> None:
+        """Log and record an event about a member."""
         self.note(kind, text, EventDetails(source=member))
 
     def _changed(self, change: Change) -> None:
@@ -56,85 +56,86 @@ class MembershipLogger:
         elif change.new_votes and not mine and change.state in (State.PROBABLY_DOWN, State.DOWN):
             self._report_votes(change)
         if change.state is change.state_before:
-            self._report_life(change)
+            self._report_record(change)
         elif change.state is State.LEFT:
-            self._say(change.member, "left", f"{change.member} left")
+            self._note_member(
+                change.member, "left", f"{change.member} left: graceful shutdown complete"
+            )
         elif change.state is State.ALIVE and not mine:
             incarnation = change.record.incarnation if change.record else 0
-            self._say(
+            self._note_member(
                 change.member, "alive", f"{change.member} is alive (incarnation {incarnation})"
             )
 
     def _report_votes(self, change: Change) -> None:
         votes, before = len(change.votes), len(change.votes - change.new_votes)
-        doubtful = change.state is State.PROBABLY_DOWN
-        # In a large cluster hundreds vote: a line for each would say nothing more.
-        if votes.bit_length() == before.bit_length() and before >= VOTES_TOLD and doubtful:
+        suspected = change.state is State.PROBABLY_DOWN
+        # In a large cluster hundreds of nodes vote; a line for each would flood the log.
+        if votes.bit_length() == before.bit_length() and before >= VOTES_TOLD and suspected:
             return
         voters = spoken(change.votes)
         if len(voters) > 2 * VOTES_TOLD:
             voters[VOTES_TOLD:] = [f"{len(voters) - VOTES_TOLD} others"]
-        text = f"{', '.join(voters)} cannot reach it (votes {votes}/{self._config.quorum})"
-        if doubtful:
-            self._say(change.member, "probably-down", f"{change.member} is probably down: {text}")
+        tally = f"failure votes: {votes}, quorum: {self._config.quorum}"
+        text = f"unreachable from {', '.join(voters)} ({tally})"
+        if suspected:
+            self._note_member(
+                change.member, "probably-down", f"{change.member} is probably down: {text}"
+            )
         elif change.state_before is not State.DOWN:
-            self._say(change.member, "down", f"quorum reached, {change.member} is down: {text}")
+            self._note_member(change.member, "down", f"{change.member} is down: {text}")
 
     def _report_confirmation(self, member: str) -> None:
-        text = f"an operator confirmed that {member} is off: it counts as down until it returns"
+        text = f"an operator confirmed that {member} is down; this applies until {member} rejoins"
         _log.critical("{text}", text=text)
         self._journal.note_event("confirmed-down", text, EventDetails(source=member))
 
-    def _report_life(self, change: Change) -> None:
-        before, after = change.record_before, change.record
-        if after is None or change.member == self._config.id:
+    def _report_record(self, change: Change) -> None:
+        member, before, after = change.member, change.record_before, change.record
+        if after is None or member == self._config.id:
             return
         if before is None:
-            self._say(
-                change.member, "seen", f"{change.member} is here (incarnation {after.incarnation})"
+            self._note_member(
+                member, "seen", f"discovered peer {member} (incarnation {after.incarnation})"
             )
         elif after.boot != before.boot and after.status != Status.LEFT:
-            incarnation = after.incarnation
-            self._say(
-                change.member,
-                "restarted",
-                f"{change.member} was restarted (incarnation {incarnation})",
+            self._note_member(
+                member, "restarted", f"{member} restarted (incarnation {after.incarnation})"
             )
         elif after.status == Status.LEAVING != before.status:
-            self._say(change.member, "leaving", f"{change.member} is leaving")
+            self._note_member(member, "leaving", f"{member} is leaving: graceful shutdown started")
         else:
-            self._report_standings(before, after)
+            self._report_eligibility(before, after)
 
-    def _report_standings(self, before: Record, after: Record) -> None:
+    def _report_eligibility(self, before: Record, after: Record) -> None:
         for system in sorted({*before.ineligible, *after.ineligible}):
-            was, word = standing(before, system), standing(after, system)
-            # That a check has ended well for the first time is how it should be.
-            known = was is not EligibilityState.UNKNOWN or word is not EligibilityState.FIT
-            if was is not word and word is not EligibilityState.UNKNOWN and known:
-                now, then = word.name.lower(), was.name.lower()
-                text = f"{system}: {after.member} is {now} (before: {then})"
+            was, state = standing(before, system), standing(after, system)
+            # A health check that passes for the first time is the normal case, and is not logged.
+            known = was is not EligibilityState.UNKNOWN or state is not EligibilityState.FIT
+            if was is not state and state is not EligibilityState.UNKNOWN and known:
+                now, then = state.name.lower(), was.name.lower()
+                text = f"{system}: eligibility of {after.member} changed from {then} to {now}"
                 self.note("standing", text, EventDetails(system, source=after.member))
 
-    def _touch_changed(self) -> None:
+    def _quorum_changed(self) -> None:
         membership, quorum_tracker = self._membership, self._membership.quorum_tracker
-        needed, all = (
-            quorum_tracker.needed(witnessed=quorum_tracker.witnessed(quorum_tracker.epoch)),
-            len(self._config.servers),
-        )
+        needed = quorum_tracker.needed(witnessed=quorum_tracker.witnessed(quorum_tracker.epoch))
+        total = len(self._config.servers)
         if membership.in_touch != self._in_touch:
             self._in_touch = membership.in_touch
-            reached = all - len(quorum_tracker.unreachable())
+            reached = total - len(quorum_tracker.unreachable())
             if self._in_touch:
-                self.note("in-touch", f"in touch with a quorum ({needed} of {all} needed)")
+                self.note("in-touch", f"quorum established ({needed} of {total} nodes required)")
             else:
-                reaches = f"it reaches {reached} of {all}, itself included, and needs {needed}"
+                why = f"{reached} of {total} nodes reachable including this one, {needed} required"
                 if reached >= needed:
-                    reaches = "it waits for fresh answers"
+                    why = "waiting for fresh responses from peers"
                 elif reached >= quorum_tracker.needed(witnessed=True):
-                    reaches += ", as no witness answers"
-                text = f"NOT in touch with a quorum: {reaches}; takes nothing over until it is"
-                self.warn("out-of-touch", text)
+                    why += " because no witness responds"
+                effect = "this node acquires no resources until quorum is restored"
+                self.warn("out-of-touch", f"quorum lost: {why}; {effect}")
         if membership.settled != self._settled:
             self._settled = membership.settled
             if self._settled:
-                self.note("settled", "settled: every member was heard out, acting on the plan")
+                synced = "all peers have responded, left or timed out"
+                self.note("settled", f"ready: {synced}; applying resource placement")

@@ -1,7 +1,8 @@
-"""Why data moves: what this node knows of the member that has it no more, or of the new plan.
+"""The attribution of a cause to each move of a data point.
 
-A member that is down, leaves, or cannot serve is a cause by itself. One that is well lets go only
-because the data is divided anew: the cause of that is the last thing that changed a division.
+If the previous owner is down, leaving or ineligible, that is the cause. A healthy owner releases a
+data point only because the placement changed; the cause is then the most recent change that
+affected the placement.
 """
 
 from __future__ import annotations
@@ -14,43 +15,43 @@ from flip.membership.roster import Change, State
 from flip.wire.eligibility import EligibilityState, UnhealthyReason, ailment, standing
 from flip.wire.messages import Record, Status
 
-RECENT = 30.0  # seconds in which what changed a division may move data
-VOTERS_TOLD = 4
+RECENT = 30.0  # seconds during which a placement change counts as the cause of a move
+VOTERS_TOLD = 4  # voters that a message lists
 
 
 class Cause(NamedTuple):
-    """Why data moves.
+    """The cause of a move.
 
-    :ivar reason: a word that stays the same when texts change; docs/operations/monitoring.md has them all.
-    :ivar text: the same for people.
+    :ivar reason: a stable identifier; docs/operations/monitoring.md lists the values.
+    :ivar text: the human-readable description.
     """
 
     reason: str
     text: str
 
 
-NOBODY_HAD_IT = Cause("vacant", "nobody had it")
-DIVIDED = Cause("division", "the data was divided anew")
-ISOLATED = Cause("isolated", "it reaches no quorum")
-REANNOUNCED = Cause("reannounced", "another node may have held it in the meantime")
-CONFIGURATION = Cause("configuration", "the configuration was changed")
+NOBODY_HAD_IT = Cause("vacant", "no previous owner")
+DIVIDED = Cause("division", "the placement was recomputed")
+ISOLATED = Cause("isolated", "this node lost quorum")
+REANNOUNCED = Cause("reannounced", "a different node may have been the owner in the meantime")
+CONFIGURATION = Cause("configuration", "the configuration changed")
 WORDS = {
-    EligibilityState.RETURNED: Cause("returned", "{} was away, and waits until it is let in"),
+    EligibilityState.RETURNED: Cause("returned", "{} rejoined and is waiting for failback"),
     EligibilityState.DRAINED: Cause("drained", "{} is drained"),
-    EligibilityState.FAILING: Cause("failing", "{} could not hold what it was given"),
-    EligibilityState.UNFIT: Cause("unfit", "{} is unfit"),
+    EligibilityState.FAILING: Cause("failing", "{} failed to hold its resources"),
+    EligibilityState.UNFIT: Cause("unfit", "{} is unhealthy"),
 }
 AILMENTS = {
-    UnhealthyReason.CHECK: Cause("check", "the health check fails on {}"),
-    UnhealthyReason.LINK: Cause("link", "a link is down on {}"),
+    UnhealthyReason.CHECK: Cause("check", "the health check is failing on {}"),
+    UnhealthyReason.LINK: Cause("link", "a network link is down on {}"),
 }
 
 
 class MoveCauses:
-    """What may be the cause of a move.
+    """A record of the recent changes that can explain a move.
 
-    :param me: this node.
-    :param own: why this node must not have data of a system; None: it may.
+    :param me: this node's ID.
+    :param own: returns why this node is not eligible for a system, or None if it is eligible.
     """
 
     def __init__(
@@ -59,15 +60,15 @@ class MoveCauses:
         self._me = me
         self._seconds = seconds
         self._own = own
-        # By system, and under "" for all of them.
+        # The latest cause by system; the key "" applies to all systems.
         self._latest: dict[str, tuple[float, Cause]] = {}
 
     def changed(self, cause: Cause, system: str = "") -> None:
-        """Data may be divided anew because of this."""
+        """Record a change that may alter the placement of one system, or by default of all."""
         self._latest[system] = self._seconds(), cause
 
     def learn(self, change: Change) -> None:
-        """A member changed."""
+        """Record the causes that follow from a membership change."""
         before, after = change.record_before, change.record
         present, was_present = change.state.present, change.state_before.present
         if was_present and not present:
@@ -78,19 +79,19 @@ class MoveCauses:
             self.changed(CONFIGURATION)
         acts = present and after.status == Status.ACTIVE
         if acts and not (was_present and before is not None and before.status == Status.ACTIVE):
-            self.changed(Cause("back", f"{change.member} is back"))
+            self.changed(Cause("back", f"{change.member} came online"))
         elif after.status == Status.LEAVING and (before is None or before.status != after.status):
             self.changed(_stopped(change.member))
         if before is not None and (before.ineligible or after.ineligible):
             for system in {*before.ineligible, *after.ineligible}:
-                word, was = standing(after, system), standing(before, system)
-                if word is EligibilityState.FIT is not was:
+                state, was = standing(after, system), standing(before, system)
+                if state is EligibilityState.FIT is not was:
                     self.changed(self._recovery(change.member, was), system)
-                elif word is not was and word in WORDS:
-                    self.changed(self._unfitness(after, system, word), system)
+                elif state is not was and state in WORDS:
+                    self.changed(self._ineligibility(after, system, state), system)
 
     def of_loss(self, change: Change, system: str) -> Cause:
-        """Why a member has data of a system no more, or is about to let go of it."""
+        """Return why a member has lost, or is about to release, data points of a system."""
         before, after, member = change.record_before, change.record, change.member
         if not change.state.present:
             return _absence(change)
@@ -99,38 +100,38 @@ class MoveCauses:
         if after.status in (Status.LEAVING, Status.LEFT):
             return _stopped(member)
         if before is not None and before.boot != after.boot:
-            return Cause("restarted", f"{member} was restarted")
-        word = standing(after, system)
-        return self._unfitness(after, system, word) if word in WORDS else self.of_plan(system)
+            return Cause("restarted", f"{member} restarted")
+        state = standing(after, system)
+        return self._ineligibility(after, system, state) if state in WORDS else self.of_plan(system)
 
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
-        """Why another one has to take what a member was to take because of `before`."""
+        """Return the cause `before`, extended if the intended next owner became ineligible."""
         if standing(change.record, system) not in WORDS:
             return before
         cause = self.of_loss(change, system)
         return cause._replace(text=f"{before.text}; then {cause.text}")
 
     def of_plan(self, system: str) -> Cause:
-        """Why the data of a system is divided otherwise than before."""
+        """Return why the placement of a system changed."""
         known = [self._latest[name] for name in ("", system) if name in self._latest]
         at, cause = max(known, default=(0.0, DIVIDED))
         return cause if self._seconds() - at <= RECENT else DIVIDED
 
     def of_first(self) -> Cause:
-        """Why somebody takes what nobody had."""
+        """Return why a node acquires a data point that had no previous owner."""
         return CONFIGURATION if self.of_plan("") is CONFIGURATION else NOBODY_HAD_IT
 
-    def _unfitness(self, record: Record, system: str, word: EligibilityState) -> Cause:
-        member, cause = record.member, WORDS[word]
-        if word is EligibilityState.UNFIT:
+    def _ineligibility(self, record: Record, system: str, state: EligibilityState) -> Cause:
+        member, cause = record.member, WORDS[state]
+        if state is EligibilityState.UNFIT:
             cause = AILMENTS.get(ailment(record, system), cause)
         why = self._own(system) if member == self._me else None
         return cause._replace(text=f"{member}: {why}" if why else cause.text.format(member))
 
     def _recovery(self, member: str, was: EligibilityState) -> Cause:
         if was is EligibilityState.DRAINED:
-            return Cause("undrained", f"{member} is drained no more")
-        return Cause("fit", f"{member} is fit again")
+            return Cause("undrained", f"{member} was undrained")
+        return Cause("fit", f"{member} is eligible again")
 
 
 def _absence(change: Change) -> Cause:
@@ -138,11 +139,11 @@ def _absence(change: Change) -> Cause:
     if change.state is State.LEFT:
         return _stopped(member)
     if OPERATOR in change.votes:
-        return Cause("confirmed-down", f"an operator confirmed that {member} is off")
+        return Cause("confirmed-down", f"an operator confirmed that {member} is down")
     voters = spoken(change.votes)
     if len(voters) > VOTERS_TOLD:
         voters[VOTERS_TOLD - 1 :] = [f"{len(voters) - VOTERS_TOLD + 1} others"]
-    return Cause("down", f"{member} is down, {' and '.join(voters)} cannot reach it")
+    return Cause("down", f"{member} is down (unreachable from {', '.join(voters)})")
 
 
 def _stopped(member: str) -> Cause:

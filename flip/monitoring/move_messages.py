@@ -7,12 +7,12 @@ from flip.log import few
 from flip.monitoring.move_causes import REANNOUNCED
 
 TAKEN, RELEASED, UNSERVED = "taken", "released", "unserved"
-SHORTEST = 0.05  # seconds without an owner that a message mentions
+SHORTEST = 0.05  # seconds; a message omits a shorter time without an owner
 NAMED = 5  # data points that a message lists
 
 
 def is_takeover(event: Event) -> bool:
-    """Whether an event reports a new ownership, rather than repeating an existing one."""
+    """Return whether an event reports an acquisition rather than a re-announcement."""
     return event.kind == TAKEN and event.about.reason != REANNOUNCED.reason
 
 
@@ -26,19 +26,20 @@ def _taken(about: EventDetails) -> str:
     if about.unserved is not None and about.unserved >= SHORTEST:
         gap = f" after up to {about.unserved:.1f} s without an owner"
     if about.source is None:
-        return f"{about.target} took {what}"
+        return f"{about.target} acquired {what}"
     if about.source == about.target:
-        return f"{about.target} has {what} again{gap}"
+        verb = "re-announced" if about.reason == REANNOUNCED.reason else "reacquired"
+        return f"{about.target} {verb} {what}{gap}"
     return f"{what} moved from {about.source} to {about.target}{gap}"
 
 
 def _released(about: EventDetails) -> str:
     rest = f", which {about.target} keeps" if about.target is not None else ""
-    return f"{about.source} let go of {_named(about)}{rest}"
+    return f"{about.source} released {_named(about)}{rest}"
 
 
 def _unserved(about: EventDetails) -> str:
-    return f"nobody has {_named(about)} for {about.unserved:.0f} s now, last {about.source}"
+    return f"{_named(about)} unserved for {about.unserved:.0f} s (last owner: {about.source})"
 
 
 def _named(about: EventDetails) -> str:

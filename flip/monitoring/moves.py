@@ -1,7 +1,8 @@
-"""Which data moved from where to where, why, and for how long nobody had it: each move once.
+"""Move events: a data point's previous and new owner, the cause, and the time without an owner.
 
-Every node tells of all moves, from what members say of themselves: one that is dead cannot tell.
-What moves from one member to another for the same cause at about the same time is one event.
+Every node reports every move once, based on the gossiped claims, because a failed node cannot
+report its own. Moves with the same source, target and cause at about the same time are merged into
+one event.
 """
 
 from __future__ import annotations
@@ -25,13 +26,13 @@ from flip.monitoring.move_causes import DIVIDED, ISOLATED, REANNOUNCED, Cause, M
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.wire.claims import Phase, differing
 
-GATHER, PAUSE = 1.0, 0.1  # seconds for which events wait for more of the same: at most, at a time
-LATE = 5.0  # seconds without an owner after which that is an event by itself
+GATHER, PAUSE = 1.0, 0.1  # seconds to wait for similar moves: in total, and between checks
+LATE = 5.0  # seconds without an owner before an `unserved` event
 
 T = TypeVar("T")
 Holders = Callable[[str, str], Mapping[str, Phase]]
 
-_Turn = tuple[str, Phase | None, Phase | None, Sequence[str]]
+_Transition = tuple[str, Phase | None, Phase | None, Sequence[str]]
 _Key = tuple[str, str, str | None, str | None, Cause]  # kind, system, source, target
 
 _log = Logger()
@@ -39,36 +40,36 @@ _log = Logger()
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Loss:
-    """Why, and since when, an owner has some of its data points no more, or is letting go of them.
+    """An owner's loss, or ongoing release, of some data points.
 
-    :ivar cause: None while there is no sign that the owner has to go.
-    :ivar since: when it had them last; None: that is not known, and infinite: it has them still.
-    :ivar taken: by whom, before it was heard that the owner has them no more, and when.
-    :ivar told: that nobody has them.
-    :ivar released: that this node, whose they were, has let go of them.
+    :ivar cause: None while nothing indicates that the owner must release them.
+    :ivar since: when the owner last held them; None if unknown, infinite if it still holds them.
+    :ivar taken: the new owner and the time, if its claim arrived before the owner's release did.
+    :ivar reported: whether the `unserved` event has been recorded.
+    :ivar released: whether this node was the owner and has recorded the `released` event.
     """
 
     owner: str
     cause: Cause | None
     since: float | None = math.inf
     taken: tuple[str, float] | None = None
-    told: bool = False
+    reported: bool = False
     released: bool = False
 
 
 @dataclass(slots=True)
 class _Move:
-    """An event that may grow."""
+    """A pending event to which more data points may be added."""
 
     data: list[str] = field(default_factory=list)
     unserved: float | None = None
 
 
 class MoveTracker:
-    """Follows who has what.
+    """A tracker that derives move events from changes in the members' claims.
 
-    :param holders: who else claims a data point, whatever became of them.
-    :param own: why this node must not have data of a system; None: it may.
+    :param holders: returns the peers that claim a data point, regardless of their state.
+    :param own: returns why this node is not eligible for a system, or None if it is eligible.
     :ivar observers: called with the kind and the details of each event.
     """
 
@@ -90,25 +91,25 @@ class MoveTracker:
         self._journal = journal
         self._holders = holders
         self._causes = MoveCauses(config.id, clock.seconds, own)
-        self._unclear: dict[str, Claims] = {}  # what members had that may have anything now
-        self._doubted: dict[str, float] = {}  # since when, by member
-        # By system and data point. A thousand data points that go as one have one loss.
+        self._unclear: dict[str, Claims] = {}  # last known claims, while the current are unknown
+        self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
+        # By system and data point. Data points that are lost together share one `_Loss`.
         self._losses: defaultdict[str, dict[str, _Loss]] = defaultdict(dict)
         self._moves: dict[_Key, _Move] = {}
-        self._telling: IDelayedCall | None = None
-        self._looking: IDelayedCall | None = None
+        self._flush_call: IDelayedCall | None = None
+        self._unserved_call: IDelayedCall | None = None
         self._stopped = False
 
     def start(self) -> None:
-        """Begin, when this node has claimed what an earlier life has left."""
-        loss = _Loss(self._me, Cause("restarted", f"{self._me} was restarted"), since=None)
+        """Start tracking; call this after the node has restored the claims of its previous run."""
+        loss = _Loss(self._me, Cause("restarted", f"{self._me} restarted"), since=None)
         for held in self._journal.held():
             if held.phase is Phase.HELD and self._has_one_owner(held.system):
                 self._losses[held.system][held.datum] = loss
-        self._membership.roster.subscribe(self._heed)
+        self._membership.roster.subscribe(self._on_change)
 
     def switch(self, config: Config) -> None:
-        """Go by another configuration."""
+        """Apply a new configuration."""
         self._former, self._config = self._config, config
         for system, losses in self._losses.items():
             configured = self._points(system)
@@ -119,12 +120,12 @@ class MoveTracker:
             }
 
     def stop(self) -> None:
-        """Tell what is known by now, and nothing more."""
+        """Record the pending events and stop tracking."""
         self._stopped = True
-        self._tell()
-        if self._looking is not None:
-            self._looking.cancel()
-            self._looking = None
+        self._flush()
+        if self._unserved_call is not None:
+            self._unserved_call.cancel()
+            self._unserved_call = None
 
     def report_released(self, system: str, members: Mapping[str, str]) -> None:
         """Report that this node released resources whose next owner is unknown.
@@ -144,21 +145,21 @@ class MoveTracker:
         about = EventDetails(system, data, self._me, self._me, members=tuple(members))
         self._record(TAKEN, about, REANNOUNCED)
 
-    def _heed(self, change: Change) -> None:
+    def _on_change(self, change: Change) -> None:
         if self._stopped:
             return
         try:
             self._changed(change)
         except Exception:  # noqa: BLE001
-            # Whatever goes wrong with telling must not keep anybody from acting.
-            _log.failure("a move could not be told")
+            # A reporting error must not prevent the other subscribers from acting on the change.
+            _log.failure("failed to report a move; the event log may be incomplete")
 
     def _changed(self, change: Change) -> None:
         member = change.member
         if change.state is State.ALIVE:
-            self._doubted.pop(member, None)
+            self._suspected_at.pop(member, None)
         elif change.state_before is State.ALIVE:
-            self._doubted[member] = self._clock.seconds()
+            self._suspected_at[member] = self._clock.seconds()
         self._causes.learn(change)
         before, after = change.claims_before, change.claims
         if before is None:
@@ -171,15 +172,15 @@ class MoveTracker:
             return
         has = after if after is not None and change.state.present else NO_CLAIMS
         had = before if before is not None and change.state_before.present else NO_CLAIMS
-        for system, old, new, turned in _turns(had, has):
+        for system, old, new, turned in _transitions(had, has):
             known = self._losses[system]
             for loss, data in _parts(turned, list(map(known.get, turned))):
                 if new is Phase.HELD and not (old is Phase.RELEASING and _leaves(member, loss)):
                     self._arrived(change, system, data, loss, known=before is not None)
                 else:
                     self._turned(change, system, data, loss, old, new)
-        if self._moves and self._telling is None:
-            self._tell_soon()
+        if self._moves and self._flush_call is None:
+            self._flush_soon()
 
     def _turned(
         self,
@@ -190,10 +191,10 @@ class MoveTracker:
         old: Phase | None,
         new: Phase | None,
     ) -> None:
-        """What a member does about data points is something else now, but for taking them."""
+        """Handle any change in the phase of a member's claims other than an acquisition."""
         member = change.member
         if new is Phase.HELD:
-            self._forget(system, data)  # it keeps them after all
+            self._forget(system, data)  # the release was abandoned
         elif loss is not None and loss.taken is not None and loss.taken[0] == member:
             self._forget(system, data)
             both = _both(member, loss.owner)
@@ -217,13 +218,13 @@ class MoveTracker:
         *,
         known: bool,
     ) -> None:
-        """A member has data points.
+        """Handle a member's acquisition of data points.
 
-        :param known: whether it is known that it had them not before.
+        :param known: whether the member is known not to have held them before.
         """
         member, now = change.member, self._clock.seconds()
         if loss is not None and loss.since == math.inf:
-            # That their owner let go of them is heard a moment later.
+            # The update with the previous owner's release has not arrived yet.
             self._lose(system, data, replace(loss, taken=(member, now)))
         elif loss is not None:
             self._forget(system, data)
@@ -232,8 +233,8 @@ class MoveTracker:
         else:
             for owner, part in _parts(data, self._owners(system, data, member)):
                 if owner is not None:
-                    # It may be down, or let go of them, which is heard a moment later. But who is
-                    # back after a cut may have had them all the time.
+                    # The owner's failure or release is probably about to be reported. However, a
+                    # member that returns from a partition may have held them all along.
                     moves = change.state_before.present and known
                     cause = None if moves else _both(owner, member)
                     self._lose(system, part, _Loss(owner, cause, taken=(member, now)))
@@ -242,7 +243,7 @@ class MoveTracker:
                     self._note(TAKEN, system, part, None, member, first, None)
 
     def _lost(self, change: Change, system: str, data: Sequence[str], loss: _Loss | None) -> None:
-        """A member has data points no more."""
+        """Handle a member's loss of data points."""
         member, since = change.member, self._since(change)
         cause = loss.cause if loss is not None and loss.owner == member else None
         if cause is None or not change.state.present:
@@ -259,14 +260,14 @@ class MoveTracker:
             unserved = None if since is None else max(0.0, at - since)
             self._note(TAKEN, system, data, member, target, cause, unserved)
         elif data:
-            # Who has no quorum hears too late, if at all, who takes what it lets go of.
+            # Without quorum this node learns of the next owner too late, if at all.
             alone = member == self._me and not self._membership.in_touch
             if alone:
                 cause = ISOLATED
                 self._note(RELEASED, system, data, member, None, cause, None)
             self._lose(system, data, _Loss(member, cause, since, released=alone))
-            if self._looking is None:
-                self._looking = self._clock.callLater(LATE, self._look)
+            if self._unserved_call is None:
+                self._unserved_call = self._clock.callLater(LATE, self._report_unserved)
 
     def _lose(self, system: str, data: Sequence[str], loss: _Loss) -> None:
         self._losses[system].update(dict.fromkeys(data, loss))
@@ -277,20 +278,21 @@ class MoveTracker:
             known.pop(datum, None)
 
     def _since(self, change: Change) -> float | None:
-        """When a member had its data last, as far as this node can know."""
+        """Estimate when a member last held its data points; return None if it has restarted."""
         member, now = change.member, self._clock.seconds()
         before, after = change.record_before, change.record
         if change.state is State.DOWN:
             heard = self._membership.quorum_tracker.last_word.get(member, -math.inf)
-            # In a large cluster that is long ago: but then somebody's probe of it failed.
+            # In a large cluster the last direct contact may be old. The failed probe that raised
+            # the suspicion then gives a tighter bound.
             probed = self._config.ping_timeout + self._config.gossip_interval
-            return max(heard, self._doubted.get(member, now) - probed)
+            return max(heard, self._suspected_at.get(member, now) - probed)
         if before is not None and after is not None and before.boot != after.boot:
             return None
         return now
 
     def _owners(self, system: str, data: Sequence[str], taker: str) -> list[str | None]:
-        """Who has each of these data points, beside a member."""
+        """Return each data point's current owner other than `taker`, or None if it has none."""
         if not self._has_one_owner(system):
             return [None] * len(data)
         roster = self._membership.roster
@@ -312,23 +314,23 @@ class MoveTracker:
         found = self._config.systems.get(system)
         return found.points if found is not None else ()
 
-    def _look(self) -> None:
-        """Tell what nobody has for long by now."""
-        self._looking = None
+    def _report_unserved(self) -> None:
+        """Report the data points that have had no owner for at least `LATE` seconds."""
+        self._unserved_call = None
         now, again = self._clock.seconds(), False
         for system, losses in self._losses.items():
             for loss, data in _parts(list(losses), list(losses.values())):
-                if loss.told or loss.since is None or loss.since == math.inf:
+                if loss.reported or loss.since is None or loss.since == math.inf:
                     continue
                 if loss.since > now - LATE or not self._membership.in_touch:
                     again = True
                     continue
-                self._lose(system, data, replace(loss, told=True))
+                self._lose(system, data, replace(loss, reported=True))
                 since = now - loss.since
                 self._note(UNSERVED, system, data, loss.owner, None, loss.cause, since)
-        self._tell()
+        self._flush()
         if again:
-            self._looking = self._clock.callLater(LATE, self._look)
+            self._unserved_call = self._clock.callLater(LATE, self._report_unserved)
 
     def _note(
         self,
@@ -346,16 +348,16 @@ class MoveTracker:
         if unserved is not None:
             move.unserved = max(unserved, move.unserved or 0.0)
 
-    def _tell_soon(self, waited: float = 0.0) -> None:
-        """Tell at once, unless more of the same is to come."""
-        self._telling = None
+    def _flush_soon(self, waited: float = 0.0) -> None:
+        """Record the pending events now, unless similar moves are expected shortly."""
+        self._flush_call = None
         if waited < GATHER and self._is_growing():
-            self._telling = self._clock.callLater(PAUSE, self._tell_soon, waited + PAUSE)
+            self._flush_call = self._clock.callLater(PAUSE, self._flush_soon, waited + PAUSE)
         else:
-            self._tell()
+            self._flush()
 
     def _is_growing(self) -> bool:
-        """Whether a member takes more, or lets go of more, or more is lost for the same cause."""
+        """Return whether more acquisitions, releases or losses may join a pending event."""
         roster = self._membership.roster
         for _, system, source, target, _ in self._moves:
             who, coming = target, {Phase.TAKING, Phase.UNSURE}
@@ -368,10 +370,10 @@ class MoveTracker:
         losses = (dict.fromkeys(known.values()) for known in self._losses.values())
         return any(loss.cause in causes and not loss.released for some in losses for loss in some)
 
-    def _tell(self) -> None:
-        if self._telling is not None:
-            self._telling.cancel()
-            self._telling = None
+    def _flush(self) -> None:
+        if self._flush_call is not None:
+            self._flush_call.cancel()
+            self._flush_call = None
         moves, self._moves = self._moves, {}
         for (kind, system, source, target, cause), move in moves.items():
             data, members = tuple(move.data), self._members(system, move.data)
@@ -400,8 +402,8 @@ class MoveTracker:
             observer(kind, about)
 
 
-def _turns(had: Claims, has: Claims) -> Iterator[_Turn]:
-    """The data points whose phase changed, by system, old phase and new phase."""
+def _transitions(had: Claims, has: Claims) -> Iterator[_Transition]:
+    """Yield the data points whose phase changed, grouped by system, old phase and new phase."""
     for system in {**had, **has}:
         old, new = had.get(system, {}), has.get(system, {})
         turned = differing(old, new)
@@ -411,7 +413,7 @@ def _turns(had: Claims, has: Claims) -> Iterator[_Turn]:
 
 
 def _parts(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequence[str]]]:
-    """The data points by what goes with each, in order; a thousand that are alike cost little."""
+    """Group data points by their marks, preserving order; fast if all marks are equal."""
     distinct = dict.fromkeys(marks)
     if len(distinct) == 1:
         yield marks[0], data
@@ -421,9 +423,9 @@ def _parts(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequenc
 
 
 def _leaves(member: str, loss: _Loss | None) -> bool:
-    """Whether a member is letting go of something that it still has."""
+    """Return whether `loss` is a release that `member` has started but not finished."""
     return loss is not None and loss.since == math.inf and loss.owner == member
 
 
 def _both(one: str, other: str) -> Cause:
-    return Cause("double", f"{one} and {other} both had it")
+    return Cause("double", f"split brain between {one} and {other}")

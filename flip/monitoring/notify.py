@@ -1,7 +1,7 @@
-"""Programs that are told what happens: one event after the other, and never in the way.
+"""Delivery of events to notify programs, in order and without blocking the node.
 
-Each has a process of its own at a time. What it does, and how long that takes, is nobody's concern
-but that of the events which it has still to be told.
+Each program runs at most once at a time. A slow or failing program delays only its own queue,
+unless `MOST_RUNNING` programs are already running.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ from flip.monitoring.events import EventLog, EventSubscriber, plain
 from flip.programs.call import EventCall, Hook, HookResult
 from flip.programs.resources import as_variables, describe
 
-PAUSE = 0.05  # seconds after an event in which nothing is told: the hooks that follow begin first
-TIMEOUT = 30.0  # seconds that a program may take; what it asks may be far away
-MOST_WAITING = 100  # events for one program
-MOST_RUNNING = 4
-LAST_WORDS = 3.0  # seconds for what is left to be told when the node has ended
+PAUSE = 0.05  # seconds to delay a notification, so that the hooks that follow an event start first
+TIMEOUT = 30.0  # seconds per run; a program may contact a remote service
+MOST_WAITING = 100  # queued events per program
+MOST_RUNNING = 4  # concurrent programs
+LAST_WORDS = 3.0  # seconds to deliver the remaining events at shutdown
 
 _log = Logger()
 
 
 class EventRunner(Protocol):
-    """What runs the programs."""
+    """The interface that runs notify programs."""
 
     def tell(self, call: EventCall) -> Deferred[HookResult]: ...
 
@@ -42,10 +42,10 @@ class EventRunner(Protocol):
 
 @dataclass(slots=True)
 class _Listener:
-    """A program, and what it has still to be told.
+    """A notify program and its queue of undelivered events.
 
-    :ivar missed: how many events were left out before the first of those that wait.
-    :ivar failing: it failed the last time, which was reported.
+    :ivar missed: the number of events dropped before the first queued one.
+    :ivar failing: whether the last run failed; only the first of consecutive failures is logged.
     """
 
     program: Hook
@@ -55,7 +55,7 @@ class _Listener:
     failing: bool = False
 
     def add(self, event: Event) -> None:
-        """It has to hear of this, too."""
+        """Queue an event, dropping the oldest one if the queue is full."""
         self.waiting.append(event)
         if len(self.waiting) > MOST_WAITING:
             self.waiting.popleft()
@@ -63,7 +63,7 @@ class _Listener:
 
 
 class Notifier(Service):
-    """Tells each program what it is there for, from the node's start to its end."""
+    """A service that delivers each event to the notify programs configured for it."""
 
     def __init__(
         self,
@@ -73,65 +73,66 @@ class Notifier(Service):
         programs: Mapping[str, Hook],
         events: Callable[[], EventLog],
     ) -> None:
-        """
-        :param node: this node's id.
-        :param programs: by the system whose events they are told; under "" the one for all.
-        :param events: of the running node.
+        """Create the service.
+
+        :param node: this node's ID.
+        :param programs: the program for each system; the one under "" receives all events.
+        :param events: returns the event log of the running node.
         """
         self._clock = clock
-        self._teller = teller
+        self._runner = teller
         self._node = node
         self._programs = programs
         self._events = events
         self._follower: EventSubscriber | None = None
         self._listeners: dict[tuple[str, ...], _Listener] = {}
         self._call: IDelayedCall | None = None
-        self._all_told: Deferred[None] | None = None
+        self._drained: Deferred[None] | None = None
 
     def startService(self) -> None:
-        """Tell what has happened since the node started, and whatever happens."""
+        """Start delivering events, beginning with the first one of this run."""
         super().startService()
         if self._programs:
             events = self._events()
-            self._follower = events.follow(self._heed, events.inherited)
+            self._follower = events.follow(self._enqueue, events.inherited)
 
     def switch(self, programs: Mapping[str, Hook]) -> None:
-        """Tell others from now on; what has happened by now is for those that there were."""
+        """Replace the programs; events recorded so far still go to the previous ones."""
         if self._follower is not None:
             self._follower.catch_up()
         self._programs = programs
         if programs and self._follower is None:
-            self._follower = self._events().follow(self._heed)
+            self._follower = self._events().follow(self._enqueue)
         elif not programs and self._follower is not None:
             self._follower.stop()
             self._follower = None
 
     def stopService(self) -> Deferred[None]:
-        """Tell what is left, but not for long; call it when the node has ended."""
+        """Deliver the queued events within `LAST_WORDS` seconds; call this after the node stops."""
         super().stopService()
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:
         if not self._is_idle():
-            self._all_told = Deferred()
+            self._drained = Deferred()
             try:
-                await self._all_told.addTimeout(LAST_WORDS, self._clock)
+                await self._drained.addTimeout(LAST_WORDS, self._clock)
             except TimeoutError:
                 _log.warn(
-                    "notify: {count} events are not told any more: flip ends",
+                    "notify: shutting down with {count} events undelivered",
                     count=sum(len(one.waiting) for one in self._listeners.values()),
                 )
-            self._all_told = None
+            self._drained = None
         for listener in self._listeners.values():
             listener.waiting.clear()
         if self._call is not None:
             self._call.cancel()
             self._call = None
-        await self._teller.end_all()
+        await self._runner.end_all()
 
-    def _heed(self, event: Event) -> None:
+    def _enqueue(self, event: Event) -> None:
         concerned = [self._programs.get(name) for name in ("", event.about.system or "")]
-        # One that is there for everything and for a system, too, is told once.
+        # A program that is configured both globally and for the system runs only once.
         for argv, program in {one.argv: one for one in concerned if one is not None}.items():
             self._listeners.setdefault(argv, _Listener(program)).add(event)
         self._plan()
@@ -141,7 +142,7 @@ class Notifier(Service):
             self._call = self._clock.callLater(PAUSE, self._begin)
 
     def _ready(self) -> list[_Listener]:
-        """Who can be told something now; who was told last comes last."""
+        """Return the listeners that can run now, least recently run first."""
         running = sum(one.running for one in self._listeners.values())
         ready = [one for one in self._listeners.values() if one.waiting and not one.running]
         return ready[: MOST_RUNNING - running]
@@ -159,25 +160,26 @@ class Notifier(Service):
                 json.dumps({**plain(event), "node": self._node, "missed": missed}).encode(),
                 TIMEOUT,
             )
-            Deferred.fromCoroutine(self._tell(listener, call)).addErrback(
-                lambda failure: _log.failure("notify: an event was not told", failure)
+            Deferred.fromCoroutine(self._deliver(listener, call)).addErrback(
+                lambda failure: _log.failure("notify: failed to deliver an event", failure)
             )
 
-    async def _tell(self, listener: _Listener, call: EventCall) -> None:
+    async def _deliver(self, listener: _Listener, call: EventCall) -> None:
         try:
-            await self._teller.tell(call)
+            await self._runner.tell(call)
             listener.failing = False
         except HookFailed as error:
             if not listener.failing:
                 _log.warn(
-                    "notify: {reason}; what fails next is not logged until it has ended well",
+                    "notify program failed: {reason}; further failures are not logged until it"
+                    " succeeds",
                     reason=error.details,
                 )
             listener.failing = True
         finally:
             listener.running = False
-            if self._all_told is not None and self._is_idle():
-                self._all_told.callback(None)
+            if self._drained is not None and self._is_idle():
+                self._drained.callback(None)
             self._plan()
 
     def _is_idle(self) -> bool:
@@ -185,9 +187,9 @@ class Notifier(Service):
 
 
 def variables(event: Event, node: str, missed: int) -> dict[str, str]:
-    """What a program finds in its environment; what there is nothing to say about is empty.
+    """Return a notify program's environment variables; those that do not apply are empty.
 
-    :param missed: how many events before this one it was not told of.
+    :param missed: the number of events dropped from the program's queue before this one.
     """
     about = event.about
     return {

@@ -1,4 +1,4 @@
-"""The parts of a running node that its control socket speaks about."""
+"""The components of a running node that monitoring and the control socket access."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ from flip.reconciler.state_hooks import StateHooks
 
 @dataclass(frozen=True)
 class NodeParts:
-    """One node.
+    """The components of one running node.
 
-    :ivar started: when it started, on `clock`.
-    :ivar events: what happened, for all who want to hear of it.
-    :ivar moves: what notes there which data moved, and why.
-    :ivar guard: of exclusive systems, None without one.
-    :ivar addresses: what flip keeps itself, without hooks; None where there is nothing.
-    :ivar consensus: what all servers agree on; None where this node takes no part.
-    :ivar health: the health checks of this server's systems.
+    :ivar started: the start time, on `clock`.
+    :ivar moves: records move events in `events`.
+    :ivar silence: this node's hold-down period as a lease voter.
+    :ivar guard: the lease watchdog; None if no system needs one.
+    :ivar addresses: manages addresses without hooks; None if no system uses that provider.
+    :ivar health: the health checks of this node's systems.
+    :ivar consensus: agrees on configuration revisions; None if this node does not participate.
     """
 
     config: Config

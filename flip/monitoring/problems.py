@@ -1,7 +1,7 @@
-"""Whether all is well, and if not, what is wrong and what to do.
+"""The health assessment of a node: its current problems and their remedies.
 
-All of it is read from a node's answer to ``flip status``, also from that of an older version: so
-people, monitoring and metrics are told the same.
+The assessment uses only the status document, which may come from an older version. The CLI, the
+health endpoint and the metrics therefore all report the same problems.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from flip.log import few
 from flip.membership.member import OPERATOR
 from flip.monitoring.status_types import NodeStatus, TroubleFields, legacy_alarms
 
-NAMED = 5  # data points, or members, that a sentence names
-STARTING = 10.0  # seconds that a node may take to find the others
+NAMED = 5  # data points or nodes that a message lists
+STARTING = 10.0  # seconds that a starting node is given to discover its peers
 Answer = NodeStatus  # alias for the released name
 
-# The `kind` field predates the codes; for all others it is "alarm".
+# The `kind` field predates the codes; it is "alarm" for every code not listed here.
 KINDS: Mapping[str, str] = {
     AlarmCode.STARTING: "starting",
     AlarmCode.STOPPING: "leaving",
@@ -47,7 +47,7 @@ ROOT_CAUSES = (
 
 
 class Trouble(NamedTuple):
-    """An entry of the `troubles` field: an alarm under the names that this field has.
+    """An entry of the `troubles` field: an alarm with the field names used there.
 
     :ivar text: the message.
     :ivar cure: the remedy; None if the condition clears without one.
@@ -69,7 +69,7 @@ class Trouble(NamedTuple):
         return str(self) if self.code == AlarmCode.UNCLASSIFIED else f"{self} [{self.code}]"
 
     def plain(self) -> TroubleFields:
-        """As JSON has it, with the severity as a word."""
+        """Return the JSON representation, with the severity as a name."""
         return {
             "kind": self.kind,
             "severity": "critical" if self.severity is Severity.CRITICAL else "warning",
@@ -81,7 +81,7 @@ class Trouble(NamedTuple):
 
 
 def troubles(status: NodeStatus) -> list[Trouble]:
-    """What is not well, by a node's answer to ``flip status``, the worst first; empty: all is."""
+    """Return the problems that a status document shows, most severe first."""
     observed = (
         *_contact_troubles(status),
         *_data_troubles(status),
@@ -104,28 +104,28 @@ def troubles(status: NodeStatus) -> list[Trouble]:
 
 
 def severity(found: Sequence[Trouble]) -> Severity:
-    """That of the worst."""
+    """Return the highest severity among the problems, or OK if there are none."""
     return max((trouble.severity for trouble in found), default=Severity.OK)
 
 
 def headline(status: NodeStatus, found: Sequence[Trouble]) -> str:
-    """One line: that all is well, or the worst trouble with its cure."""
+    """Return a one-line summary: the most severe problem and its remedy, or "healthy"."""
     if found:
         return found[0].line
     points = sum(system["points"] for system in status.get("data", {}).values())
-    served = f", and all {points} data points are served" if points else ""
-    return f"all is well: {there(status)} of {len(status['members'])} servers are there{served}"
+    served = f", all {points} data points served" if points else ""
+    return f"healthy: {there(status)} of {len(status['members'])} nodes online{served}"
 
 
 def there(status: NodeStatus) -> int:
-    """How many servers are there, as far as this node knows."""
+    """Return the number of nodes that are online, as far as this node knows."""
     return len(status["members"]) - len(_absent(status))
 
 
 def unreached(status: NodeStatus) -> dict[str, float | None]:
-    """The members that do not answer this node, though no quorum calls them down.
+    """Return the members that this node cannot reach but that are not marked down.
 
-    :returns: for how many seconds each has not; None: since this node started.
+    :returns: the seconds since the last contact with each; None if there was none in this run.
     """
     return {
         id: member.get("unreached", member["last_ack"])
@@ -144,33 +144,33 @@ def _absent(status: NodeStatus) -> list[str]:
 
 
 def _away(status: NodeStatus) -> list[str]:
-    """The same without what an operator has confirmed to be off: that is as good as reached."""
+    """Return the absent members, except those confirmed down, which count towards quorum."""
     return [id for id in _absent(status) if OPERATOR not in status["members"][id]["votes"]]
 
 
 def _contact_troubles(status: NodeStatus) -> Iterator[Alarm]:
-    """Whether this node can act."""
+    """Yield the problem that prevents this node from acquiring resources, if any."""
     if _is_outcast(status):
         return
     if status["status"] in ("leaving", "left"):
-        yield Alarm(AlarmCode.STOPPING, "this node is being stopped")
+        yield Alarm(AlarmCode.STOPPING, "this node is shutting down")
     elif _starts(status):
-        text = "this node has just started, and waits until it has heard the others"
+        text = "this node is starting and is waiting for its peers to respond"
         yield Alarm(AlarmCode.STARTING, text)
     elif not status["in_touch"]:
         yield _no_quorum(status)
     elif not status["settled"]:
-        text = "this node has yet to hear some servers out, and takes nothing over until it has"
+        text = "not ready: this node acquires no resources until the initial sync has finished"
         yield Alarm(AlarmCode.NOT_READY, text)
 
 
 def _is_outcast(status: NodeStatus) -> bool:
-    """Whether nobody listens to this node: an alarm says so, and that the others are well."""
+    """Return whether the peers ignore this node; a separate alarm already reports that."""
     return any(alarm["code"] in OUTCAST for alarm in _active(status))
 
 
 def _starts(status: NodeStatus) -> bool:
-    """Whether it has yet to find the others: not whether it has lost them again."""
+    """Return whether the node is still discovering its peers, rather than having lost them."""
     lost = any(
         member["reachable"] is False and member["last_ack"] is not None
         for member in status["members"].values()
@@ -179,14 +179,14 @@ def _starts(status: NodeStatus) -> bool:
 
 
 def _no_quorum(status: NodeStatus) -> Alarm:
-    away, everybody = _away(status), len(status["members"])
-    reached, needed = everybody - len(away), status.get("needed", status["quorum"])
+    away, total = _away(status), len(status["members"])
+    reached, needed = total - len(away), status.get("needed", status["quorum"])
     if not away or reached >= needed:
-        text = "no quorum: this node waits for fresh answers, and takes nothing over until then"
+        text = "no quorum: this node acquires no resources until it has fresh responses from peers"
         return Alarm(AlarmCode.NO_QUORUM, text)
     text = (
-        f"no quorum: this node reaches {reached} of {everybody} servers, itself included, and needs"
-        f" {needed}. It takes nothing over"
+        f"no quorum: {reached} of {total} nodes reachable including this one, {needed}"
+        " required. This node acquires no resources"
     )
     cure = (
         f"Start flip on {few(away, NAMED)}, or restore the network. Only if they are permanently"
@@ -196,23 +196,23 @@ def _no_quorum(status: NodeStatus) -> Alarm:
 
 
 def _data_troubles(status: NodeStatus) -> Iterator[Alarm]:
-    """Whether each data point is served, and once."""
+    """Yield the problems about data points that are unserved or have several owners."""
     if _starts(status) or _is_outcast(status):
-        return  # it does not know yet
+        return  # this node's view of the cluster is incomplete
     for name, system in status.get("data", {}).items():
         if system["unserved"] and status["in_touch"]:
-            text = f"{name}: nobody serves {few(system['unserved'], NAMED)}"
+            text = f"{name}: no node serves {few(system['unserved'], NAMED)}"
             yield Alarm(AlarmCode.UNSERVED, text, name, name)
         elif system["unserved"]:
-            text = f"{name}: nobody that this node reaches serves {few(system['unserved'], NAMED)}"
-            yield Alarm(AlarmCode.UNSERVED, text, name, name, "Restore the quorum")
+            text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
+            yield Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
         if system["twice"]:
-            text = f"{name}: two servers have {few(system['twice'], NAMED)}"
+            text = f"{name}: split brain: more than one node holds {few(system['twice'], NAMED)}"
             yield Alarm(AlarmCode.SPLIT_BRAIN, text, name, name)
 
 
 def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
-    """Who is not there. Without a quorum that is said already."""
+    """Yield the problems about peers; without quorum, the no-quorum alarm covers them."""
     if not status["in_touch"]:
         return
     members, away = status["members"], _away(status)
@@ -228,29 +228,29 @@ def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
         cure = f"Start flip on {few(left, NAMED)}"
         yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=cure)
     for id, seconds in unreached(status).items():
-        text = f"{id} has not answered this node {_since(seconds)}"
+        text = f"{id} has not responded to this node {_since(seconds)}"
         yield Alarm(AlarmCode.NODE_UNREACHABLE, text, id)
     for id, member in members.items():
         if member["sync"]["error"] and id not in away:
-            text = f"{id}: no sync over TCP: {member['sync']['error']}"
+            text = f"{id}: state sync over TCP failed: {member['sync']['error']}"
             yield Alarm(AlarmCode.SYNC_FAILED, text, id)
 
 
 def _own_troubles(status: NodeStatus) -> Iterator[Alarm]:
-    """Why this node cannot serve what it should."""
+    """Yield the problems that prevent this node from serving its data points."""
     explained = {alarm["system"] for alarm in _active(status) if alarm["code"] in ROOT_CAUSES}
     for name, system in status["systems"].items():
         check, alarmed = system["check"], name in explained
         if check is not None and check["fit"] is False:
-            text = f"{name}: the health check fails on this server: {check['reason']}"
+            text = f"{name}: the health check is failing on this node: {check['reason']}"
             yield Alarm(AlarmCode.CHECK_FAILED, text, name, name)
         elif status["settled"] and system["standing"] in ("failing", "unfit") and not alarmed:
-            text = f"{name}: this server is given no data: {system['ineligible']}"
+            text = f"{name}: this node is not eligible: {system['ineligible']}"
             yield Alarm(AlarmCode.NOT_ELIGIBLE, text, name, name)
         elif system["failed"] and not alarmed:
             datum, reason = next(iter(system["failed"].items()))
             count = len(system["failed"])
-            text = f"{name}: a hook fails here for {datum} (of {count} that fail): {reason}"
+            text = f"{name}: a hook failed on this node for {datum} ({count} failing): {reason}"
             yield Alarm(AlarmCode.HOOK_FAILED, text, name, name)
 
 
@@ -262,19 +262,19 @@ def _active(status: NodeStatus) -> list[AlarmFields]:
 
 
 def _slowness(status: NodeStatus) -> Iterator[Alarm]:
-    # Whom nobody answers takes that for its own fault, too: it would only distract.
+    # Isolation also raises the local health score, so require at least one reachable peer.
     answered = any(
         member["reachable"] and id != status["id"] for id, member in status["members"].items()
     )
     if status["health"] and status["in_touch"] and answered:
-        text = f"this node is slow itself (health {status['health']}; 0 is well)"
+        text = f"this node is slow (local health score {status['health']}; 0 is healthy)"
         yield Alarm(AlarmCode.NODE_SLOW, text)
 
 
 def _after(reached: int, needed: int) -> str:
-    """What follows from the next failure; with nobody else left there is nothing to warn of."""
+    """Return a warning if one more failure would lose quorum, unless this is the last node."""
     if 1 < reached <= needed:
-        return ". If one more server fails, nobody takes over its data"
+        return ". If one more node fails, its resources cannot fail over"
     return ""
 
 

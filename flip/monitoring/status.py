@@ -260,31 +260,31 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
     if wanted == held and holding.phase in (None, Phase.HELD):
         return None
     if holding.running is not None:
-        return f"its {holding.running} hook runs"
+        return f"its {holding.running} hook is running"
     if holding.retry is not None:
         if holding.phase is Phase.RELEASING:
-            return "its down hook failed: nobody else may take it until one ends well"
-        return "a failed hook is tried again soon"
+            return "its down hook failed: no other node can acquire it until the hook succeeds"
+        return "a hook failed and will be retried shortly"
     if not node.reconciler.readiness.open:
-        return "this node is not in touch, or not settled yet: it takes and releases nothing"
+        return "this node has no quorum or is not ready yet: it acquires and releases nothing"
     if node.reconciler.eligibility.standing(name) is EligibilityState.UNKNOWN:
-        return "its health check has not ended yet: nothing is taken or released"
+        return "waiting for the first health check result: nothing is acquired or released"
     if not node.reconciler.cluster_view.planning():
-        return "this node takes nothing over until all members run the same configuration"
+        return "this node acquires nothing until all nodes run the same configuration"
     claims = node.reconciler.cluster_view.claims(name, datum) if reconciler.single_owner else {}
     if wanted and claims:
         return "claimed by " + ", ".join(
-            f"{id} ({phase.name.lower() if phase else 'not heard from yet'})"
+            f"{id} ({phase.name.lower() if phase else 'claims not yet known'})"
             for id, phase in sorted(claims.items())
         )
     obstacle = node.reconciler.cluster_view.obstacle(name, datum) if wanted else None
     if obstacle is not None:
         return obstacle
     if not wanted and holding.phase is not None:
-        return f"{reconciler.owners.get(datum, 'its next owner')} is not ready to take it"
+        return f"{reconciler.owners.get(datum, 'its next owner')} is not ready to acquire it"
     if wanted and holding.phase is Phase.TAKING:
         return lease_status.why_waiting(node, name, datum)
-    return "its turn comes"
+    return "queued for processing"
 
 
 def alarms(node: NodeParts) -> list[str]:

@@ -1,1 +1,1 @@
-"""How programs and people read a running node over HTTP."""
+"""The read-only HTTP API, Prometheus metrics and dashboard of a running node."""

@@ -1,7 +1,7 @@
-"""One connection of HTTP, and what bounds it: a client may be slow, silent or greedy.
+"""HTTP connections, with limits that protect the node from slow, idle or excessive clients.
 
-Each carries one request and its answer, and ends in time, whatever its client does; but for those
-that follow the events.
+Each connection carries one request and one response, and is closed at a deadline regardless of the
+client's behaviour. Only event streams are exempt from the deadline.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ from flip.errors import BadRequest
 from flip.log import Logger
 from flip.web.response import Response, refusal
 
-PATIENCE = 10.0  # seconds for a request to arrive, and for its answer to be read
+PATIENCE = 10.0  # seconds in total to receive a request and send its response
 MOST_CONNECTIONS = 32
-MOST_STREAMS = 32  # connections whose answers have no end
-LONGEST_HEAD = 16384  # bytes of a request's first line and headers
-LONGEST_BODY = 65536  # bytes; nobody has to send any
-PIECE = 65536  # bytes of an answer that wait for a client to read them
+MOST_STREAMS = 32  # concurrent event streams
+LONGEST_HEAD = 16384  # bytes of the request line and headers
+LONGEST_BODY = 65536  # bytes; no endpoint uses a request body
+PIECE = 65536  # bytes of a response written to the transport at a time
 
-# Of the page: it has what is here and nothing else, and no text of the cluster can become a part
-# of it. The rest is for whoever opens another answer in a browser.
+# The content security policy restricts the dashboard to its own origin and prevents strings from
+# the cluster from becoming markup. The other headers protect API responses opened in a browser.
 HEADERS = (
     (
         b"Content-Security-Policy",
@@ -47,67 +47,67 @@ _log = Logger()
 
 
 class StreamingResponse(Protocol):
-    """An answer that goes on until the client has enough."""
+    """A response that continues until the client disconnects."""
 
     def begin(self, request: Request, connection: Connection) -> None:
-        """Answer a request."""
+        """Start responding to a request."""
 
 
 class Connections:
-    """Those that are open; one too many ends the eldest of whoever has most."""
+    """A bounded set of connections; on overflow, the client with the most loses its oldest."""
 
     def __init__(self, most: int) -> None:
         self._most = most
-        self._open: dict[Connection, str] = {}  # the eldest first
+        self._open: dict[Connection, str] = {}  # the client's host by connection, oldest first
 
     def __len__(self) -> int:
         return len(self._open)
 
     def count(self, host: str) -> int:
-        """How many a client has."""
+        """Return the number of open connections from a host."""
         return [*self._open.values()].count(host)
 
     def add(self, connection: Connection) -> None:
-        """Make room for one."""
+        """Add a connection, and abort one if the limit is exceeded."""
         self._open[connection] = getattr(connection.transport.getPeer(), "host", "")
         if len(self._open) > self._most:
             ((greedy, _),) = Counter(self._open.values()).most_common(1)
-            eldest = next(one for one, host in self._open.items() if host == greedy)
-            self.discard(eldest)
-            eldest.abort()
+            oldest = next(one for one, host in self._open.items() if host == greedy)
+            self.discard(oldest)
+            oldest.abort()
 
     def discard(self, connection: Connection) -> None:
-        """It has ended."""
+        """Remove a connection without closing it."""
         self._open.pop(connection, None)
 
     def close(self) -> None:
-        """End all."""
+        """Abort all connections."""
         for connection in list(self._open):
             connection.abort()
 
 
 class ApiRequest(Request):
-    """One request, and its answer."""
+    """An HTTP request that the site answers."""
 
     channel: Any
     _received = 0
 
     def handleContentChunk(self, data: bytes) -> None:
-        """Pass over what nobody has asked for."""
+        """Discard the request body, and abort the connection if the body is too long."""
         self._received += len(data)
         if self._received > LONGEST_BODY:
             self.channel.abort()
 
     def process(self) -> None:
-        """Answer."""
+        """Dispatch the request to the site and send the response."""
         answered = maybeDeferred(self.channel.factory.answer, self)
-        answered.addErrback(self._excuse).addCallback(self._respond)
+        answered.addErrback(self._error_response).addCallback(self._respond)
 
-    def _excuse(self, failure: Failure) -> Response:
+    def _error_response(self, failure: Failure) -> Response:
         if failure.check(BadRequest):
             return refusal(HTTPStatus.BAD_REQUEST, str(failure.value))
-        _log.failure("a request over HTTP failed", failure)
-        return refusal(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error, see the log")
+        _log.failure("an HTTP request failed", failure)
+        return refusal(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error; see the node's log")
 
     def _respond(self, response: Response | StreamingResponse) -> None:
         self.setHeader(b"Date", datetimeToString())
@@ -127,7 +127,7 @@ class ApiRequest(Request):
 
 @implementer(IPushProducer)
 class ResponseProducer:
-    """Hands out an answer as fast as it is read, not all of it to the connection's memory."""
+    """A producer that writes a body at the client's pace, to bound the transport's buffer."""
 
     def __init__(self, request: Request, body: bytes) -> None:
         self._request = request
@@ -136,7 +136,7 @@ class ResponseProducer:
         request.registerProducer(self, True)
 
     def resumeProducing(self) -> None:
-        """Go on until the connection has enough."""
+        """Write until the body is complete or the transport's buffer is full."""
         self._paused = False
         while self._left and not self._paused:
             piece, self._left = self._left[:PIECE], self._left[PIECE:]
@@ -146,16 +146,16 @@ class ResponseProducer:
             self._request.finish()
 
     def pauseProducing(self) -> None:
-        """Wait until what was handed out is read."""
+        """Stop writing until the transport's buffer has drained."""
         self._paused = True
 
     def stopProducing(self) -> None:
-        """Nobody reads on."""
+        """Stop writing because the connection is closed."""
         self._paused = True
 
 
 class Connection(HTTPChannel):
-    """The server's side of one."""
+    """The server side of one HTTP connection."""
 
     requestFactory = ApiRequest
     totalHeadersSize = LONGEST_HEAD
@@ -179,16 +179,16 @@ class Connection(HTTPChannel):
         super().connectionLost(reason)
 
     def abort(self) -> None:
-        """End it now."""
+        """Close the connection immediately, discarding unsent data."""
         self.transport.abortConnection()
 
     def stay(self) -> None:
-        """Its answer has no end."""
+        """Turn the connection into a stream, which has no deadline and a separate limit."""
         self._deadline.cancel()
         self.factory.connections.discard(self)
         self.factory.streams.add(self)
 
     def checkPersistence(self, request: Request, version: bytes) -> bool:
-        """No connection has a second request: so one deadline is enough."""
+        """Disable keep-alive, so that one deadline per connection is sufficient."""
         request.responseHeaders.setRawHeaders(b"Connection", [b"close"])
         return False

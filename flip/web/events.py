@@ -1,7 +1,7 @@
-"""What happened, and what happens, in the form that browsers follow by themselves.
+"""The ``/v1/events`` endpoint: pages of past events, or a stream of server-sent events.
 
-https://html.spec.whatwg.org/multipage/server-sent-events.html: each event has its id, and who lost
-the connection says which one was the last.
+Each streamed event carries its ID, and a client that reconnects sends the last ID it received. See
+https://html.spec.whatwg.org/multipage/server-sent-events.html.
 """
 
 from __future__ import annotations
@@ -23,24 +23,24 @@ from flip.monitoring.parts import NodeParts
 from flip.web.connection import PATIENCE, Connection
 from flip.web.response import Response, in_json
 
-BEAT = 15.0  # seconds after which something is said in any case: proxies end what is silent
-RETRY = 1000  # milliseconds after which a browser that lost the connection comes back
+BEAT = 15.0  # seconds of silence before a heartbeat, because proxies close idle connections
+RETRY = 1000  # milliseconds before a browser reconnects
 FIELDS = ("after", "since", "last")
 STREAM = b"text/event-stream"
-FRACTION = b"0123456789.eE+-"  # what a number in JSON is made of
-LONGEST_SHOWN = 40  # characters of what is no number
+FRACTION = b"0123456789.eE+-"  # the characters of a JSON number
+LONGEST_SHOWN = 40  # characters of an invalid value that an error message quotes
 
 
 def events(
     request: Request, node: NodeParts, clock: IReactorTime
 ) -> Deferred[Response] | EventStream:
-    """Those that a request names; or, for who asks for a stream, whatever happens from there on.
+    """Return the requested page of events, or a stream if the client accepts one.
 
-    :raises BadRequest: it cannot be understood.
+    :raises BadRequest: a parameter is unknown or invalid.
     """
     asked = {name.decode("latin-1"): values[-1] for name, values in request.args.items()}
     for name in asked.keys() - FIELDS:
-        raise BadRequest(f"There is no {name!r}, only: {', '.join(FIELDS)}.")
+        raise BadRequest(f"Unknown parameter {name!r}. Valid parameters: {', '.join(FIELDS)}.")
     which = {name: _number(name, value) for name, value in asked.items()}
     last = request.getHeader(b"Last-Event-ID")
     start = which if last is None else {"after": _number("Last-Event-ID", last)}
@@ -61,7 +61,7 @@ def _position(log: EventLog, which: Mapping[str, float]) -> int | None:
 
 def _number(name: str, text: bytes) -> float:
     value: float = -1
-    with suppress(ValueError):  # Python reads no number of thousands of digits, either
+    with suppress(ValueError):  # int() also rejects numbers with thousands of digits
         if text.isdigit():
             value = int(text)
         elif name == "since" and not text.strip(FRACTION):
@@ -69,15 +69,15 @@ def _number(name: str, text: bytes) -> float:
     if not 0 <= value <= LARGEST:
         kind = "number" if name == "since" else "whole number"
         shown = text[:LONGEST_SHOWN].decode("latin-1")
-        raise BadRequest(f"{name} has to be a {kind} from 0 to {LARGEST}, not {shown!r}.")
+        raise BadRequest(f"{name} must be a {kind} from 0 to {LARGEST}, not {shown!r}.")
     return value
 
 
 @implementer(IPushProducer)
 class EventStream:
-    """One client that follows the events of a node.
+    """A stream of server-sent events to one client.
 
-    :param after: the id of the last event that it has; None: it begins with what happens now.
+    :param after: the ID of the last event that the client has; None streams only new events.
     """
 
     def __init__(self, clock: IReactorTime, events: EventLog, after: int | None) -> None:
@@ -88,49 +88,49 @@ class EventStream:
         self._overdue: IDelayedCall | None = None
 
     def begin(self, request: Request, connection: Connection) -> None:
-        """Answer with everything that happens, until the client has enough."""
+        """Stream events until the client disconnects."""
         self._request, self._connection = request, connection
         connection.stay()
         request.setHeader(b"Content-Type", STREAM)
-        request.setHeader(b"X-Accel-Buffering", b"no")  # nginx would hold events back
+        request.setHeader(b"X-Accel-Buffering", b"no")  # nginx would otherwise buffer the events
         request.notifyFinish().addBoth(lambda _: self.stopProducing())
-        self._follower = self._events.follow(self._tell, self._after)
+        self._follower = self._events.follow(self._send_event, self._after)
         request.registerProducer(self, True)
-        self._say(f"retry: {RETRY}\n\n")
+        self._write(f"retry: {RETRY}\n\n")
 
-    def _tell(self, event: Event) -> None:
-        # JSON has no line breaks but escaped ones.
-        self._say(f"id: {event.id}\ndata: {json.dumps(plain(event), allow_nan=False)}\n\n")
+    def _send_event(self, event: Event) -> None:
+        # JSON escapes line breaks, so the event fits in one `data` line.
+        self._write(f"id: {event.id}\ndata: {json.dumps(plain(event), allow_nan=False)}\n\n")
 
-    def _say(self, text: str) -> None:
+    def _write(self, text: str) -> None:
         if self._beat is not None:
             self._beat.cancel()
-        self._beat = self._clock.callLater(BEAT, self._live)
+        self._beat = self._clock.callLater(BEAT, self._heartbeat)
         self._request.write(text.encode())
 
-    def _live(self) -> None:
+    def _heartbeat(self) -> None:
         self._beat = None
-        self._say(":\n\n")  # a comment
+        self._write(":\n\n")  # an SSE comment, which clients ignore
 
     def pauseProducing(self) -> None:
-        """It has not read what it was told: that waits in the journal, and it not for long."""
+        """Pause the stream, and disconnect the client unless it catches up within `PATIENCE`."""
         self._follower.pause()
         if self._overdue is None:
             self._overdue = self._clock.callLater(PATIENCE, self._connection.abort)
 
     def resumeProducing(self) -> None:
-        """It reads on."""
-        self._forgive()
+        """Resume the stream from the journal once the client has caught up."""
+        self._cancel_deadline()
         self._follower.resume()
 
-    def _forgive(self) -> None:
+    def _cancel_deadline(self) -> None:
         if self._overdue is not None and self._overdue.active():
             self._overdue.cancel()
         self._overdue = None
 
     def stopProducing(self) -> None:
-        """It is gone."""
-        self._forgive()
+        """Unsubscribe and cancel the timers, because the client has disconnected."""
+        self._cancel_deadline()
         self._follower.stop()
         if self._beat is not None:
             self._beat.cancel()

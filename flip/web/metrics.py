@@ -1,6 +1,7 @@
-"""A node in figures, for Prometheus.
+"""The Prometheus metrics of a node.
 
-The names follow https://prometheus.io/docs/practices/naming/; docs/reference/http-api.md has them all.
+The names follow https://prometheus.io/docs/practices/naming/ and are listed in
+docs/reference/http-api.md.
 """
 
 from __future__ import annotations
@@ -30,10 +31,10 @@ from flip.monitoring.status_types import MemberStatus, NodeStatus
 from flip.web.response import Response
 
 Status = NodeStatus  # alias for the released name
-# prometheus_client has no name for it that means the same in all supported versions.
+# prometheus_client has no constant with this value in all supported versions.
 TEXT_FORMAT = b"text/plain; version=0.0.4; charset=utf-8"
-DROPPED = "dropped_"  # begins the counters of packets that were refused
-LOST = ("unsent", "unreceived", "passed_over", "unheard")  # for other reasons
+DROPPED = "dropped_"  # prefix of the counters of rejected packets
+LOST = ("unsent", "unreceived", "passed_over", "unheard")  # packets lost for other reasons
 
 # Every counter is exported from zero: increase() misses the first sample of a new series.
 DROP_COUNTERS = (*LOST, *(DROPPED + error.__name__ for error in WireError.__subclasses__()))
@@ -46,14 +47,14 @@ MOVE_REASONS = (
 
 
 class MoveCounter:
-    """Counts what moves, from the node's events."""
+    """Counters of moves and of time without an owner, derived from the node's events."""
 
     def __init__(self) -> None:
         self._moves: Counter[tuple[str, str]] = Counter()
         self._unserved: defaultdict[str, float] = defaultdict(float)
 
     def heed(self, event: Event) -> None:
-        """Something happened."""
+        """Count an event if it reports an acquisition."""
         about = event.about
         if is_takeover(event) and about.system is not None:
             self._moves[about.system, about.reason or ""] += len(about.data)
@@ -66,14 +67,16 @@ class MoveCounter:
             for reason in MOVE_REASONS:
                 self._moves.setdefault((system, reason), 0)
         moves = CounterMetricFamily(
-            "flip_moves", "Data points that a server took.", labels=["system", "reason"]
+            "flip_moves",
+            "Data points acquired by any node, as seen by this node.",
+            labels=["system", "reason"],
         )
         for labels, count in self._moves.items():
             moves.add_metric(labels, count)
         yield moves
         unserved = CounterMetricFamily(
             "flip_unserved_seconds",
-            "For how long data points that moved had no owner, at most, added up.",
+            "Upper bound of the time that moved data points had no owner, summed over data points.",
             labels=["system"],
         )
         for system, seconds in self._unserved.items():
@@ -82,9 +85,9 @@ class MoveCounter:
 
 
 class Metrics:
-    """Makes the page.
+    """The Prometheus collector behind ``/metrics``.
 
-    :param status: what the node answers to ``flip status``.
+    :param status: returns the node's status document.
     """
 
     def __init__(self, running: Callable[[], NodeParts], status: Callable[[], NodeStatus]) -> None:
@@ -97,27 +100,29 @@ class Metrics:
         ProcessCollector(registry=self._registry)
 
     def page(self) -> Response:
-        """All of them as text."""
+        """Return all metrics in the Prometheus text format."""
         body = generate_latest(self._registry)
         return Response(body, type=TEXT_FORMAT)
 
     def begin(self) -> None:
-        """Count what moves from now on."""
+        """Start counting moves."""
         self._follower = self._running().events.follow(self._moves.heed)
 
     def stop(self) -> None:
-        """Count no more."""
+        """Stop counting moves."""
         if self._follower is not None:
             self._follower.stop()
 
     def describe(self) -> Iterable[Any]:
-        """Nothing before it is asked for."""
+        """Return no descriptions, so that registration does not trigger a collection."""
         return ()
 
     def collect(self) -> Iterator[Any]:
-        """All families of metrics, as prometheus_client wants them."""
+        """Yield all metric families; prometheus_client calls this on each scrape."""
         status, node = self._status(), self._running()
-        yield InfoMetricFamily("flip", "The build that runs.", {"version": status["version"]})
+        yield InfoMetricFamily(
+            "flip", "Version of the running node.", {"version": status["version"]}
+        )
         yield from _node(status)
         yield from _members(status["members"])
         yield from _data(status)
@@ -125,18 +130,18 @@ class Metrics:
         yield from _traffic(status["traffic"])
         yield _durations(
             "flip_probe_round_trip_seconds",
-            "From a ping to the answer of whom it asked.",
+            "Round-trip time of direct probes.",
             {(): node.membership.quorum_tracker.round_trips},
         )
         yield _durations(
             "flip_event_loop_lag_seconds",
-            "By how much the node's own timer was late, which rings at least twice a second.",
+            "Event loop lag, sampled at least twice a second.",
             {(): node.membership.lag_monitor.lateness},
         )
         no_runs = dict.fromkeys(HOOK_OUTCOMES, Durations())
         yield _durations(
             "flip_hook_duration_seconds",
-            "Hooks that have ended.",
+            "Duration of completed hook runs.",
             {
                 (name, event, "ok" if well else "failed"): took
                 for name, reconciler in node.reconciler.systems.items()
@@ -148,27 +153,29 @@ class Metrics:
 
 def _node(status: NodeStatus) -> Iterator[Any]:
     gauges = (
-        ("flip_uptime_seconds", "Since the node started.", status["uptime"]),
-        ("flip_in_touch", "1 while the node reaches a quorum.", status["in_touch"]),
-        ("flip_settled", "1 while it has heard the others out, and acts.", status["settled"]),
-        ("flip_quorum", "How many votes make a member down.", status["quorum"]),
-        ("flip_health", "0 is well, to 3: the node is slow itself.", status["health"]),
-        ("flip_alarms", "What somebody has to do something about.", len(status["alarms"])),
+        ("flip_uptime_seconds", "Time since the node started.", status["uptime"]),
+        ("flip_in_touch", "1 if the node has quorum, otherwise 0.", status["in_touch"]),
+        ("flip_settled", "1 if the node is ready, otherwise 0.", status["settled"]),
+        ("flip_quorum", "Failure votes required to mark a node down.", status["quorum"]),
+        ("flip_health", "Local health score, from 0 (healthy) to 3 (slow).", status["health"]),
+        ("flip_alarms", "Active alarms raised by this node.", len(status["alarms"])),
         (
             "flip_revision",
-            "Of the configuration that all agreed on, 0 if a file's.",
+            "Active configuration revision; 0 if the node runs from its file.",
             status["config"]["revision"],
         ),
     )
-    for name, meaning, value in gauges:
-        yield GaugeMetricFamily(name, meaning, value=float(value))
+    for name, help_text, value in gauges:
+        yield GaugeMetricFamily(name, help_text, value=float(value))
     found = Counter[str](trouble["severity"] for trouble in status["troubles"])
-    told = GaugeMetricFamily("flip_troubles", "What is not well.", labels=["severity"])
+    problems = GaugeMetricFamily(
+        "flip_troubles", "Current problems by severity.", labels=["severity"]
+    )
     for severity in Severity:
         if severity is not Severity.OK:
-            word = severity.name.lower()
-            told.add_metric([word], found[word])
-    yield told
+            label = severity.name.lower()
+            problems.add_metric([label], found[label])
+    yield problems
     labels = ["code", "severity", "subject"]
     active = GaugeMetricFamily("flip_alarm", "1 while the alarm is active.", labels=labels)
     for trouble in status["troubles"]:
@@ -178,11 +185,13 @@ def _node(status: NodeStatus) -> Iterator[Any]:
 
 def _members(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
     states = [member["state"] for member in members.values()]
-    family = GaugeMetricFamily("flip_members", "Members by their state.", labels=["state"])
+    family = GaugeMetricFamily("flip_members", "Nodes by membership state.", labels=["state"])
     for state in State:
         family.add_metric([state.value], states.count(state.value))
     yield family
-    votes = GaugeMetricFamily("flip_member_votes", "Who cannot reach it.", labels=["member"])
+    votes = GaugeMetricFamily(
+        "flip_member_votes", "Failure votes against the node.", labels=["member"]
+    )
     for id, member in members.items():
         votes.add_metric([id], len(member["votes"]))
     yield votes
@@ -190,53 +199,53 @@ def _members(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
 
 def _data(status: NodeStatus) -> Iterator[Any]:
     local, cluster = status["systems"].items(), status["data"].items()
-    for name, meaning, found in (
+    for name, help_text, found in (
         (
             "flip_wanted",
-            "Data points that this node should have.",
+            "Data points that the placement assigns to this node.",
             {system: len(one["wanted"]) for system, one in local},
         ),
         (
             "flip_held",
-            "Data points that it has.",
+            "Data points that this node holds.",
             {system: len(one["held"]) for system, one in local},
         ),
         (
             "flip_failed",
-            "Data points whose last hook failed here.",
+            "Data points whose last hook failed on this node.",
             {system: len(one["failed"]) for system, one in local},
         ),
         (
             "flip_unserved",
-            "Data points that nobody has.",
+            "Data points without an owner.",
             {system: len(one["unserved"]) for system, one in cluster},
         ),
         (
             "flip_served_twice",
-            "Data points that two nodes have.",
+            "Data points with more than one owner (split brain).",
             {system: len(one["twice"]) for system, one in cluster},
         ),
         (
             "flip_data_points",
-            "Data points that there are.",
+            "Configured data points.",
             {system: one["points"] for system, one in cluster},
         ),
     ):
-        family = GaugeMetricFamily(name, meaning, labels=["system"])
+        family = GaugeMetricFamily(name, help_text, labels=["system"])
         for system, count in found.items():
             family.add_metric([system], count)
         yield family
 
 
 def _traffic(traffic: Mapping[str, int]) -> Iterator[Any]:
-    for name, meaning, key in (
-        ("flip_datagrams_sent", "Datagrams to members.", "sent"),
-        ("flip_datagrams_received", "Datagrams of members.", "received"),
-        ("flip_sent_bytes", "Bytes of datagrams to members.", "sent_bytes"),
+    for name, help_text, key in (
+        ("flip_datagrams_sent", "Datagrams sent to peers.", "sent"),
+        ("flip_datagrams_received", "Datagrams received from peers.", "received"),
+        ("flip_sent_bytes", "Bytes sent to peers in datagrams.", "sent_bytes"),
     ):
-        yield CounterMetricFamily(name, meaning, value=traffic.get(key, 0))
+        yield CounterMetricFamily(name, help_text, value=traffic.get(key, 0))
     family = CounterMetricFamily(
-        "flip_datagrams_dropped", "Datagrams that came to nothing.", labels=["reason"]
+        "flip_datagrams_dropped", "Datagrams dropped, by reason.", labels=["reason"]
     )
     for key, count in {**dict.fromkeys(DROP_COUNTERS, 0), **traffic}.items():
         if key.startswith(DROPPED) or key in LOST:
@@ -245,17 +254,17 @@ def _traffic(traffic: Mapping[str, int]) -> Iterator[Any]:
 
 
 def _snake(name: str) -> str:
-    """``UnknownSender`` as ``unknown_sender``."""
-    return "".join(f"_{sign.lower()}" if sign.isupper() else sign for sign in name).lstrip("_")
+    """Convert CamelCase to snake_case: ``UnknownSender`` becomes ``unknown_sender``."""
+    return "".join(f"_{char.lower()}" if char.isupper() else char for char in name).lstrip("_")
 
 
 def _durations(
     name: str,
-    meaning: str,
+    help_text: str,
     found: Mapping[tuple[str, ...], Durations],
     labels: tuple[str, ...] = (),
 ) -> Any:
-    family = HistogramMetricFamily(name, meaning, labels=labels)
+    family = HistogramMetricFamily(name, help_text, labels=labels)
     limits = [*map(str, BOUNDS), "+Inf"]
     for values, took in found.items():
         buckets = list(zip(limits, accumulate(took.counts), strict=True))

@@ -1,6 +1,6 @@
-"""What can be read over HTTP, for programs that write programs: an OpenAPI document.
+"""The OpenAPI document of the HTTP API; see https://spec.openapis.org/oas/v3.1.0.
 
-https://spec.openapis.org/oas/v3.1.0; it is made of the types that `flip status` reads, too.
+The schemas are generated from the same types that the node and ``flip status`` use.
 """
 
 from __future__ import annotations
@@ -73,42 +73,47 @@ ANSWERS = (
 )
 REFERENCE = "#/components/schemas/{name}"
 RANGES = (
-    ("after", "integer", "The id of an event: those that follow it."),
-    ("since", "number", "Seconds since 1970: those from that time on."),
-    ("last", "integer", "How many: the last ones."),
+    ("after", "integer", "Return the events that follow the event with this ID."),
+    ("since", "number", "Return the events from this Unix time on."),
+    ("last", "integer", "Return this number of most recent events."),
 )
 
 
 def document() -> dict[str, Any]:
-    """All of it, as JSON has it."""
+    """Return the OpenAPI document as JSON-serializable values."""
     return {
         "openapi": "3.1.0",
         "info": {
             "title": "flip",
             "version": flip.__version__,
-            "description": "One node of a cluster, and what it knows of the others. Read-only."
-            " Answers may have more fields than are listed here.",
+            "description": "Read-only API for a node's state and its view of the cluster."
+            " Responses may contain fields that are not listed here.",
         },
         "servers": [{"url": ".."}],  # relative to this document, so valid under any prefix
         "paths": {
-            "/v1/status": _path("All that flip status --json has.", _json("StatusAnswer")),
+            "/v1/status": _path(
+                "Get the status document, as in flip status --json.", _json("StatusAnswer")
+            ),
             "/v1/health": _path(
-                "Whether all is well, and what is not.",
+                "Check the health of the cluster and list its problems.",
                 _json("HealthAnswer"),
-                otherwise=("Something is not well.", "HealthAnswer"),
+                otherwise=("There is at least one problem.", "HealthAnswer"),
             ),
             "/v1/ready": _path(
-                "Whether this node takes part.",
+                "Check whether this node is ready.",
                 _json("ReadyAnswer"),
-                otherwise=("It does not, or not yet.", "ReadyAnswer"),
+                otherwise=(
+                    "The node has no quorum or has not finished the initial sync.",
+                    "ReadyAnswer",
+                ),
             ),
             "/v1/where": _where(),
             "/v1/events": _events(),
             "/v1/openapi.json": _path(
-                "This document.", {"application/json": {"schema": {"type": "object"}}}
+                "Get this OpenAPI document.", {"application/json": {"schema": {"type": "object"}}}
             ),
-            "/metrics": _path("Figures for Prometheus.", _text("text/plain")),
-            "/": _path("A page for people.", _text("text/html")),
+            "/metrics": _path("Get the Prometheus metrics.", _text("text/plain")),
+            "/": _path("Get the dashboard.", _text("text/html")),
         },
         "components": {"schemas": _schemas()},
     }
@@ -124,13 +129,13 @@ def _schemas() -> dict[str, Any]:
 
 
 def _where() -> dict[str, Any]:
-    path = _path("Who has a data point, since when, and who is next.", _json("WhereAnswer"))
-    meaning = "A data point; or a system or a server, for all that it has."
+    path = _path("Get the current and the next owner of a data point.", _json("WhereAnswer"))
+    description = "A data point, or a system or node to list all of its data points."
     what = {
         "name": "what",
         "in": "query",
         "required": True,
-        "description": meaning,
+        "description": description,
         "schema": {"type": "string"},
     }
     return _taking(path, what)
@@ -138,43 +143,46 @@ def _where() -> dict[str, Any]:
 
 def _events() -> dict[str, Any]:
     stream = _text("text/event-stream")
-    path = _path("What happened, or what happens.", _json("EventsAnswer") | stream)
+    path = _path("List past events, or stream new ones.", _json("EventsAnswer") | stream)
     parameters = [
         {
             "name": name,
             "in": "query",
-            "description": meaning,
+            "description": description,
             "schema": {"type": kind, "minimum": 0, "maximum": LARGEST},
         }
-        for name, kind, meaning in RANGES
+        for name, kind, description in RANGES
     ]
     last = {
         "name": "Last-Event-ID",
         "in": "header",
-        "description": "Of a stream: go on after this event.",
+        "description": "Resume a stream after the event with this ID.",
         "schema": {"type": "integer", "minimum": 0, "maximum": LARGEST},
     }
     return _taking(path, *parameters, last)
 
 
 def _taking(path: dict[str, Any], *parameters: dict[str, Any]) -> dict[str, Any]:
-    """It takes parameters, which may be wrong."""
+    """Add parameters, and the 400 response for invalid values, to a path item."""
     path["get"]["parameters"] = list(parameters)
-    path["get"]["responses"]["400"] = _response("It cannot be understood.", _json("RefusalAnswer"))
+    path["get"]["responses"]["400"] = _response("Invalid parameters.", _json("RefusalAnswer"))
     return path
 
 
 def _path(
     summary: str, content: dict[str, Any], *, otherwise: tuple[str, str] | None = None
 ) -> dict[str, Any]:
-    """:param otherwise: what 503 means, and the schema of its answer."""
+    """Return the path item of a GET endpoint.
+
+    :param otherwise: the description and the schema name of its 503 response, if it has one.
+    """
     responses = {
-        "200": _response("It is so.", content),
-        "default": _response("It cannot be read.", _json("RefusalAnswer")),
+        "200": _response("Success.", content),
+        "default": _response("The request failed.", _json("RefusalAnswer")),
     }
     if otherwise is not None:
-        meaning, schema = otherwise
-        responses["503"] = _response(meaning, _json(schema))
+        description, schema = otherwise
+        responses["503"] = _response(description, _json(schema))
     return {"get": {"summary": summary, "responses": responses}}
 
 

@@ -1,4 +1,4 @@
-"""What a request gets, and how to make it without losing much time to who asks often."""
+"""HTTP responses, and the caching and throttling that bound the CPU time spent on them."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.web.http import Request
 
-SHARE = 10  # of its time a node spends no more than one part on one answer
-BRIEF = 0.05  # seconds that an answer is good for at least
+SHARE = 10  # a response is cached, or the queue paused, for this multiple of the time it took
+BRIEF = 0.05  # minimum cache lifetime in seconds
 
 Made = TypeVar("Made")
 
 
 class Response(NamedTuple):
-    """An answer over HTTP."""
+    """A complete HTTP response."""
 
     body: bytes
     code: HTTPStatus = HTTPStatus.OK
@@ -27,19 +27,19 @@ class Response(NamedTuple):
 
 
 def in_json(value: Any, code: HTTPStatus = HTTPStatus.OK) -> Response:
-    """A value that JSON can say."""
+    """Return a response with `value` as its JSON body."""
     return Response(json.dumps(value, allow_nan=False).encode() + b"\n", code)
 
 
 def refusal(code: HTTPStatus, why: str) -> Response:
-    """Says why there is nothing else to read."""
+    """Return a JSON error response."""
     return in_json({"error": why}, code)
 
 
 class TimedCache(Generic[Made]):
-    """Gives the same again while it is new.
+    """A cache for one value, which expires after `SHARE` times the time it took to compute.
 
-    :param make: makes it; how long that takes says how long it is good for.
+    :param make: computes the value.
     """
 
     def __init__(self, clock: IReactorTime, make: Callable[[], Made]) -> None:
@@ -61,9 +61,10 @@ class TimedCache(Generic[Made]):
 
 
 class AnswerQueue:
-    """Makes one answer after the other, where each request wants another one.
+    """A queue that throttles the responses that cannot be cached.
 
-    The pause after each is `SHARE` times as long as it took; who leaves meanwhile loses the turn.
+    After each response the queue pauses for `SHARE` times the time that the response took. A
+    request is dropped from the queue if its client disconnects.
     """
 
     def __init__(self, clock: IReactorTime) -> None:
@@ -72,18 +73,18 @@ class AnswerQueue:
         self._resting = False
 
     def answer(self, request: Request, make: Callable[[], Response]) -> Deferred[Response]:
-        """Make an answer when its turn has come."""
-        turn = (Deferred[Response](), make)
-        self._waiting.append(turn)
-        request.notifyFinish().addErrback(lambda _: self._leave(turn))
-        self._go_on()
-        return turn[0]
+        """Queue a request, and return a Deferred that fires with the result of `make`."""
+        entry = (Deferred[Response](), make)
+        self._waiting.append(entry)
+        request.notifyFinish().addErrback(lambda _: self._leave(entry))
+        self._process_next()
+        return entry[0]
 
-    def _leave(self, turn: tuple[Deferred[Response], Callable[[], Response]]) -> None:
-        if turn in self._waiting:
-            self._waiting.remove(turn)
+    def _leave(self, entry: tuple[Deferred[Response], Callable[[], Response]]) -> None:
+        if entry in self._waiting:
+            self._waiting.remove(entry)
 
-    def _go_on(self) -> None:
+    def _process_next(self) -> None:
         if self._resting or not self._waiting:
             return
         answer, make = self._waiting.popleft()
@@ -95,4 +96,4 @@ class AnswerQueue:
 
     def _rested(self) -> None:
         self._resting = False
-        self._go_on()
+        self._process_next()

@@ -1,6 +1,6 @@
-"""Where a node is read over HTTP: opened, moved and closed while it runs.
+"""The HTTP listener, which can be opened, moved and closed while the node runs.
 
-Where no configuration asks for it, nothing of this is made, and Twisted's HTTP is not imported.
+The site and `twisted.web` are imported only if the configuration enables HTTP.
 """
 
 from __future__ import annotations
@@ -26,32 +26,33 @@ from flip.monitoring.parts import NodeParts
 
 RETRY = 10.0  # seconds between attempts to listen, and between checks of the TLS files
 
-# A request takes half a millisecond of the processor, with TLS more; to send somebody away takes
-# little, but may be asked for without end.
-MOST_NEW = 100  # connections of one client within `WINDOW`
+# A request costs about 0.5 ms of CPU time, more with TLS. Rejecting a connection is cheap, but a
+# client can reconnect indefinitely, so accepting is paused as well.
+MOST_NEW = 100  # new connections per client within `WINDOW`
 WINDOW = 1.0  # seconds
-REST = 0.02  # seconds without new connections after one too many
-MANY = 16  # at once; with fewer it only has to wait
+REST = 0.02  # seconds to pause accepting after a client exceeds `MOST_NEW`
+MANY = 16  # open connections at which such a client is rejected rather than delayed
 
 _log = Logger()
 
 
 class WebService(Service):
-    """Listens where the configuration says."""
+    """A service that serves the HTTP API at the configured address."""
 
     def __init__(self, reactor: Any, http: Http | None, running: Callable[[], NodeParts]) -> None:
-        """
+        """Create the service.
+
         :param reactor: an `IReactorTCP` and `IReactorTime`.
         :param running: returns the parts of the running node.
         """
         self._reactor = reactor
         self._http = http
         self._running = running
-        self._door: RateLimitedFactory | None = None
+        self._listener: RateLimitedFactory | None = None
         self._retry: IDelayedCall | None = None
 
     def startService(self) -> None:
-        """Listen; if that cannot be, the node has an alarm, and serves all the same."""
+        """Start listening; on failure, raise an alarm and let the node continue without HTTP."""
         super().startService()
         if self._http is not None:
             self._maintain()
@@ -60,21 +61,21 @@ class WebService(Service):
         """Listen unless already listening, update the alarms, and repeat while that is needed."""
         self._cancel_retry()
         http, unavailable, unusable = self._http, None, None
-        if http is not None and self._door is None:
+        if http is not None and self._listener is None:
             try:
-                self._door = self._listen(http)
+                self._listener = self._listen(http)
             except TlsFileUnusable as error:
-                unusable = f"this node cannot be read over HTTPS: {error.details}"
+                unusable = f"the HTTPS API is unavailable: {error.details}"
             except CannotListen as error:
-                unavailable = f"this node cannot be read over HTTP: {error}"
+                unavailable = f"the HTTP API is unavailable: {error}"
             else:
-                self._door.site.begin()
-        if http is not None and http.tls is not None and self._door is not None:
-            unusable = self._door.entrance.credentials.problem()
+                self._listener.site.begin()
+        if http is not None and http.tls is not None and self._listener is not None:
+            unusable = self._listener.entrance.credentials.problem()
         alarms = self._running().alarms
         alarms.set(AlarmCode.HTTP_UNAVAILABLE, unavailable)
         alarms.set(AlarmCode.TLS_UNUSABLE, unusable)
-        if http is not None and (self._door is None or http.tls is not None):
+        if http is not None and (self._listener is None or http.tls is not None):
             self._retry = self._reactor.callLater(RETRY, self._maintain)
 
     def _cancel_retry(self) -> None:
@@ -83,20 +84,20 @@ class WebService(Service):
         self._retry = None
 
     def _listen(self, http: Http) -> RateLimitedFactory:
-        door = RateLimitedFactory(self._reactor, *self._site(http))
+        listener = RateLimitedFactory(self._reactor, *self._site(http))
         try:
-            door.port = self._reactor.listenTCP(http.port, door, interface=http.host)
+            listener.port = self._reactor.listenTCP(http.port, listener, interface=http.host)
         except (OSError, CannotListenError) as error:
             reason = getattr(error, "socketError", error)
             raise CannotListen(
                 f'{http.host}, port {http.port}: {reason}. Set "listen" of "http" in the'
-                " configuration to an address of this server, and to a port that is free."
+                " configuration to an address of this host and a free port."
             ) from error
-        _log.info("read over HTTP at {host}, port {port}", host=http.host, port=http.port)
-        return door
+        _log.info("HTTP API listening on {host}, port {port}", host=http.host, port=http.port)
+        return listener
 
     def _site(self, http: Http) -> tuple[Any, Any]:
-        """What answers, and what connections come to: the same, unless it is secured."""
+        """Return the site and the factory for its connections; they differ only with TLS."""
         from flip.web.site import Site
 
         site = Site(self._reactor, http, self._running)
@@ -105,7 +106,7 @@ class WebService(Service):
         try:
             from flip.web.tls import secured
         except ModuleNotFoundError as error:
-            message = "TLS needs pyOpenSSL, which is not installed: pip install pyOpenSSL"
+            message = "TLS requires pyOpenSSL, which is not installed: pip install pyOpenSSL"
             raise CannotListen(message) from error
         return site, secured(site, http.tls)
 
@@ -125,45 +126,45 @@ class WebService(Service):
                 with self._replacing(http):
                     yield
                 self._http = http
-                if self._door is not None:
-                    self._door.site.begin()
+                if self._listener is not None:
+                    self._listener.site.begin()
         finally:
             if self.running:
                 self._maintain()
 
     @contextmanager
     def _replacing(self, http: Http | None) -> Iterator[None]:
-        before, door = self._http, self._door
-        if http and before and door and http.place == before.place:
+        before, listener = self._http, self._listener
+        if http and before and listener and http.place == before.place:
             successor = self._site(http)
             yield
-            door.site.close()
-            door.site, door.entrance = successor
+            listener.site.close()
+            listener.site, listener.entrance = successor
             return
         with ExitStack() as rollback:
             # A wildcard address conflicts with every other address on the same port.
-            if http and before and door and http.port == before.port:
-                door.suspend()
-                rollback.callback(self._resume, door)
+            if http and before and listener and http.port == before.port:
+                listener.suspend()
+                rollback.callback(self._resume, listener)
             opened = None if http is None else self._listen(http)
             if opened is not None:
                 rollback.callback(opened.close)
             yield
             rollback.pop_all()
         self._close()
-        self._door = opened
+        self._listener = opened
 
-    def _resume(self, door: RateLimitedFactory) -> None:
-        if door is not self._door:  # the service stopped during the reload
+    def _resume(self, listener: RateLimitedFactory) -> None:
+        if listener is not self._listener:  # the service stopped during the reload
             return
         try:
-            door.resume()
+            listener.resume()
         except OSError:  # the port was taken meanwhile: `_maintain` raises the alarm and retries
             self._close()
 
     def _close(self) -> Deferred[None]:
-        door, self._door = self._door, None
-        return succeed(None) if door is None else door.close()
+        listener, self._listener = self._listener, None
+        return succeed(None) if listener is None else listener.close()
 
     def stopService(self) -> Deferred[None]:
         super().stopService()
@@ -172,7 +173,7 @@ class WebService(Service):
 
 
 class RateLimitedFactory(ServerFactory):
-    """What stays at an address while what is behind it may change."""
+    """A factory that limits each client's connection rate, and whose site can be replaced."""
 
     noisy = False
     port: Port
@@ -186,7 +187,7 @@ class RateLimitedFactory(ServerFactory):
         self._rest: IDelayedCall | None = None
 
     def buildProtocol(self, addr: IAddress | None) -> Any:
-        """Have what is there now answer, but not one client all the time."""
+        """Return a protocol of the current site, or None to reject a client over its limits."""
         if self._window is None:
             self._window = self._clock.callLater(WINDOW, self._forget)
         host = getattr(addr, "host", "")
@@ -194,23 +195,23 @@ class RateLimitedFactory(ServerFactory):
         if self._new[host] > MOST_NEW:
             if self._rest is None:
                 self.port.stopReading()
-                self._rest = self._clock.callLater(REST, self._go_on)
+                self._rest = self._clock.callLater(REST, self._resume_accepting)
             if self.site.connections.count(host) >= MANY:
-                return None  # it is sent away unheard
+                return None  # Twisted closes the connection without reading from it
         return self.entrance.buildProtocol(addr)
 
     def _forget(self) -> None:
         self._window = None
         self._new.clear()
 
-    def _go_on(self) -> None:
+    def _resume_accepting(self) -> None:
         self._rest = None
         self.port.startReading()
 
     def suspend(self) -> None:
         """Free the address immediately, and keep established connections.
 
-        `stopListening` would free it only in a later turn of the reactor, and cannot be undone.
+        `stopListening` would free it only in a later event-loop iteration, and cannot be undone.
         """
         for call in (self._window, self._rest):
             if call is not None:

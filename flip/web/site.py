@@ -1,4 +1,4 @@
-"""What can be read over HTTP, by its path, and by whom."""
+"""The endpoints of the HTTP API, with request routing and Host header validation."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ Page = Callable[[Request], Answered]
 
 
 def _same(make: Callable[[], Response]) -> Page:
-    """A page on which a request has no bearing."""
+    """Return a handler whose response does not depend on the request."""
     return lambda request: make()
 
 
 def _metrics(running: Callable[[], NodeParts], status: Callable[[], NodeStatus]) -> Metrics | None:
-    """None in an environment that was made for an earlier flip, and lacks what they need."""
+    """Return the collector, or None if prometheus_client is missing, as after an upgrade."""
     try:
         from flip.web.metrics import Metrics
     except ModuleNotFoundError:
@@ -62,7 +62,7 @@ def _metrics(running: Callable[[], NodeParts], status: Callable[[], NodeStatus])
 
 
 def _files() -> dict[bytes, Page]:
-    """The page for people."""
+    """Return the handlers for the dashboard's static files."""
     folder = Path(__file__).with_name("page")
     return {path: _file(folder / name, type) for path, name, type in FILES}
 
@@ -73,9 +73,9 @@ def _file(file: Path, type: bytes) -> Page:
 
 
 class Site:
-    """Answers what connections ask for.
+    """The protocol factory that routes HTTP requests to their handlers.
 
-    :ivar clock: that of their deadlines.
+    :ivar clock: the clock for connection deadlines.
     """
 
     def __init__(self, clock: IReactorTime, http: Http, running: Callable[[], NodeParts]) -> None:
@@ -95,58 +95,58 @@ class Site:
             b"/v1/health": _same(TimedCache(clock, self._health)),
             b"/v1/ready": _same(self._ready),
             b"/v1/openapi.json": _same(TimedCache(clock, lambda: in_json(document()))),
-            b"/metrics": _same(TimedCache(clock, self._figures)),
+            b"/metrics": _same(TimedCache(clock, self._metrics_page)),
         }
 
     @property
     def paths(self) -> list[bytes]:
-        """All that can be read, but for what belongs to the page."""
+        """The paths of all endpoints, excluding the dashboard's assets."""
         return [path for path in self._pages if not path.startswith(b"/page.")]
 
     def buildProtocol(self, addr: IAddress | None) -> Connection:
-        """Begin a connection."""
+        """Return the protocol for a new connection."""
         connection = Connection()
         connection.factory = self
         return connection
 
     def begin(self) -> None:
-        """This is what people ask from now on."""
+        """Start collecting metrics; call this when the site goes into service."""
         if self._metrics is not None:
             self._metrics.begin()
 
     def log(self, request: Request) -> None:
-        """Requests change nothing: nobody has to know of them."""
+        """Skip access logging, because all requests are read-only."""
 
     def close(self) -> None:
-        """End all connections, and what goes on between them."""
+        """Abort all connections and stop collecting metrics."""
         if self._metrics is not None:
             self._metrics.stop()
         self.connections.close()
         self.streams.close()
 
     def answer(self, request: Request) -> Answered:
-        """What a request gets."""
-        if not self._is_meant(request):
+        """Validate a request and return the response of its handler."""
+        if not self._is_known_host(request):
             message = (
-                "This node does not go by that name. Ask by its address, or add the name to"
+                "Unknown host name. Use the node's IP address, or add the name to"
                 ' "names" of "http" in the configuration.'
             )
             return refusal(HTTPStatus.MISDIRECTED_REQUEST, message)
         page = self._pages.get(request.path)
         if page is None:
             known = ", ".join(path.decode() for path in self.paths)
-            return refusal(HTTPStatus.NOT_FOUND, f"There is nothing here, only: {known}.")
+            return refusal(HTTPStatus.NOT_FOUND, f"Not found. Available paths: {known}.")
         methods = (*METHODS, b"OPTIONS") if request.path in PROBES else METHODS
         if request.method not in methods:
             request.setHeader(b"Allow", b", ".join(methods))
-            return refusal(HTTPStatus.METHOD_NOT_ALLOWED, "Here one can only read.")
+            return refusal(HTTPStatus.METHOD_NOT_ALLOWED, "This API is read-only.")
         return page(request)
 
-    def _is_meant(self, request: Request) -> bool:
-        """Whether a request is for this node.
+    def _is_known_host(self, request: Request) -> bool:
+        """Return whether the Host header names this node, to prevent DNS rebinding.
 
-        A web page can have its own name lead here, and a browser would let it read everything.
-        With an address in place of a name it cannot.
+        A malicious site can point its own name at this node, and browsers would then let it read
+        the API. That attack needs a name, so any IP address is accepted.
         """
         hosts = request.requestHeaders.getRawHeaders(b"Host", [])
         if not hosts and request.clientproto == b"HTTP/1.0":
@@ -163,31 +163,31 @@ class Site:
         except ValueError:
             return False
 
-    def _figures(self) -> Response:
-        """For Prometheus."""
+    def _metrics_page(self) -> Response:
+        """Return the Prometheus metrics, or 501 if prometheus_client is missing."""
         if self._metrics is not None:
             return self._metrics.page()
-        message = "This needs prometheus_client, which is not installed: pip install"
+        message = "Metrics require prometheus_client, which is not installed: pip install"
         return refusal(HTTPStatus.NOT_IMPLEMENTED, f"{message} prometheus_client")
 
     def _health(self) -> Response:
-        """Whether all is well, as this node sees the cluster, and if not, what is wrong."""
+        """Return the problems that this node sees, with status 503 if there are any."""
         found = self._status()["troubles"]
         code = HTTPStatus.SERVICE_UNAVAILABLE if found else HTTPStatus.OK
         return in_json({"well": not found, "troubles": found}, code)
 
     def _where(self, request: Request) -> Deferred[Response]:
-        """Who has a data point, and who would be next."""
+        """Return the current and the next owner of a data point."""
         try:
             [(name, [what])] = request.args.items()
             asked = {name: what.decode()}[b"what"]
         except (ValueError, KeyError):
-            text = "It has to say what: ?what= a data point, a system or a server, in UTF-8."
+            text = "Expected one parameter, what: a data point, system or node, in UTF-8."
             raise BadRequest(text) from None
         return self._queue.answer(request, lambda: in_json(where(self._running(), asked)))
 
     def _ready(self) -> Response:
-        """Whether this node takes part: it is in touch, and goes by the plan."""
+        """Return whether this node is ready, with status 503 if it is not."""
         membership = self._running().membership
         ready = membership.in_touch and membership.settled
         return in_json({"ready": ready}, HTTPStatus.OK if ready else HTTPStatus.SERVICE_UNAVAILABLE)

@@ -1,4 +1,4 @@
-"""TLS for the HTTP server: loads, validates and renews its certificate and key.
+"""TLS for the HTTP API: loading, validation and renewal of the certificate and key.
 
 Imported on demand, because OpenSSL needs several megabytes.
 """
@@ -29,7 +29,7 @@ ENCRYPTED = re.compile(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type:\s*4,\s*ENCRYPTE
 
 
 class TlsFactory(TLSMemoryBIOFactory):
-    """Wraps the connections of a site in TLS."""
+    """A factory that wraps the connections of a site in TLS."""
 
     def __init__(self, site: Any, credentials: Credentials) -> None:
         super().__init__(credentials, False, site, site.clock)

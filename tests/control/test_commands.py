@@ -50,7 +50,7 @@ class CommandTests(ClusterTestCase):
         for system in ("web", 7, ["ip"]):
             with self.assertRaises(BadRequest) as caught:
                 ask(world, "flip", "retry", system=system)
-            assert_that(str(caught.exception), contains_string(f"{system!r}, only: ip"))
+            assert_that(str(caught.exception), contains_string(f"{system!r}. Its systems: ip"))
 
 
 class ReleaseTests(ClusterTestCase):
@@ -93,7 +93,7 @@ class ReleaseTests(ClusterTestCase):
         world = self.story()
         for request in ({}, {"system": "ip"}, {"system": "ip", "datum": 7}):
             release = calling(ask).with_args(world, "flip", "release", force=True, **request)
-            assert_that(release, raises(BadRequest, "has to be a string"))
+            assert_that(release, raises(BadRequest, "must be a string"))
 
     def test_held(self) -> None:
         """What is held and served is not dropped."""

@@ -70,9 +70,9 @@ class DrainTests(ClusterTestCase):
         world = self.story()
         for command in ("drain", "undrain"):
             request = calling(ask).with_args(world, "flip", command, system="web")
-            assert_that(request, raises(BadRequest, "only: ip"))
+            assert_that(request, raises(BadRequest, "Its systems: ip"))
             request = calling(ask).with_args(world, "flip2", command)
-            assert_that(request, raises(BadRequest, "only votes"))
+            assert_that(request, raises(BadRequest, "is an arbiter"))
 
 
 class CheckTests(ClusterTestCase):

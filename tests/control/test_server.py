@@ -112,7 +112,7 @@ class ControlProtocolTests(SynchronousTestCase):
 
     def test_bug(self) -> None:
         """An unexpected exception goes to the log with its traceback, not to the client."""
-        self.refused(b'{"command": "broken"}\n', "internal error, see the log")
+        self.refused(b'{"command": "broken"}\n', "internal error; see the node's log")
         (failure,) = self.flushLoggedErrors(KeyError)
         assert_that(failure.getTraceback(), contains_string("nothing"))
 
@@ -131,15 +131,15 @@ class ControlProtocolTests(SynchronousTestCase):
     def test_nonsense(self) -> None:
         """Whatever a client sends is answered in words."""
         for line, word in {
-            b"status\n": "not JSON",
-            b"\xff\n": "not JSON",
-            b"[" * 60_000 + b"\n": "not JSON",
+            b"status\n": "Invalid JSON",
+            b"\xff\n": "Invalid JSON",
+            b"[" * 60_000 + b"\n": "Invalid JSON",
             b"[]\n": "Expected an object",
-            b"{}\n": "no command None",
-            b'{"command": []}\n': "no command []",
-            b'{"command": "statsu"}\n': "there are: broken, count, echo",
-            LONG: "longer than",
-            b'"' + LONG + b'"\n': "longer than",
+            b"{}\n": "Unknown command None",
+            b'{"command": []}\n': "Unknown command []",
+            b'{"command": "statsu"}\n': "Valid commands: broken, count, echo",
+            LONG: "size limit",
+            b'"' + LONG + b'"\n': "size limit",
         }.items():
             self.connection, self.transport = self.connect()
             self.refused(line, word)
@@ -215,7 +215,7 @@ class ControlServiceTests(TestCase):
     def test_live_socket(self) -> None:
         """The socket of a live node is not."""
         self.start()
-        assert_that(calling(self.service().startService), raises(CannotListen, "runs already"))
+        assert_that(calling(self.service().startService), raises(CannotListen, "already running"))
         assert_that(self.path.exists(), equal_to(True))
 
     def test_no_socket(self) -> None:

@@ -83,7 +83,8 @@ class GrantsTests(ClusterTestCase):
         assert_that(
             answer["systems"]["ip"]["waiting"][ONE],
             equal_to(
-                "0 of the 2 voters that it needs have granted it; it has asked flip, flip1, flip2"
+                "waiting for a lease: 0 of 2 required grants received;"
+                " requested from flip, flip1, flip2"
             ),
         )
         world.run(5)
@@ -100,8 +101,8 @@ class GrantsTests(ClusterTestCase):
             ask(world, "flip")["alarms"],
             has_item(
                 matches_regexp(
-                    r"^ip: this node is granted nothing by flip2 \(silent for \d+ s\);"
-                    r" 2 of 3 voters are left, and 2 are needed"
+                    r"^ip: no lease grants from flip2 \(no response for \d+ s\);"
+                    r" 2 of 3 voters remain, 2 required"
                 )
             ),
         )

@@ -44,13 +44,13 @@ class ChronicleTests(SynchronousTestCase):
 
     def test_started(self) -> None:
         """A start, with what the node waits for: without it the log of a lonely node is empty."""
-        text = "me started (incarnation 5): waits until it reaches 2 of 3 members, itself included"
+        text = "me started (incarnation 5); waiting for quorum (2 of 3 nodes, including this one)"
         assert_that(self.journal.events(100)[0].text, equal_to(text))
 
     def test_restarted(self) -> None:
         """A member that was killed and is back before anybody missed it."""
         self.others.say("flip1", incarnation=2, boot=2)
-        expected = [("restarted", "flip1 was restarted (incarnation 2)")]
+        expected = [("restarted", "flip1 restarted (incarnation 2)")]
         assert_that(self.news(), equal_to(expected))
 
     def test_about(self) -> None:
@@ -70,9 +70,9 @@ class ChronicleTests(SynchronousTestCase):
         self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
         self.others.say("flip1")
         texts = [
-            "ip: flip1 is unfit (before: fit)",
-            "ip: flip1 is returned (before: unfit)",
-            "ip: flip1 is fit (before: returned)",
+            "ip: eligibility of flip1 changed from fit to unfit",
+            "ip: eligibility of flip1 changed from unfit to returned",
+            "ip: eligibility of flip1 changed from returned to fit",
         ]
         assert_that(self.news(), equal_to([("standing", text) for text in texts]))
 
@@ -83,7 +83,7 @@ class ChronicleTests(SynchronousTestCase):
         assert_that(self.news(), empty())
         self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
         self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
-        text = "ip: flip1 is unfit (before: unknown)"
+        text = "ip: eligibility of flip1 changed from unknown to unfit"
         assert_that(self.news(), equal_to([("standing", text)]))
 
     def test_logged_and_kept(self) -> None:
@@ -98,16 +98,18 @@ class ChronicleTests(SynchronousTestCase):
         texts = [event.text for event in self.journal.events(2)]
         assert_that(
             texts,
-            equal_to(["flip1 is here (incarnation 1)", "flip2 is here (incarnation 1)"]),
+            equal_to(
+                ["discovered peer flip1 (incarnation 1)", "discovered peer flip2 (incarnation 1)"]
+            ),
         )
 
     def test_going_down(self) -> None:
         """Who is probably down, on whose word and with how many votes; then that it is down."""
         self.others.accuse("flip1", "flip2")
-        text = "flip1 is probably down: flip2 cannot reach it (votes 1/2)"
+        text = "flip1 is probably down: unreachable from flip2 (failure votes: 1, quorum: 2)"
         assert_that(self.news(), equal_to([("probably-down", text)]))
         self.others.accuse("flip1", "me")
-        text = "quorum reached, flip1 is down: flip2, me cannot reach it (votes 2/2)"
+        text = "flip1 is down: unreachable from flip2, me (failure votes: 2, quorum: 2)"
         assert_that(self.news(), equal_to([("down", text)]))
 
     def test_many_votes(self) -> None:
@@ -122,11 +124,11 @@ class ChronicleTests(SynchronousTestCase):
         for voter in voters:
             others.accuse("flip1", voter)
         *doubts, (kind, text) = self.news()
-        assert_that([text.partition("(votes ")[2] for _, text in doubts], equal_to(
-            [f"{count}/32)" for count in (*range(1, 9), 16)]
+        assert_that([text.partition("(failure votes: ")[2] for _, text in doubts], equal_to(
+            [f"{count}, quorum: 32)" for count in (*range(1, 9), 16)]
         ))  # fmt: skip
         named = "v00, v01, v02, v03, v04, v05, v06, v07, 24 others"
-        expected = f"quorum reached, flip1 is down: {named} cannot reach it (votes 32/32)"
+        expected = f"flip1 is down: unreachable from {named} (failure votes: 32, quorum: 32)"
         assert_that((kind, text), equal_to(("down", expected)))
 
     def test_down_at_once(self) -> None:
@@ -137,14 +139,14 @@ class ChronicleTests(SynchronousTestCase):
     def test_outsiders(self) -> None:
         """The vote of a witness is named as such."""
         self.others.accuse("flip1", "me", WITNESS)
-        text = "quorum reached, flip1 is down: the witness, me cannot reach it (votes 2/2)"
+        text = "flip1 is down: unreachable from the witness, me (failure votes: 2, quorum: 2)"
         assert_that(self.news(), equal_to([("down", text)]))
 
     def test_confirmed(self) -> None:
         """An operator's word is an alarm in every log, and no vote among others."""
         with capturedLogs() as logs:
             self.others.accuse("flip1", OPERATOR)
-        text = "an operator confirmed that flip1 is off: it counts as down until it returns"
+        text = "an operator confirmed that flip1 is down; this applies until flip1 rejoins"
         assert_that(self.news(), equal_to([("confirmed-down", text)]))
         assert_that([event["log_level"] for event in logs], equal_to([LogLevel.critical]))
 
@@ -166,7 +168,10 @@ class ChronicleTests(SynchronousTestCase):
         """A member that leaves, and one that left."""
         self.others.say("flip1", status=Status.LEAVING)
         self.others.say("flip1", status=Status.LEFT)
-        expected = [("leaving", "flip1 is leaving"), ("left", "flip1 left")]
+        expected = [
+            ("leaving", "flip1 is leaving: graceful shutdown started"),
+            ("left", "flip1 left: graceful shutdown complete"),
+        ]
         assert_that(self.news(), equal_to(expected))
 
     def test_claims(self) -> None:
@@ -190,7 +195,7 @@ class ChronicleTests(SynchronousTestCase):
             self.membership.become(in_touch=False, settled=False)
         ((kind, text),) = self.news()
         assert_that(kind, equal_to("out-of-touch"))
-        assert_that(text, contains_string("it reaches 1 of 3, itself included, and needs 2"))
+        assert_that(text, contains_string("1 of 3 nodes reachable including this one, 2 required"))
         assert_that(logs[0]["log_level"], equal_to(LogLevel.warn))
 
     def test_touch_lost_by_a_stall(self) -> None:
@@ -199,4 +204,4 @@ class ChronicleTests(SynchronousTestCase):
         self.news()
         self.membership.become(in_touch=False, settled=False)
         ((_, text),) = self.news()
-        assert_that(text, contains_string("it waits for fresh answers"))
+        assert_that(text, contains_string("waiting for fresh responses from peers"))

@@ -93,7 +93,7 @@ class MovesTests(MovesCase):
         assert_that(event.about.unserved, equal_to(3.0))
         text = (
             "ip: a moved from flip1 to flip2 after up to 3.0 s without an owner:"
-            " flip1 is down, flip2 and me cannot reach it"
+            " flip1 is down (unreachable from flip2, me)"
         )
         assert_that(event.text, equal_to(text))
 
@@ -158,7 +158,7 @@ class MovesTests(MovesCase):
         self.others.say("flip1", ip())
         (event,) = self.events()
         assert_that(event.about.reason, equal_to("failing"))
-        text = "; then flip2 could not hold what it was given"
+        text = "; then flip2 failed to hold its resources"
         assert_that(event.text, contains_string(text))
 
     def test_both(self) -> None:
@@ -183,7 +183,7 @@ class MovesTests(MovesCase):
         self.others.say("flip1", ip(Phase.UNSURE), incarnation=2, boot=2)
         self.others.say("flip1", ip(), incarnation=2, boot=2)
         (event,) = self.events()
-        assert_that(event.text, equal_to("ip: flip1 has a again: flip1 was restarted"))
+        assert_that(event.text, equal_to("ip: flip1 reacquired a: flip1 restarted"))
 
     def test_own_restart(self) -> None:
         """What this node had in an earlier life, and others have now."""

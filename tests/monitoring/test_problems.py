@@ -26,7 +26,7 @@ class ClusterTroubleTests(ClusterTestCase):
         for id in ("flip", "flip2"):
             status = ask(world, id)
             assert_that(troubles(status), empty())
-            line = "all is well: 3 of 3 servers are there, and all 2 data points are served"
+            line = "healthy: 3 of 3 nodes online, all 2 data points served"
             assert_that(headline(status, []), equal_to(line))
 
     def test_quorum_lost(self) -> None:
@@ -42,12 +42,12 @@ class ClusterTroubleTests(ClusterTestCase):
         assert_that(
             headline(status, found),
             all_of(
-                contains_string("reaches 1 of 3 servers, itself included, and needs 2"),
+                contains_string("1 of 3 nodes reachable including this one, 2 required"),
                 contains_string("flip confirm-down flip1 flip2"),
             ),
         )
         assert_that(status["data"]["ip"], equal_to({"points": 2, "unserved": [TWO], "twice": []}))
-        assert_that(found[1].text, equal_to(f"ip: nobody that this node reaches serves {TWO}"))
+        assert_that(found[1].text, equal_to(f"ip: no reachable node serves {TWO}"))
         assert_that(28 < status["members"]["flip1"]["unreached"] < 32)
 
     def test_confirmed_down(self) -> None:
@@ -70,7 +70,7 @@ class ClusterTroubleTests(ClusterTestCase):
         world["flip1"].kill()
         world.run(10)
         (found,) = troubles(ask(world, "flip"))
-        text = "flip1 is down. If one more server fails, nobody takes over its data"
+        text = "flip1 is down. If one more node fails, its resources cannot fail over"
         cure = "Start flip on flip1"
         assert_that(found, equal_to(("down", Severity.WARNING, text, cure, "node-down", "flip1")))
         plain = {"kind": "down", "severity": "warning", "text": text, "cure": cure}
@@ -88,7 +88,7 @@ class ClusterTroubleTests(ClusterTestCase):
         world.run(10)
         status = ask(world, "flip1")
         found = troubles(status)
-        assert_that(found[0].text, equal_to(f"ip: nobody serves {ONE}"))
+        assert_that(found[0].text, equal_to(f"ip: no node serves {ONE}"))
         assert_that(found[0].severity, equal_to(Severity.CRITICAL))
 
     def test_taken_by_one_that_fails(self) -> None:
@@ -101,7 +101,7 @@ class ClusterTroubleTests(ClusterTestCase):
         world["flip1"].failing.add(("alive", ONE))
         world["flip"].kill()
         world.run(10)
-        text = f"ip: nobody serves {TWO}, {ONE}"
+        text = f"ip: no node serves {TWO}, {ONE}"
         assert_that(troubles(ask(world, "flip2"))[0].text, equal_to(text))
 
     def test_start(self) -> None:
@@ -127,7 +127,7 @@ class AnswerTroubleTests(SynchronousTestCase):
     def test_well(self) -> None:
         """It does not say what is served."""
         assert_that(self.told(), empty())
-        line = "all is well: 3 of 3 servers are there"
+        line = "healthy: 3 of 3 nodes online"
         assert_that(headline(self.status, []), equal_to(line))
 
     def test_quorum_lost(self) -> None:
@@ -136,12 +136,12 @@ class AnswerTroubleTests(SynchronousTestCase):
         self.status["health"] = 8
         for id in ("flip", "flip2"):
             self.status["members"][id] |= {"reachable": False, "last_ack": 31.0}
-        assert_that(self.told(), contains_exactly(starts_with("no quorum: this node reaches 1")))
+        assert_that(self.told(), contains_exactly(starts_with("no quorum: 1 of 3 nodes")))
 
     def test_unreached(self) -> None:
         """A member that is silent for a moment passes, unless it goes down."""
         self.status["members"]["flip2"] |= {"reachable": False, "last_ack": 2.2}
-        assert_that(self.told(), equal_to(["flip2 has not answered this node for 2 s"]))
+        assert_that(self.told(), equal_to(["flip2 has not responded to this node for 2 s"]))
 
     def test_stopped(self) -> None:
         """Whoever stopped a server knows it; that it was the last to spare is worth a word."""
@@ -154,12 +154,12 @@ class AnswerTroubleTests(SynchronousTestCase):
         """What fails here, once: an alarm says it better."""
         ip = self.status["systems"]["ip"]
         ip["failed"] = {"192.168.0.3": "alive: exit status 1", "192.168.0.4": "the same"}
-        text = "ip: a hook fails here for 192.168.0.3 (of 2 that fail): alive: exit status 1"
+        text = "ip: a hook failed on this node for 192.168.0.3 (2 failing): alive: exit status 1"
         assert_that(self.told(), equal_to([f"{text}. Fix the hook, then run 'flip retry'"]))
         self.status["alarms"] = ["ip: alive kept failing here, so others serve its data"]
         assert_that(self.told(), equal_to(self.status["alarms"]))
         ip["check"] = {"fit": False, "for": 3.0, "reason": "refused"}
-        assert_that(self.told()[0], contains_string("health check fails on this server: refused"))
+        assert_that(self.told()[0], contains_string("check is failing on this node: refused"))
 
     def test_codes_decide(self) -> None:
         """Severity and suppression follow from the code, whatever the message says."""
@@ -193,6 +193,6 @@ class AnswerTroubleTests(SynchronousTestCase):
             contains_exactly(
                 "no witness answers",
                 is_not(contains_string("TWICE")),
-                contains_string("slow itself (health 2; 0 is well)"),
+                contains_string("slow (local health score 2; 0 is healthy)"),
             ),
         )

@@ -70,7 +70,7 @@ class ContractTests(ClusterTestCase):
             answer["members"]["flip1"],
             has_entries(state="alive", status=None, last_ack=None, config="unknown"),
         )
-        waiting = "this node is not in touch, or not settled yet: it takes and releases nothing"
+        waiting = "this node has no quorum or is not ready yet: it acquires and releases nothing"
         assert_that(answer["systems"]["ip"]["waiting"], has_entries({ONE: waiting}))
 
     def test_down(self) -> None:
@@ -169,7 +169,7 @@ class TroubleTests(ClusterTestCase):
         world.run(5)
         world["flip1"].kill()
         world.run(10)
-        waiting = "this node takes nothing over until all members run the same configuration"
+        waiting = "this node acquires nothing until all nodes run the same configuration"
         assert_that(ask(world, "flip")["systems"]["ip"]["waiting"], equal_to({TWO: waiting}))
 
     def test_journal(self) -> None:
@@ -179,7 +179,7 @@ class TroubleTests(ClusterTestCase):
         assert node is not None
         world["flip"].disk.writable = False
         node.journal.note_event("any", "thing")
-        assert_that(ask(world, "flip")["alarms"], has_item(contains_string("journal")))
+        assert_that(ask(world, "flip")["alarms"], has_item(contains_string("state database")))
         world["flip"].disk.writable = True
         world.run(2 * RETRY)
         assert_that(ask(world, "flip")["alarms"], empty())

@@ -70,15 +70,15 @@ class EventsTests(SynchronousTestCase):
     def test_bad_request(self) -> None:
         """What cannot be understood is told."""
         for path, words in (
-            ("after=x", "after has to be a whole number from 0 to 9223372036854775807, not 'x'"),
-            ("after=-1", "after has to be a whole number"),
-            (f"after={2**63}", "after has to be a whole number from 0 to"),
-            (f"last={'9' * 5000}", "last has to be a whole number"),
-            ("after=1_0", "after has to be a whole number"),
+            ("after=x", "after must be a whole number from 0 to 9223372036854775807, not 'x'"),
+            ("after=-1", "after must be a whole number"),
+            (f"after={2**63}", "after must be a whole number from 0 to"),
+            (f"last={'9' * 5000}", "last must be a whole number"),
+            ("after=1_0", "after must be a whole number"),
             ("since=nan", "a number from 0 to"),
             ("since=1_0", "a number from 0 to"),
             ("since=1e19", "a number from 0 to"),
-            ("afetr=1", "no 'afetr', only: after"),
+            ("afetr=1", "Unknown parameter 'afetr'. Valid parameters: after"),
         ):
             answer = get(self.site, f"/v1/events?{path}")
             assert_that(answer.code, equal_to(400))

@@ -186,7 +186,7 @@ class WebServiceTests(SynchronousTestCase):
         file = Path(self.mktemp())
         service = self.service(Http(*HERE.place, tls=Tls(file, file, None)))
         for damage, words in (
-            (file.touch, "cannot be read over HTTPS"),
+            (file.touch, "the HTTPS API is unavailable"),
             (file.unlink, "renewal failed"),
             (lambda: write_pem(file, "expired", days=(-2, -1)), "is valid only from"),
         ):

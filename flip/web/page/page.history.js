@@ -1,4 +1,4 @@
-// What the events say about the time that lies behind: who was away, and who had what.
+// Reconstructs node outages and data point ownership over time from the events.
 "use strict";
 
 const MOST_KNOWN = 3000; // events
@@ -19,21 +19,21 @@ function learn(event) {
   }
 }
 
-// Whether the events have caught up with the status. Until then, the current owners would appear
-// to have been the owners all along.
+// Return whether the events have caught up with the status. Until then, the current owners would
+// appear to have been the owners all along.
 function hasHistory() {
   const newest = status.events.at(-1);
   return !newest || known.some((event) => event.time >= newest.time);
 }
 
-// Before this moment nobody has told this node anything.
-function dawn(now) {
+// Return the earliest time for which there is history.
+function historyStart(now) {
   if (truncated) return known[0].time;
   const began = now - status.uptime;
   return known.length && known[0].time < began - 1 ? known[0].time : began;
 }
 
-// By server: when it was not there.
+// Return each node's outages as time spans.
 function absences(begin) {
   const found = new Map(Object.keys(status.members).map((id) => [id, []]));
   const open = (id, event, state) => {
@@ -47,7 +47,7 @@ function absences(begin) {
   for (const event of known) {
     if (event.kind in AWAY) open(event.from, event, AWAY[event.kind]);
     else if (HERE.has(event.kind)) close(event.from, event.time);
-    else if (CUT.has(event.kind)) open(status.id, event, "cut off");
+    else if (CUT.has(event.kind)) open(status.id, event, "no quorum");
     else if (event.kind === "in-touch" || event.kind === "started") close(status.id, event.time);
   }
   for (const [id, member] of Object.entries(status.members)) {
@@ -57,7 +57,7 @@ function absences(begin) {
   return found;
 }
 
-// By data point: which server had it from when to when.
+// Return each data point's owners as time spans.
 function holdings(begin) {
   const found = new Map();
   const spansOf = (system, datum) => {
@@ -85,7 +85,7 @@ function holdings(begin) {
   return found;
 }
 
-// By server: how many data points it had, as [from, to, count], the last first.
+// Return the number of data points that each node held, as [from, to, count], newest first.
 function amounts(begin, now) {
   const turns = new Map(Object.keys(status.members).map((id) => [id, []]));
   for (const event of known) {
@@ -113,7 +113,7 @@ function held(id) {
   return Object.values(member.systems).reduce((sum, one) => sum + one.held.length, 0);
 }
 
-// When nobody had some data, and the event that tells it.
+// Return the time spans in which data points were unserved, each with its event.
 function gaps() {
   const found = known.filter((event) => event.kind === "taken" && event.unserved >= 0.05);
   const isOpen = (event) => event.data.some((datum) => status.data[event.system]?.unserved.includes(datum));

@@ -1,23 +1,23 @@
-// What a node knows of its cluster, kept up to date. Every text from there is put in as text.
+// The dashboard: a node's live view of its cluster. Strings from the API are never parsed as HTML.
 "use strict";
 
-const PAUSE = 5000; // milliseconds from one look to the next, if nothing happens
-const BRIEF = 1000; // at least, whatever happens
-const PATIENCE = 8000;
-const STALE = 12000; // after which what is shown may be wrong
-const MOST_SHOWN = 200; // data points of one server and system
+const PAUSE = 5000; // milliseconds between polls while no events arrive
+const BRIEF = 1000; // minimum milliseconds between polls
+const PATIENCE = 8000; // request timeout in milliseconds
+const STALE = 12000; // milliseconds without a response before the page is marked stale
+const MOST_SHOWN = 200; // data points per node and system
 const MOST_EVENTS = 200;
-const MOST_PAGES = 15; // of events, at the start
+const MOST_PAGES = 15; // pages of events to load initially
 
 const $ = (id) => document.getElementById(id);
 const number = new Intl.NumberFormat();
-const members = new Map(); // by id: its element, and what that shows
+const members = new Map(); // by node ID: its element, and a key for the rendered state
 let status = null;
 let answered = performance.now();
 let asked = 0;
-let due = 0; // the timer of the next look
+let due = 0; // the timer of the next poll
 let lastEvent = 0;
-let verdict = "asking the node ...";
+let verdict = "connecting to the node ...";
 
 function element(tag, text, name) {
   const made = document.createElement(tag);
@@ -26,13 +26,13 @@ function element(tag, text, name) {
   return made;
 }
 
-function put(where, text) {
+function setText(where, text) {
   if (where.textContent !== text) where.textContent = text;
 }
 
-// The look at the node.
+// Status polling.
 
-async function look() {
+async function poll() {
   clearTimeout(due);
   asked = performance.now();
   try {
@@ -43,15 +43,15 @@ async function look() {
     answered = performance.now();
     show(status.troubles);
   } catch (error) {
-    console.warn("the node does not answer:", error); // its age shows that
+    console.warn("status request failed:", error); // tick() marks the page stale
   }
   tick();
-  again(PAUSE);
+  schedulePoll(PAUSE);
 }
 
-function again(pause) {
+function schedulePoll(pause) {
   clearTimeout(due);
-  if (!document.hidden) due = setTimeout(look, Math.max(pause, asked + BRIEF - performance.now()));
+  if (!document.hidden) due = setTimeout(poll, Math.max(pause, asked + BRIEF - performance.now()));
 }
 
 function tick() {
@@ -59,25 +59,25 @@ function tick() {
   const stale = age > STALE;
   $("node").parentElement.classList.toggle("stale", stale);
   document.querySelector("main").classList.toggle("stale", stale);
-  put($("headline"), stale ? "the node does not answer" : verdict);
+  setText($("headline"), stale ? "the node is not responding" : verdict);
   const seconds = Math.round(age / 1000);
-  if (stale) put($("age"), `this is how it was ${number.format(seconds)} s ago`);
-  else if (status) put($("age"), seconds < 2 ? "now" : `${seconds} s ago`);
+  if (stale) setText($("age"), `last updated ${number.format(seconds)} s ago`);
+  else if (status) setText($("age"), seconds < 2 ? "now" : `${seconds} s ago`);
 }
 
-// What it says.
+// Status rendering.
 
 function show(troubles) {
   const count = troubles.length;
-  put($("node"), status.id);
+  setText($("node"), status.id);
   document.title = `${count ? "! " : ""}${status.id} - flip`;
   $("node").parentElement.className = count ? troubles[0].severity : "good";
-  verdict = !count ? "all is well" : count === 1 ? "1 thing is not well" : `${count} things are not well`;
+  verdict = !count ? "healthy" : count === 1 ? "1 problem" : `${count} problems`;
   $("troubles").replaceChildren(...troubles.map(trouble));
   $("systems").replaceChildren(...Object.entries(status.data).map(system));
   showMembers();
   explain();
-  lookAhead();
+  loadNextOwner();
   drawSoon();
 }
 
@@ -90,8 +90,8 @@ function trouble(one) {
 
 function system([name, data]) {
   const made = element("li", `${name}: ${number.format(data.points)} data points`);
-  if (data.unserved.length) made.append(", ", element("span", `nobody has ${few(data.unserved)}`, "bad"));
-  if (data.twice.length) made.append(", ", element("span", `two servers have ${few(data.twice)}`, "bad"));
+  if (data.unserved.length) made.append(", ", element("span", `unserved: ${few(data.unserved)}`, "bad"));
+  if (data.twice.length) made.append(", ", element("span", `split brain: ${few(data.twice)}`, "bad"));
   return made;
 }
 
@@ -115,7 +115,7 @@ function showMembers() {
       members.set(id, shown);
       $("members").append(shown.element);
     }
-    // Of hundreds of servers most are as they were: only the others are made anew.
+    // Render only the nodes that changed; a cluster can have hundreds.
     const key = JSON.stringify([find, member.state, member.status, member.votes, reached(member), member.systems]);
     if (key !== shown.key) {
       shown.key = key;
@@ -134,15 +134,15 @@ function showMember(where, id, member, find) {
   where.className = member.state === "left" ? "left" : !there ? "away" : doubtful ? "doubtful" : "";
   const title = element("h3", id);
   const state = there && member.status && member.status !== "active" ? member.status : member.state.replace("_", " ");
-  title.append(element("span", id === status.id ? `${state}, asked here` : state));
+  title.append(element("span", id === status.id ? `${state}, this node` : state));
   const parts = [title];
-  if (member.votes.length) parts.push(element("p", `cannot be reached by ${few(member.votes.map(voter))}`, "dim"));
-  else if (!reached(member)) parts.push(element("p", "does not answer this node: its data is as it said last", "dim"));
+  if (member.votes.length) parts.push(element("p", `unreachable from ${few(member.votes.map(voter))}`, "dim"));
+  else if (!reached(member)) parts.push(element("p", "unreachable from this node; showing its last known state", "dim"));
   const systems = Object.entries(member.systems);
   if (there) parts.push(...systems.flatMap(([name, one]) => points(name, one, find)));
-  if (!systems.length) parts.push(element("p", "only votes", "dim"));
+  if (!systems.length) parts.push(element("p", "arbiter", "dim"));
   where.replaceChildren(...parts);
-  where.hidden = find !== "" && !where.querySelector(".data"); // it has nothing of that name
+  where.hidden = find !== "" && !where.querySelector(".data"); // no data point matches the search
 }
 
 function voter(id) {
@@ -166,13 +166,13 @@ function points(name, one, find) {
     list.append(item);
   }
   const left = found.length - list.childElementCount;
-  if (left) list.append(element("li", whole ? "all of them" : `and ${number.format(left)} more`, "more"));
+  if (left) list.append(element("li", whole ? "all data points" : `and ${number.format(left)} more`, "more"));
   return [title, list];
 }
 
-// What happens.
+// Events.
 
-function tell(event) {
+function addEvent(event) {
   if (event.id <= lastEvent) return;
   lastEvent = event.id;
   learn(event);
@@ -192,8 +192,8 @@ async function read(which) {
   return answer.json();
 }
 
-// The last events, and before them all those of the last hour.
-async function recall() {
+// Load the 50 most recent events, and any earlier ones from the last hour.
+async function loadHistory() {
   const { events: last } = await read("last=50");
   const earlier = [];
   let which = `since=${Math.floor(Date.now() / 1000) - 3600}`;
@@ -207,30 +207,30 @@ async function recall() {
   }
   // A history with a gap would show wrong owners, so it starts after the gap.
   truncated = !complete;
-  (complete ? [...earlier, ...last] : last).forEach(tell);
+  (complete ? [...earlier, ...last] : last).forEach(addEvent);
   drawSoon();
 }
 
 async function follow() {
   try {
-    if (!lastEvent) await recall();
+    if (!lastEvent) await loadHistory();
     const source = new EventSource(`v1/events?after=${lastEvent}`);
     source.onmessage = (message) => {
-      tell(JSON.parse(message.data));
+      addEvent(JSON.parse(message.data));
       if (!$("loading").hidden) drawSoon();
-      again(200);
+      schedulePoll(200);
     };
     source.onerror = () => {
-      // It comes back by itself, but where the answer was none.
+      // EventSource reconnects automatically, except after an invalid response.
       if (source.readyState === EventSource.CLOSED) setTimeout(follow, PAUSE);
     };
   } catch (error) {
-    console.warn("no events:", error);
+    console.warn("event request failed:", error);
     setTimeout(follow, PAUSE);
   }
 }
 
-// Who reads.
+// User input.
 
 let typing = 0;
 $("find").addEventListener("input", () => {
@@ -246,10 +246,10 @@ document.addEventListener("keydown", (event) => {
     if (status) showMembers();
   }
 });
-document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(due) : look()));
+document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(due) : poll()));
 setInterval(tick, 1000);
-// The other scripts have to be there, too.
+// Start only after the other scripts have loaded.
 document.addEventListener("DOMContentLoaded", () => {
-  look();
+  poll();
   follow();
 });

@@ -1,13 +1,13 @@
-// The time that lies behind as a picture, in the language of `flip simulate --picture`.
+// The ownership timeline, drawn in the same style as `flip simulate --picture`.
 "use strict";
 
-const MOST_BARS = 60; // more data points, and they are counted
-const MOST_LANES = 24; // more servers, and those to which nothing happened become one row
-const STEPS = [5, 10, 15, 30, 60, 120, 300, 600, 900, 1200, 1800]; // seconds between times on the axis
-const SHORTEST = 30; // seconds from left to right
+const MOST_BARS = 60; // with more data points, only counts are drawn
+const MOST_LANES = 24; // with more nodes, those without events are collapsed into one row
+const STEPS = [5, 10, 15, 30, 60, 120, 300, 600, 900, 1200, 1800]; // seconds between axis ticks
+const SHORTEST = 30; // minimum time range in seconds
 const COLOURS = 6;
-let chosen = null; // what the details are about
-let heir = {}; // who is next for the data point that they are about
+let chosen = null; // the subject of the details panel
+let upcoming = {}; // the next owner of the selected data point
 let allLanes = false;
 let drawing = 0;
 
@@ -18,7 +18,7 @@ function shape(tag, attributes, text) {
   return made;
 }
 
-// Something that has details, for the mouse and for the keyboard.
+// Make a shape open the details panel, by mouse or keyboard.
 function active(made, what, label) {
   made.dataset.about = JSON.stringify(what);
   made.setAttribute("tabindex", "0");
@@ -39,14 +39,14 @@ function draw() {
   if (!status || !width) return;
   $("loading").hidden = hasHistory();
   if (!hasHistory()) return;
-  // The clock here may be behind the node's.
+  // The browser's clock may be behind the node's.
   const now = Math.max(Date.now() / 1000, known.at(-1)?.time ?? 0);
-  const first = dawn(now);
+  const first = historyStart(now);
   const length = Math.min(Number($("range").value), Math.max(now - first, SHORTEST));
   const begin = Math.max(now - length, first);
   const away = absences(begin);
   const ids = Object.keys(status.members).sort(new Intl.Collator(undefined, { numeric: true }).compare);
-  const longest = Math.max(...ids.map((id) => id.length), 6);
+  const longest = Math.max(...ids.map((id) => id.length), 8);
   const left = Math.min(longest * 7.5 + 12, width * 0.28);
   const x = (time) => left + Math.min(Math.max((time - now) / length + 1, 0), 1) * (width - left - 4);
   const plot = { now, begin, start: now - length, length, left, width, x, shapes: [], breaks: [] };
@@ -79,14 +79,14 @@ function caption(plot, id, y) {
   return shape("text", { x: plot.left - 8, y, class: "name" }, text);
 }
 
-// What broke, with a word where there is room.
+// Mark node failures and shutdowns, as far as there is room for their labels.
 function drawMarks(plot, events) {
   const ends = [];
   for (const event of events.filter((one) => one.kind in AWAY)) {
     const text = `${event.from} ${event.kind === "left" ? "left" : "is down"}`;
     const x = plot.x(event.time);
-    const size = text.length * 6.5 + 20; // with the next mark
-    const isLast = x + size > plot.width; // then its word is on the left
+    const size = text.length * 6.5 + 20; // including the space before the next mark
+    const isLast = x + size > plot.width; // if so, the label goes on the left
     const begin = isLast ? x - size : x;
     let row = ends.findIndex((end) => end <= begin);
     if (row < 0) row = ends.length;
@@ -104,7 +104,7 @@ function drawMarks(plot, events) {
 
 function drawGaps(plot, y) {
   const spans = gaps().filter((span) => span.to >= plot.start);
-  plot.shapes.push(caption(plot, "nobody", y + 11));
+  plot.shapes.push(caption(plot, "no owner", y + 11));
   plot.shapes.push(bar(plot, { from: plot.begin, to: plot.now }, y, 14, "calm"));
   for (const span of spans) {
     plot.shapes.push(active(bar(plot, span, y, 14, "gap", 4), ["event", span.event.id], span.event.text));
@@ -126,7 +126,7 @@ function drawLanes(plot, ids, away, events, y) {
     plot.shapes.push(label, bar(plot, { from: plot.begin, to: plot.now }, y, inside + 2, "calm"));
     for (const span of away.get(id)) {
       if (span.to < plot.start) continue;
-      const made = bar(plot, span, y, inside + 2, span.state === "cut off" ? "cut" : "away", 3);
+      const made = bar(plot, span, y, inside + 2, span.state === "no quorum" ? "cut" : "away", 3);
       const text = span.event?.text ?? `${id} is ${span.state}`;
       plot.shapes.push(span.event ? active(made, ["event", span.event.id], text) : made);
       if (Number(made.getAttribute("width")) > 60) {
@@ -157,14 +157,14 @@ function drawLanes(plot, ids, away, events, y) {
 
 function drawPoint(plot, one, y, height) {
   const made = bar(plot, one, y, height, `point c${one.colour % COLOURS}`, 2);
-  plot.shapes.push(active(made, ["datum", one.system, one.datum], `${one.id} has ${one.datum}`));
+  plot.shapes.push(active(made, ["datum", one.system, one.datum], `${one.id} holds ${one.datum}`));
   if (height >= 10 && made.getAttribute("width") > one.datum.length * 6 + 8) {
     const x = Number(made.getAttribute("x")) + 5;
     plot.shapes.push(shape("text", { x, y: y + height - 3.5, class: "datum" }, one.datum));
   }
 }
 
-// By server: rows of bars that do not cover each other.
+// Return each node's bars, arranged in rows without overlaps.
 function rows(plot) {
   const found = new Map();
   const all = [...holdings(plot.begin)].sort(([one], [other]) => (one < other ? -1 : 1));
@@ -186,8 +186,8 @@ function rows(plot) {
 
 function drawOthers(plot, count, y) {
   const text = allLanes
-    ? "show only servers to which something happened"
-    : `${count} others, nothing happened there: show them`;
+    ? "show only nodes with events"
+    : `show ${count} more nodes without events`;
   const made = shape("g", { class: "others" });
   made.append(bar(plot, { from: plot.start, to: plot.now }, y, 20, "calm"));
   made.append(shape("text", { x: plot.left + 8, y: y + 14 }, text));
@@ -210,7 +210,7 @@ function drawAxis(plot, top, bottom) {
   plot.shapes.push(...plot.breaks);
 }
 
-// Details of what somebody chose.
+// The details panel.
 
 function explain() {
   $("details").hidden = !chosen;
@@ -218,7 +218,7 @@ function explain() {
   const [kind, ...which] = chosen;
   const [title, ...lines] = { event: aboutEvent, server: aboutServer, datum: aboutDatum }[kind](...which);
   const made = [element("h3", title), ...lines.filter(Boolean).map((line) => element("p", line))];
-  // What is as it was is not read out again, and stays selected.
+  // Leave unchanged text alone, so that screen readers do not repeat it and a selection survives.
   const text = made.map((one) => one.textContent).join("");
   if (text !== $("explained").textContent) $("explained").replaceChildren(...made);
 }
@@ -229,7 +229,7 @@ function moment(event) {
 
 function aboutEvent(id) {
   const event = known.find((one) => one.id === id);
-  if (!event) return ["That is too long ago"];
+  if (!event) return ["This event is no longer in the loaded history"];
   const data = event.data ?? [];
   const named = data.slice(0, MOST_SHOWN).join(", ");
   return [moment(event), event.text, data.length > 5 && `${number.format(data.length)} data points: ${named}`];
@@ -237,14 +237,14 @@ function aboutEvent(id) {
 
 function aboutServer(id) {
   const member = status.members[id];
-  if (!member) return [id, "It is no member any more."];
+  if (!member) return [id, "This node is no longer in the cluster."];
   const about = known.filter((event) => event.from === id || event.to === id).slice(-5).reverse();
-  const state = `${member.state.replace("_", " ")}, has ${number.format(held(id))} data points`;
+  const state = `${member.state.replace("_", " ")}, holds ${number.format(held(id))} data points`;
   return [id, state, ...about.map((event) => `${moment(event)}: ${event.text}`)];
 }
 
-// Who would be next: only the node can tell, and it is asked only for what somebody chose.
-async function lookAhead() {
+// Fetch the next owner of the selected data point; only the node can compute it.
+async function loadNextOwner() {
   if (chosen?.[0] !== "datum") return;
   const [, system, datum] = chosen;
   try {
@@ -253,10 +253,10 @@ async function lookAhead() {
     if (!answer.ok) throw new Error(answer.statusText);
     const { points } = await answer.json();
     const point = points.find((one) => one.system === system && one.datum === datum);
-    heir = { system, datum, id: point?.next };
+    upcoming = { system, datum, id: point?.next };
     explain();
   } catch (error) {
-    console.warn("nobody knows who is next:", error);
+    console.warn("next owner request failed:", error);
   }
 }
 
@@ -267,12 +267,12 @@ function aboutDatum(system, datum) {
   const moves = known.filter((event) => event.system === system && event.data?.includes(datum)).reverse();
   const last = moves.find(isTakeover);
   const isKnown = last && owners.includes(last.to);
-  const since = isKnown ? ` since ${moment(last)}` : ", for longer than this page looks back";
-  const has = `${owners.join(" and ")} ${owners.length > 1 ? "have" : "has"} it${hasHistory() ? since : ""}`;
+  const since = isKnown ? ` since ${moment(last)}` : " since before the loaded history";
+  const has = `held by ${owners.join(" and ")}${hasHistory() ? since : ""}`;
   const latest = moves.slice(0, 5).map((event) => `${moment(event)}: ${event.text}`);
-  const isNext = heir.system === system && heir.datum === datum && heir.id && !owners.includes(heir.id);
-  const next = isNext && (owners.length ? `${heir.id} is next` : `${heir.id} should have it`);
-  return [`${system}: ${datum}`, owners.length ? has : "nobody has it", next, ...latest];
+  const isNext = upcoming.system === system && upcoming.datum === datum && upcoming.id && !owners.includes(upcoming.id);
+  const next = isNext && (owners.length ? `next owner: ${upcoming.id}` : `assigned to ${upcoming.id}`);
+  return [`${system}: ${datum}`, owners.length ? has : "no owner", next, ...latest];
 }
 
 function choose(event) {
@@ -283,7 +283,7 @@ function choose(event) {
   if (what[0] === "lanes") allLanes = !allLanes;
   else chosen = what;
   explain();
-  lookAhead();
+  loadNextOwner();
   drawSoon();
 }
 
