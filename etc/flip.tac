@@ -1,6 +1,6 @@
-"""``twistd -y etc/flip.tac``: the node that FLIP_CONFIG and FLIP_ID name.
+"""Application file for ``twistd -y etc/flip.tac``; FLIP_CONFIG and FLIP_ID select the node.
 
-FLIP_CONFIG defaults to the flip.json beside this file.
+FLIP_CONFIG defaults to the flip.json in this directory.
 """
 
 import os
@@ -10,9 +10,9 @@ from twisted.application.service import Application
 
 from flip.tap import makeService
 
-_beside = Path(__file__).resolve().parent / "flip.json"
+_sample = Path(__file__).resolve().parent / "flip.json"
 
 application = Application("flip")
-makeService({"config": os.environ.get("FLIP_CONFIG", str(_beside)), "id": None}).setServiceParent(
+makeService({"config": os.environ.get("FLIP_CONFIG", str(_sample)), "id": None}).setServiceParent(
     application
 )

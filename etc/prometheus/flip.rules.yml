@@ -1,4 +1,4 @@
-# What somebody has to look at. In prometheus.yml:
+# Alerting rules for flip. In prometheus.yml:
 #
 #   rule_files: [flip.rules.yml]
 #   scrape_configs:
@@ -7,9 +7,9 @@
 #
 # Scrape each cluster as a separate job, named "flip" or "flip-NAME".
 #
-# Each server sees the cluster for itself, so what is wrong with the cluster is said by several:
-# these rules say it once. A server that reaches no quorum is believed about the others only while
-# none does: else an alert would end as the quorum is lost. `flip status` on any server says what to do.
+# Every node exports its own view of the cluster, so these rules aggregate cluster-wide problems
+# into one alert. The view of a node without quorum is used only if no node has quorum; without that
+# fallback, alerts would resolve when quorum is lost. Run `flip status` on any node for remedies.
 groups:
   - name: flip
     rules:
@@ -22,23 +22,23 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.system }}: nobody serves {{ $value }} data points"
-          description: "flip status says which, and why."
+          summary: "{{ $labels.system }}: {{ $value }} data point(s) not served by any node"
+          description: "Run 'flip status' to see the affected data points and the cause."
 
       - alert: FlipDataServedTwice
         expr: max by (job, system) (flip_served_twice) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.system }}: two servers have {{ $value }} data points"
+          summary: "{{ $labels.system }}: {{ $value }} data point(s) active on more than one node (split brain)"
 
       - alert: FlipNoQuorum
         expr: flip_in_touch == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "flip on {{ $labels.instance }} reaches no quorum, and takes nothing over"
-          description: "The network of this server, or too many others are off."
+          summary: "flip on {{ $labels.instance }} has no quorum and cannot take over resources"
+          description: "This node is cut off from the network, or too many of its peers are down."
 
       - alert: FlipMemberDown
         expr: |
@@ -49,7 +49,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} servers of {{ $labels.job }} are down"
+          summary: "{{ $labels.job }}: {{ $value }} node(s) down"
 
       # The excluded codes are routine, or have their own rules. Older nodes report only a count.
       - alert: FlipAlarm
@@ -61,9 +61,9 @@ groups:
         annotations:
           summary: >-
             flip on {{ $labels.instance }} has
-            {{ with $labels.code }}the alarm {{ . }}{{ else }}{{ $value }} alarms{{ end }}
+            {{ with $labels.code }}the alarm {{ . }}{{ else }}{{ $value }} alarm(s){{ end }}
             {{- with $labels.subject }} for {{ . }}{{ end }}
-          description: "flip status on that server says what to do."
+          description: "Run 'flip status' on that node for details and the remedy."
 
       - alert: FlipHooksFail
         expr: sum by (job, instance, system, event) (increase(flip_hook_duration_seconds_count{result="failed"}[10m])) > 3
@@ -76,10 +76,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "flip on {{ $labels.instance }} is slow itself: is that server busy?"
+          summary: "flip on {{ $labels.instance }} is responding slowly; check the load on the host"
 
-      # A target is a node if its job is named so, or if it exported flip's metrics. ALERTS keeps
-      # that knowledge for as long as the outage lasts.
+      # A target counts as a flip node if its job name matches or it has exported flip's metrics.
+      # The ALERTS term keeps the alert firing when an outage lasts longer than the 1d lookback.
       - alert: FlipGone
         expr: |
           up == 0 and on (job, instance) (
@@ -88,7 +88,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "flip on {{ $labels.instance }} cannot be asked"
+          summary: "flip on {{ $labels.instance }} cannot be scraped"
 
       # No node is left to report the outage. If service discovery has dropped all targets, this
       # fires for one day.

@@ -3,7 +3,7 @@ rule_files: [flip.rules.yml]
 evaluation_interval: 15s
 
 tests:
-  # One of three servers dies, and one of its hooks fails on another: what it had stays unserved.
+  # One of three nodes fails, and the alive hook fails on a peer, so its data points stay unserved.
   - interval: 15s
     input_series:
       - {series: 'up{job="flip", instance="a"}', values: "1x40"}
@@ -24,19 +24,19 @@ tests:
         exp_alerts:
           - exp_labels: {job: flip, system: ip, severity: critical}
             exp_annotations:
-              summary: "ip: nobody serves 2 data points"
-              description: "flip status says which, and why."
+              summary: "ip: 2 data point(s) not served by any node"
+              description: "Run 'flip status' to see the affected data points and the cause."
       - {eval_time: 5m, alertname: FlipMemberDown}
       - eval_time: 8m
         alertname: FlipMemberDown
         exp_alerts:
           - exp_labels: {job: flip, severity: warning}
-            exp_annotations: {summary: "1 servers of flip are down"}
+            exp_annotations: {summary: "flip: 1 node(s) down"}
       - eval_time: 8m
         alertname: FlipGone
         exp_alerts:
           - exp_labels: {job: flip, instance: c, severity: warning}
-            exp_annotations: {summary: "flip on c cannot be asked"}
+            exp_annotations: {summary: "flip on c cannot be scraped"}
       - eval_time: 8m
         alertname: FlipHooksFail
         exp_alerts:
@@ -45,7 +45,7 @@ tests:
       - {eval_time: 8m, alertname: FlipNoQuorum}
       - {eval_time: 8m, alertname: FlipAlarm}
 
-  # A server is cut off: only the others know what is served.
+  # A node is isolated: only the view of the nodes with quorum counts.
   - interval: 15s
     input_series:
       - {series: 'flip_in_touch{job="flip", instance="a"}', values: "0x10"}
@@ -59,10 +59,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: flip, instance: a, severity: critical}
             exp_annotations:
-              summary: "flip on a reaches no quorum, and takes nothing over"
-              description: "The network of this server, or too many others are off."
+              summary: "flip on a has no quorum and cannot take over resources"
+              description: "This node is cut off from the network, or too many of its peers are down."
 
-  # Two servers have the same for a minute; one is slow, and has an alarm.
+  # A data point has two owners for over a minute. One node is slow and has an alarm.
   - interval: 15s
     input_series:
       - {series: 'flip_served_twice{job="flip", instance="a", system="ip"}', values: "1x40"}
@@ -74,22 +74,22 @@ tests:
         alertname: FlipDataServedTwice
         exp_alerts:
           - exp_labels: {job: flip, system: ip, severity: critical}
-            exp_annotations: {summary: "ip: two servers have 1 data points"}
+            exp_annotations: {summary: "ip: 1 data point(s) active on more than one node (split brain)"}
       - eval_time: 6m
         alertname: FlipSlow
         exp_alerts:
           - exp_labels: {job: flip, instance: a, severity: warning}
-            exp_annotations: {summary: "flip on a is slow itself: is that server busy?"}
+            exp_annotations: {summary: "flip on a is responding slowly; check the load on the host"}
       - eval_time: 2m
         alertname: FlipAlarm
         exp_alerts:
           - exp_labels: {job: flip, instance: a, severity: warning}
             exp_annotations:
-              summary: "flip on a has 1 alarms"
-              description: "flip status on that server says what to do."
+              summary: "flip on a has 1 alarm(s)"
+              description: "Run 'flip status' on that node for details and the remedy."
 
-  # Two of three servers die, one after the other: what was wrong still is. The last one takes
-  # itself for slow, for nobody answers.
+  # Two of three nodes fail in sequence, and the alerts keep firing after quorum is lost. The last
+  # node rates itself as slow because no peer answers, which must not raise FlipSlow.
   - interval: 15s
     input_series:
       - {series: 'flip_in_touch{job="flip", instance="a"}', values: "1x24 0x40"}
@@ -97,7 +97,7 @@ tests:
       - {series: 'flip_members{job="flip", instance="a", state="down"}', values: "1x64"}
       - {series: 'flip_unserved{job="flip", instance="a", system="ip"}', values: "1x64"}
       - {series: 'flip_health{job="flip", instance="a"}', values: "0x24 3x40"}
-      # Another cluster is no witness.
+      # Quorum in a different cluster must not affect the result.
       - {series: 'flip_in_touch{job="other", instance="x"}', values: "1x64"}
     alert_rule_test:
       - eval_time: 15m
@@ -105,13 +105,13 @@ tests:
         exp_alerts:
           - exp_labels: {job: flip, system: ip, severity: critical}
             exp_annotations:
-              summary: "ip: nobody serves 1 data points"
-              description: "flip status says which, and why."
+              summary: "ip: 1 data point(s) not served by any node"
+              description: "Run 'flip status' to see the affected data points and the cause."
       - eval_time: 15m
         alertname: FlipMemberDown
         exp_alerts:
           - exp_labels: {job: flip, severity: warning}
-            exp_annotations: {summary: "1 servers of flip are down"}
+            exp_annotations: {summary: "flip: 1 node(s) down"}
       - {eval_time: 15m, alertname: FlipSlow}
 
   # Whole clusters are lost: "db" dies, "flip-new" never starts, and service discovery drops
@@ -137,7 +137,7 @@ tests:
         eval_time: 25h
         exp_samples: [{labels: '{job="db"}', value: 2}]
 
-  # An alarm is one alert, with its code, subject and severity.
+  # Each alarm becomes one alert, with its code, subject and severity.
   - interval: 15s
     input_series:
       - {series: 'flip_alarms{job="flip", instance="a"}', values: "1x10"}
@@ -152,4 +152,4 @@ tests:
           - exp_labels: {job: flip, instance: a, code: lease-expired, severity: critical, subject: db/main}
             exp_annotations:
               summary: "flip on a has the alarm lease-expired for db/main"
-              description: "flip status on that server says what to do."
+              description: "Run 'flip status' on that node for details and the remedy."

@@ -1,4 +1,4 @@
-"""Who should hold what: pure functions, the same answer on every node."""
+"""Resource placement: pure functions that give the same result on every node."""
 
 from flip.allocation.plan import Move, Plan, moves, plan
 from flip.allocation.topology import TOPOLOGIES, Topology

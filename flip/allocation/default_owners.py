@@ -1,8 +1,8 @@
-"""Homes that stay where they are while data points and servers come and go.
+"""Stable default owners across changes to the lists of servers and data points.
 
-The deal alone would give most data points another home when a server is added, or a data point
-in front of others. Where the cluster keeps a map of homes, the next one follows from it: shares
-are as fair as ever, and no more moves than that takes.
+Round-robin assignment alone would move most data points when a server is added or a data point is
+inserted. If the cluster has a map of default owners, the next map is derived from it, with the same
+shares and the minimum number of moves.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ def rehome(
     wishes: PlacementPreferences,
     old: Mapping[str, str],
 ) -> dict[str, str]:
-    """The home of each data point.
+    """Return the default owner of each data point, keeping the previous one where possible.
 
-    :param wishes: without the homes.
-    :param old: the homes until now; those of servers that are none any more do not count.
+    :param wishes: the weights and preferences, excluding the previous default owners.
+    :param old: the previous default owners; entries for removed servers are ignored.
     """
     dealt = {
         datum: server
@@ -35,16 +35,16 @@ def rehome(
     known = frozenset(servers)
     free = [datum for datum in data if wishes.prefer.get(datum) not in known]
     quota = Counter(dealt[datum] for datum in free)
-    homes, homeless = dict(dealt), free
-    for wanted in (old, dealt):  # who cannot stay has the home of the deal, if that is free
-        homeless, waiting = [], homeless
+    homes, unassigned = dict(dealt), free
+    for wanted in (old, dealt):  # if the previous owner has no room, try the computed one
+        unassigned, waiting = [], unassigned
         for datum in waiting:
             home = wanted.get(datum)
             if home is not None and quota[home] > 0:
                 homes[datum] = home
                 quota[home] -= 1
             else:
-                homeless.append(datum)
+                unassigned.append(datum)
     left = (server for server in servers for _ in range(quota[server]))
-    homes.update(zip(homeless, left, strict=True))
+    homes.update(zip(unassigned, left, strict=True))
     return homes

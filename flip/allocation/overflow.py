@@ -1,26 +1,26 @@
-"""Who takes the data points that wait around the ring of servers."""
+"""Assignment of displaced data points to the nearest server with room on the ring."""
 
 from __future__ import annotations
 
 
 def walk(waiting: list[list[int]], room: list[int]) -> list[list[int]]:
-    """The items that each place takes.
+    """Return the items that each ring position takes.
 
-    Twice around the ring with a pile: whoever waits at a place goes on top, and
-    a place with room takes from the top. That is "everybody steps right, the
-    nearest first" in one pass: what lies on top came the shortest way.
+    Walk around the ring twice with a stack: push the items that wait at a position, then pop as
+    many as the position has room for. This is equivalent to moving every item forward until it
+    finds room, nearest first, because the top item has travelled the shortest distance.
 
-    :param waiting: the items that wait at each place, in the order of the data.
-    :param room: how many items each place can take.
+    :param waiting: the items that start at each position, in configuration order.
+    :param room: the number of items that each position can take.
     """
     taken: list[list[int]] = [[] for _ in waiting]
-    pile: list[int] = []
+    stack: list[int] = []
     for lap in range(2):
-        for place, newcomers in enumerate(waiting):
+        for place, items in enumerate(waiting):
             if lap == 0:
-                pile += reversed(newcomers)
-            count = min(room[place] - len(taken[place]), len(pile))
+                stack += reversed(items)
+            count = min(room[place] - len(taken[place]), len(stack))
             if count:
-                taken[place] += pile[-count:]
-                del pile[-count:]
+                taken[place] += stack[-count:]
+                del stack[-count:]
     return taken

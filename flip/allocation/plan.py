@@ -1,4 +1,4 @@
-"""Who should hold what in a whole cluster, and what changes between two answers."""
+"""Cluster-wide placement plans, and the moves between two plans."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ Plan = dict[str, Division]
 
 
 def plan(config: Config, unavailable: Mapping[str, Collection[str]] | Collection[str] = ()) -> Plan:
-    """Every system's data, divided among the servers that list it.
+    """Return the placement of every system's data points on the servers that list it.
 
-    :param unavailable: ids of the servers that get nothing; or, by system, the
-        ids that get nothing of that system.
-    :returns: system -> server -> data points. Every server of the configuration
-        is there, in its order, with an empty list if it holds nothing.
+    :param unavailable: the IDs of the ineligible servers, either for all systems or as a mapping by
+        system.
+    :returns: system -> server -> data points. Every server is included, in placement order, with an
+        empty list if it holds nothing.
     """
     answer: Plan = {}
     for name, system in config.systems.items():
@@ -34,7 +34,7 @@ def plan(config: Config, unavailable: Mapping[str, Collection[str]] | Collection
 
 
 class Move(NamedTuple):
-    """A data point changes hands. `source` None: nobody had it; `target` None: nobody gets it."""
+    """A data point's change of owner; `source` or `target` is None if there is no owner."""
 
     system: str
     datum: str
@@ -43,11 +43,11 @@ class Move(NamedTuple):
 
 
 def moves(before: Plan, after: Plan) -> list[Move]:
-    """What changes from one plan to another, by system, then in the order of `before`.
+    """Return the moves between two plans, ordered by system and then as in `before`.
 
-    With one owner per data point a move has both a source and a target. Where
-    there are several (``replicate``), each server stands alone: one loses the
-    data point or another gains it.
+    A single-owner data point that changes owner yields one move with a source and a target. With
+    several owners (``replicate``), each server that loses or gains the data point yields a separate
+    move.
     """
     found: list[Move] = []
     for system in before | after:

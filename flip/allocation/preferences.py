@@ -1,7 +1,7 @@
-"""An uneven division: servers of different weight, data points that prefer a server.
+"""Sharded placement with server weights and preferred servers.
 
-The general form of deal and pile, `flip.allocation.topology.shard`, and equal to it
-where nobody wishes anything.
+This generalizes `flip.allocation.topology.shard`, and gives the same result when there are no
+weights or preferences.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from flip.config import Config
 
 @dataclass(frozen=True, slots=True)
 class PlacementPreferences:
-    """What makes a division uneven; empty for none.
+    """The weights and preferences of a system; false if there are none.
 
-    :ivar weights: of the servers, where any is not 1: whole numbers from 1 on.
-    :ivar prefer: the home of each data point that has a wish.
+    :ivar weights: the positive integer weight of each server; empty if all are equal.
+    :ivar prefer: the default owner of each data point that has a fixed one.
     """
 
     weights: Mapping[str, int] = field(default_factory=dict)
@@ -35,7 +35,7 @@ NO_WISHES = PlacementPreferences()
 
 
 def wishes(config: Config, system: str) -> PlacementPreferences:
-    """What a configuration wishes for the division of a system."""
+    """Return the placement preferences that a configuration defines for a system."""
     weights = {id: config.servers[id].weight for id in config.servers_of(system)}
     found = config.systems[system]
     prefer = {one.id: one.prefer for one in found.special.values() if one.prefer is not None}
@@ -50,10 +50,10 @@ def divide(
     eligible: Collection[str],
     wishes: PlacementPreferences,
 ) -> dict[str, list[str]]:
-    """Deal and pile with wishes; see `flip.allocation.topology.shard`.
+    """Place data points by weight and preference; see `flip.allocation.topology.shard`.
 
-    What prefers a server has its home there, if that is one of `servers`; the others
-    are then dealt to whoever has the least for its weight. O(data log servers).
+    A data point's preferred server is its default owner, if that is in `servers`. Each remaining
+    data point goes to the server with the lowest load relative to its weight. O(data log servers).
     """
     ring = len(servers)
     weights = [wishes.weights.get(server, 1) for server in servers]
@@ -90,35 +90,35 @@ def _homes(
     weights: Sequence[int],
     prefer: Mapping[str, str],
 ) -> tuple[list[int], list[int]]:
-    """The home of each data point, as a place of the ring, and how many each place has."""
+    """Return each data point's default owner as a ring position, and each position's load."""
     ring = range(len(servers))
     places: dict[str | None, int] = dict(zip(servers, ring, strict=True))
-    wished = [*map(places.get, map(prefer.get, data))]
-    found = Counter(wished)
+    preferred = [*map(places.get, map(prefer.get, data))]
+    found = Counter(preferred)
     load = [found[place] for place in ring]
-    dealt = _deal(wished.count(None), load, weights, ring)
-    homes = [next(dealt) if place is None else place for place in wished]
+    dealt = _deal(preferred.count(None), load, weights, ring)
+    homes = [next(dealt) if place is None else place for place in preferred]
     found = Counter(homes)
     return homes, [found[place] for place in ring]
 
 
 def _deal(
-    count: int, load: Sequence[int], weights: Sequence[int], players: Sequence[int]
+    count: int, load: Sequence[int], weights: Sequence[int], candidates: Sequence[int]
 ) -> Iterator[int]:
-    """Who gets the next `count` items: always whoever has the least (load + 1/2) / weight.
+    """Yield the positions for the next `count` items, by lowest (load + 1/2) / weight.
 
-    This is the Sainte-Laguë rule; ties go to the first. Equal weights and no load make
-    it a plain round robin.
+    This is the Sainte-Laguë method; ties go to the first position. With equal weights and no
+    initial load, it is plain round robin.
 
-    :param load: what each place has already.
-    :param players: the places that are dealt to.
+    :param load: the number of items that each position already has.
+    :param candidates: the positions that can receive items.
     """
-    # The quotients, times a number that makes them whole: fractions would be slow.
-    scale = 2 * math.lcm(*(weights[place] for place in players))
-    steps = {place: scale // weights[place] for place in players}
-    turns = [(load[place] * steps[place] + steps[place] // 2, place) for place in players]
-    heapify(turns)
+    # Scale the quotients to integers, because fractions would be slow.
+    scale = 2 * math.lcm(*(weights[place] for place in candidates))
+    steps = {place: scale // weights[place] for place in candidates}
+    heap = [(load[place] * steps[place] + steps[place] // 2, place) for place in candidates]
+    heapify(heap)
     for _ in range(count):
-        quotient, place = turns[0]
+        quotient, place = heap[0]
         yield place
-        heapreplace(turns, (quotient + steps[place], place))
+        heapreplace(heap, (quotient + steps[place], place))

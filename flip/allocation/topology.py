@@ -1,10 +1,9 @@
-"""The ways to divide a system's data among its servers.
+"""The placement policies (topologies) that distribute a system's data points among servers.
 
-A topology gets the data in the order of the configuration, the system's servers
-in order of priority, and which of them are eligible; it answers what each server
-should hold. It is pure: no clock, no chance, no memory of earlier answers, so
-nodes that see the same members agree. A new one is a function and a line in
-`TOPOLOGIES`.
+A topology takes the data points in configuration order, the system's servers in priority order and
+the set of eligible servers, and returns the data points that each server should hold. It is a pure
+function, with no clock, randomness or state, so nodes with the same membership view agree. To add a
+topology, write the function and register it in `TOPOLOGIES`.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ Division = dict[str, list[str]]
 
 
 class PlacementFunction(Protocol):
-    """The function of a topology."""
+    """The signature of a topology's placement function."""
 
     def __call__(
         self,
@@ -33,11 +32,11 @@ class PlacementFunction(Protocol):
 
 @dataclass(frozen=True)
 class Topology:
-    """What stands behind a system's ``type``.
+    """The placement policy selected by a system's ``type``.
 
-    `divide(data, servers, eligible, wishes)` names every server, those with nothing
-    included. `single_owner`: no data point is ever on two servers, so that one
-    server's gain is another's loss.
+    :ivar divide: the placement function. Its result includes every server, even with no data
+        points.
+    :ivar single_owner: whether a data point is assigned to at most one server at a time.
     """
 
     name: str
@@ -51,21 +50,20 @@ def shard(
     eligible: Collection[str],
     wishes: PlacementPreferences = NO_WISHES,
 ) -> Division:
-    """Divide evenly, and move as little as an even division allows: deal and pile.
+    """Distribute data points evenly, keeping each on its default owner while that is eligible.
 
-    The data points are dealt out like cards to all servers: that server is the
-    point's home, and while it is eligible the point stays there. The fair share
-    of an eligible server is what it would get if only the eligible ones were
-    dealt to. The points of the others wait around the ring of servers: the first
-    at the right-hand neighbour of its home, the second one place further, and so
-    on. Each moves right until it reaches a server with room; if several want the
-    same place, the one that came the shortest way gets it.
+    Data points are assigned round robin to all servers, which determines their default owners. An
+    eligible server's fair share is what round robin over only the eligible servers would give it.
+    The data points of an ineligible server are spread around the ring of servers: the first starts
+    at the next server, the second at the one after that, and so on. Each then moves forward until
+    it reaches a server that is below its fair share. If several compete for a slot, the one that
+    has travelled the shortest distance wins.
 
-    Shares differ by at most one, and the first servers have the larger ones. A
-    server's own points come first in its list, then the taken ones, both in the
-    order of the data. O(data + servers).
+    Shares differ by at most one, and the first servers get the larger shares. Each server's list
+    has its own data points first, then those it took over, both in configuration order. O(data +
+    servers).
 
-    With `wishes` a preferred server is the home, and shares go by weight.
+    With `wishes`, a preferred server is the default owner and shares are proportional to weight.
     """
     if wishes:
         return divide(data, servers, eligible, wishes)
@@ -85,19 +83,19 @@ def shard(
 
 
 def _room(count: int, ring: int, live: Sequence[int]) -> list[int]:
-    """How many of the dead servers' items each place can take: fair share less own."""
+    """Return each ring position's spare capacity: its fair share minus its own items."""
     room = [0] * ring
     for rank, place in enumerate(live):
         room[place] = _dealt(count, rank, len(live)) - _dealt(count, place, ring)
     return room
 
 
-def _dealt(count: int, place: int, players: int) -> int:
-    return (count - place + players - 1) // players
+def _dealt(count: int, place: int, positions: int) -> int:
+    return (count - place + positions - 1) // positions
 
 
 def _wait(count: int, ring: int, dead: Sequence[int]) -> list[list[int]]:
-    """The items that wait at each place of the ring, in the order of the data."""
+    """Return the displaced items that start at each ring position, in configuration order."""
     waiting: list[list[int]] = [[] for _ in range(ring)]
     for row, first in enumerate(range(0, count, ring)):
         step = 1 + row % (ring - 1)
@@ -113,7 +111,7 @@ def failover(
     eligible: Collection[str],
     wishes: PlacementPreferences = NO_WISHES,
 ) -> Division:
-    """Everything on the first eligible server."""
+    """Assign all data points to the first eligible server."""
     first = next((server for server in servers if server in eligible), None)
     return {server: list(data) if server == first else [] for server in servers}
 
@@ -124,11 +122,11 @@ def replicate(
     eligible: Collection[str],
     wishes: PlacementPreferences = NO_WISHES,
 ) -> Division:
-    """Everything on every eligible server."""
+    """Assign all data points to every eligible server."""
     return {server: list(data) if server in eligible else [] for server in servers}
 
 
-# By the name that a configuration's "type" stands for (flip.config.declarations.TYPES).
+# Indexed by canonical type name; `flip.config.declarations.TYPES` resolves the aliases.
 TOPOLOGIES: Mapping[str, Topology] = {
     topology.name: topology
     for topology in (

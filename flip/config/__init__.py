@@ -1,4 +1,4 @@
-"""The configuration: a JSON file in, frozen typed values or a report of every problem out."""
+"""Configuration loading: parse a JSON file into frozen typed values, or report every error."""
 
 from flip.config.loading import load, load_cluster
 from flip.config.settings import schema

@@ -1,6 +1,6 @@
-"""`"provider": "address"`: data points that are IP addresses, which flip itself puts and announces.
+"""Validation and parsing of `"provider": "address"`, with which flip manages VIPs itself.
 
-Its settings stand in the system's `config`, where those of hooks stand.
+The provider's settings are in the system's `config`, which otherwise holds hook parameters.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from flip.config.points import members_at, written_points
 from flip.config.schema import fits
 from flip.config.values import Addressing
 
-ZONE = 'names an interface: leave out "%" and what follows, and set config.interface'
+ZONE = 'has a zone index; remove the "%" suffix and set config.interface instead'
 
 
 def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
-    """How the addresses of a system that passed every rule are kept; None without the provider.
+    """Return the address settings of a validated system, or None if it has no provider.
 
-    :param config: of the system, complete.
+    :param config: the system's `config`, merged with `cluster.config`.
     """
     if system.get("provider") != "address":
         return None
@@ -55,7 +55,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    """Everything in which providers are not as they must be."""
+    """Yield the errors in each system's provider settings, and missing hooks."""
     for name, system in parts.systems.items():
         path: JsonPath = ("cluster", "system", name)
         if path in parts.lost or (*path, "provider") in parts.lost:
@@ -72,16 +72,15 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
 def _faults(parts: PartialDocument, system: Section, path: JsonPath) -> Iterator[ValidationIssue]:
     for setting in NEEDLESS:
         if setting in system:
-            yield ValidationIssue(
-                (*path, setting), 'a system with "provider" runs no hooks: remove it'
-            )
+            message = 'not allowed with "provider", which replaces the hooks; remove it'
+            yield ValidationIssue((*path, setting), message)
     common = parts.cluster.get("config", {})
     places = {key: ("cluster", "config", key) for key in common}
     shared = system.get("config", {})
     places |= {key: (*path, "config", key) for key in shared}
-    yield from _strange(shared, (*path, "config"), CONFIG)
+    yield from _unknown_settings(shared, (*path, "config"), CONFIG)
     config = {**common, **shared}
-    wrong = [*_misfits(config, places)]
+    wrong = [*_invalid_values(config, places)]
     yield from wrong
     if not wrong:
         yield from _lease(system, config, path)
@@ -89,16 +88,16 @@ def _faults(parts: PartialDocument, system: Section, path: JsonPath) -> Iterator
     yield from _data(system, config, places, path)
 
 
-def _strange(
+def _unknown_settings(
     config: Section, path: JsonPath, settings: Iterable[Setting]
 ) -> Iterator[ValidationIssue]:
     known = [setting.name for setting in settings]
     for key in config:
         if key not in known:
-            yield ValidationIssue((*path, key), f"there is no such setting{meant(key, known)}")
+            yield ValidationIssue((*path, key), f"unknown setting{meant(key, known)}")
 
 
-def _misfits(
+def _invalid_values(
     config: Section, places: Mapping[str, JsonPath], settings: Iterable[Setting] = CONFIG
 ) -> Iterator[ValidationIssue]:
     for setting in settings:
@@ -106,8 +105,8 @@ def _misfits(
             continue
         value, path = config[setting.name], places[setting.name]
         if setting.name == "announce" and isinstance(value, Mapping):
-            yield from _strange(value, path, ANNOUNCE)
-            yield from _misfits(value, _under(path, value), ANNOUNCE)
+            yield from _unknown_settings(value, path, ANNOUNCE)
+            yield from _invalid_values(value, _under(path, value), ANNOUNCE)
         else:
             expected = setting.schema["description"]
             yield ValidationIssue(path, f"expected {expected}, not {shown(value)}")
@@ -117,23 +116,21 @@ def _lease(system: Section, config: Section, path: JsonPath) -> Iterator[Validat
     lease = config.get("kernel_lease", False)
     where = (*path, "config", "kernel_lease")
     if lease and system.get("exclusive"):
-        message = "the addresses of an exclusive system end with its `lease`: remove it"
-        yield ValidationIssue(where, message)
+        message = "not allowed in an exclusive system, whose addresses expire with its `lease`"
+        yield ValidationIssue(where, f"{message}; remove it")
     elif lease % WHOLE_SECOND:
-        yield ValidationIssue(
-            where, f"the kernel counts whole seconds: expected a multiple of 1000, not {lease}"
-        )
+        message = f"expected a multiple of 1000, not {lease}; the kernel counts whole seconds"
+        yield ValidationIssue(where, message)
     if config.get("shared_lease") and not (lease or system.get("exclusive")):
-        message = "the addresses have no lease that they could share: set kernel_lease too"
+        message = "requires a lease to share; set kernel_lease as well"
         yield ValidationIssue((*path, "config", "shared_lease"), message)
     if config.get("wait_for_lease"):
         where = (*path, "config", "wait_for_lease")
         if system.get("exclusive"):
-            yield ValidationIssue(
-                where, "an exclusive system waits for the voters' grants: remove it"
-            )
+            message = "not allowed in an exclusive system, which already waits for lease grants"
+            yield ValidationIssue(where, f"{message}; remove it")
         elif not lease:
-            message = "nothing ends by itself that could be waited for: set kernel_lease too"
+            message = "requires a lease to wait for; set kernel_lease as well"
             yield ValidationIssue(where, message)
 
 
@@ -142,24 +139,28 @@ def _data(
 ) -> Iterator[ValidationIssue]:
     first: dict[bytes, JsonPath] = {}
     own = {setting.name for setting in OWN}
-    lacking = False
+    no_interface = False
     for at, written in written_points(system):
-        if isinstance(written, str) and at and ("interface" in config or lacking):
-            # What is wrong with the config that all of them share is told once.
+        if isinstance(written, str) and at and ("interface" in config or no_interface):
+            # Errors in the shared config are reported only once.
             yield from _member(written, config, (*path, "data", at), first)
             continue
         special = written.get("config", {}) if isinstance(written, Mapping) else {}
         here = (*path, "data", at, "config")
         for key in special:
             if key in {setting.name for setting in SHARED}:
-                message = "a data point has interface, prefix and label of its own, nothing else"
-                yield ValidationIssue((*here, key), f"{message}: set it in the system's config")
-        yield from _strange(special, here, CONFIG)
-        wrong = [*_misfits({key: special[key] for key in special if key in own}, _under(here, own))]
+                message = "a data point can override only interface, prefix and label"
+                yield ValidationIssue((*here, key), f"{message}; set this in the system's config")
+        yield from _unknown_settings(special, here, CONFIG)
+        wrong = [
+            *_invalid_values(
+                {key: special[key] for key in special if key in own}, _under(here, own)
+            )
+        ]
         yield from wrong
         complete = {**config, **special}
-        if "interface" not in complete and not lacking:
-            lacking = True
+        if "interface" not in complete and not no_interface:
+            no_interface = True
             message = f"missing; expected {INTERFACE['description']}"
             yield ValidationIssue((*path, "config", "interface"), message)
         elif not wrong and ("label" in special or "interface" in special or at == 0):
@@ -178,8 +179,8 @@ def _label(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
         return
     if not label_fits(interface, label):
         size = len(f"{interface}:{label}".encode())
-        message = f"{shown(f'{interface}:{label}')} takes {size} bytes; Linux has {LONGEST_LABEL}"
-        yield ValidationIssue((*path, "label"), message)
+        message = f"{shown(f'{interface}:{label}')} is {size} bytes long"
+        yield ValidationIssue((*path, "label"), f"{message}; Linux allows at most {LONGEST_LABEL}")
 
 
 def _member(
@@ -187,13 +188,13 @@ def _member(
 ) -> Iterator[ValidationIssue]:
     found = host(text)
     if found is None:
-        message = f"expected an IPv4 or IPv6 address, with this provider, not {shown(text)}"
+        message = f"expected an IPv4 or IPv6 address for this provider, not {shown(text)}"
         if "%" in text and host(text.partition("%")[0]) is not None:
             message = f"{shown(text)} {ZONE}"
         yield ValidationIssue(path, message)
         return
     if ":" in text and len(found.packed) == 4:
-        mapped = f'is IPv4 inside IPv6; write "{IPv4Address(found.packed)}"'
+        mapped = f'is an IPv4-mapped IPv6 address; write "{IPv4Address(found.packed)}"'
         yield ValidationIssue(path, f"{shown(text)} {mapped}")
         return
     if never_of_one(found.packed):
@@ -201,17 +202,20 @@ def _member(
         return
     prefix, longest = config.get("prefix"), 8 * len(found.packed)
     if found.prefix is None and isinstance(prefix, int) and prefix > longest:
-        message = f"the prefix {prefix} is longer than an address of IPv{6 if ':' in text else 4}"
-        yield ValidationIssue(path, f'{message}: write "{text}/{longest}"')
+        message = f"prefix length {prefix} is too long for an IPv{6 if ':' in text else 4} address"
+        yield ValidationIssue(path, f'{message}; write "{text}/{longest}"')
     length = found.prefix or prefix
     if config.get("shared_lease") and longest == 32 and isinstance(length, int) and length < 32:
-        message = "with a prefix length needs promote_secondaries, and shared_lease needs that off"
-        yield ValidationIssue(path, f"{shown(text)} {message}: do without one of them")
+        message = (
+            f"{shown(text)} has a prefix length, which requires promote_secondaries on, but"
+            " shared_lease requires it off; remove the prefix length or shared_lease"
+        )
+        yield ValidationIssue(path, message)
     before = first.setdefault(found.packed, path)
     if before is not path:
-        yield ValidationIssue(path, f"{shown(text)} is in {place(before)} already")
+        yield ValidationIssue(path, f"{shown(text)} is already listed at {place(before)}")
 
 
 def label_fits(interface: str, label: str) -> bool:
-    """Whether Linux can have this label on this interface."""
+    """Return whether "INTERFACE:LABEL" is within Linux's length limit for address labels."""
     return len(f"{interface}:{label}".encode()) <= LONGEST_LABEL

@@ -1,17 +1,17 @@
-"""The settings of `"provider": "address"` in a system's `config`, each declared once."""
+"""Declarations of the `"provider": "address"` settings in a system's `config`."""
 
 from __future__ import annotations
 
 from flip.config.declarations import FLAG, REQUIRED, Setting, milliseconds, one_of, structure, whole
 
 PROVIDERS = ("address",)
-LONGEST_LABEL = 15  # bytes of "INTERFACE:LABEL"; Linux
+LONGEST_LABEL = 15  # Linux's limit for "INTERFACE:LABEL", in bytes
 DEFAULT_LABEL = "flip"
-KERNEL_DELAY = 1100  # milliseconds by which the kernel may be late to end a lifetime, and some
+KERNEL_DELAY = 1100  # milliseconds by which the kernel may expire an address late, plus a margin
 WHOLE_SECOND = 1000  # milliseconds; the kernel counts lifetimes in seconds
 SHORTEST_EXCLUSIVE_LEASE = 4000  # milliseconds
-PRIORITY = 32765  # of a rule: just before the table main
-PAUSES = 4  # by how much each pause between two announcements is longer than the one before
+PRIORITY = 32765  # default priority of a routing rule: just before the lookup in table main
+PAUSES = 4  # factor by which the pause between announcements grows
 
 _WORD = r"^[^\s/\u0000-\u001f\u007f]+$"
 INTERFACE = {
@@ -20,30 +20,35 @@ INTERFACE = {
     "maxLength": LONGEST_LABEL,
     "pattern": _WORD,
     "not": {"pattern": r"^\.{1,2}$"},
-    "description": "the name of an interface: 1 to 15 characters, no blanks or slashes",
+    "description": "an interface name of 1 to 15 characters, without whitespace or slashes",
 }
 LABEL = {
     "type": "string",
     "minLength": 1,
     "maxLength": LONGEST_LABEL - 2,
     "pattern": _WORD,
-    "description": "a text of 1 to 13 characters without blanks or slashes",
+    "description": "a string of 1 to 13 characters, without whitespace or slashes",
 }
 NEVER = {"enum": [False]}
 KERNEL_LEASE = {
     "anyOf": [NEVER, milliseconds(2000)],
     "description": "false, or a number of milliseconds from 2000 to 86400000",
 }
-TEXTS = {"type": "array", "items": {"type": "string"}, "description": "a list of texts"}
+TEXTS = {"type": "array", "items": {"type": "string"}, "description": "a list of strings"}
 ANNOUNCE = (
     Setting(
         "count",
         whole(1, 10),
         3,
-        "How often an address is announced after it was put: at once, and after pauses of which"
-        f" each is {PAUSES} times as long as the one before: with the defaults after 1 and 5 s.",
+        "Sets the number of announcements after an address is added. The first is immediate, and"
+        f" each pause is {PAUSES} times the previous one: by default at 0, 1 and 5 s.",
     ),
-    Setting("interval", milliseconds(100), 1000, "The first of these pauses."),
+    Setting(
+        "interval",
+        milliseconds(100),
+        1000,
+        "Sets the pause between the first and the second announcement.",
+    ),
     Setting(
         "repeat",
         {
@@ -51,27 +56,32 @@ ANNOUNCE = (
             "description": "false, or a number of milliseconds from 1000 to 86400000",
         },
         False,
-        "How often all addresses are announced again for as long as they are held.",
+        "Sets the interval at which all held addresses are announced again; false disables this.",
     ),
 )
-# What a data point may set for itself, and what its system sets for all of them.
+# OWN settings can be overridden per data point. SHARED settings apply to the whole system.
 OWN = (
-    Setting("interface", INTERFACE, REQUIRED, "The interface that gets the addresses."),
+    Setting(
+        "interface",
+        INTERFACE,
+        REQUIRED,
+        "Specifies the network interface to which the addresses are added.",
+    ),
     Setting(
         "prefix",
         whole(1, 128),
         None,
-        "The length of the network's part, in bits; one that a data point brings along"
-        " (`192.0.2.1/24`) comes first.",
+        "Sets the prefix length of the addresses. A length written in the data point"
+        " (`192.0.2.1/24`) takes precedence.",
         "`32` for IPv4, `128` for IPv6",
     ),
     Setting(
         "label",
         LABEL,
         DEFAULT_LABEL,
-        "What follows `INTERFACE:` in the label of an IPv4 address, at most 15 bytes together. IPv6"
-        " has no labels.",
-        f"`{DEFAULT_LABEL}`, or as much of it as the interface's name leaves room for",
+        "Sets the label of IPv4 addresses to `INTERFACE:LABEL`, which must not exceed 15 bytes in"
+        " total. IPv6 addresses have no labels.",
+        f"`{DEFAULT_LABEL}`, truncated if the interface name is long",
     ),
 )
 SHARED = (
@@ -79,70 +89,74 @@ SHARED = (
         "kernel_lease",
         KERNEL_LEASE,
         False,
-        "For how long the kernel keeps the addresses without flip, in whole seconds: killed, frozen"
-        " or starved, flip does not renew them. Not with `exclusive`, where it follows from"
-        " `lease`.",
+        "Sets the kernel lifetime of the addresses, as a multiple of 1000. flip renews the lifetime"
+        " while it runs; if flip is killed or stalls, the kernel removes the addresses when it"
+        " expires. Not allowed with `exclusive`, where the lifetime is derived from `lease`.",
     ),
     Setting(
         "wait_for_lease",
         FLAG,
         False,
-        "Whether to take an address from a server that is down only when its kernel must have"
-        " removed it.",
+        "Delays the takeover of an address from a node that is down until that node's kernel lease"
+        " must have expired. Requires `kernel_lease`.",
     ),
     Setting(
         "shared_lease",
         FLAG,
         False,
-        "Whether the IPv4 addresses without a prefix length have one lifetime in the kernel, so"
-        " that to renew thousands costs what one does. For `kernel_lease` and `exclusive`; needs"
-        " `promote_secondaries` to be off.",
+        "Makes all IPv4 addresses without a prefix length share one kernel lifetime, so that"
+        " renewing thousands costs the same as renewing one. Requires `kernel_lease` or"
+        " `exclusive`, and the `promote_secondaries` sysctl must be off.",
     ),
     Setting(
         "announce",
         structure("an object with count, interval and repeat", ANNOUNCE),
         None,
-        "How the neighbours are told: an object with `count` (1 to 10, 3 by default), `interval`"
-        f" (milliseconds, 1000 by default; each pause is {PAUSES} times the one before, so that the"
-        " default announces at once and after 1 and 5 s) and `repeat` (milliseconds, how often"
-        " again for as long as an address is held; false by default).",
+        "Controls the gratuitous ARP and unsolicited neighbour advertisements for an address."
+        " `count` (1 to 10) is the number of announcements after the address is added. `interval`"
+        f" is the pause after the first one; each further pause is {PAUSES} times as long, so the"
+        " default announces at 0, 1 and 5 s. `repeat` is the interval at which held addresses are"
+        " announced again, or false.",
         '`{"count": 3, "interval": 1000, "repeat": false}`',
     ),
     Setting(
         "on_conflict",
         one_of("take", "wait"),
         "take",
-        "What to do when somebody who is not the last owner answers for an address: take it all"
-        " the same, or wait until nobody does.",
+        "Determines what happens if a host other than the previous owner answers for an address:"
+        " `take` acquires the address anyway, and `wait` waits until that host stops answering.",
     ),
     Setting(
         "reset_connections",
         FLAG,
         True,
-        "Whether TCP connections to an address are reset when this server hands it over, so that"
-        " clients connect to the next owner at once. Else one that only listens hears of nothing.",
+        "Resets the TCP connections to an address when this node hands it over, so that clients"
+        " reconnect to the next owner immediately. If false, a client that is only waiting to"
+        " receive does not notice the handover.",
     ),
     Setting(
         "routes",
         TEXTS,
         [],
-        "Routes that move with the addresses, in the words of `ip route`:"
-        " `default via 192.0.2.1 src 192.0.2.10`. One whose `src` is an address of the system is"
-        " where that is, any other one where at least one of them is.",
+        "Lists routes that move with the addresses, in `ip route` syntax:"
+        " `default via 192.0.2.1 src 192.0.2.10`. A route whose `src` is an address of the system"
+        " follows that address. Any other route is installed on each node that holds at least one"
+        " of the addresses.",
     ),
     Setting(
         "rules",
         TEXTS,
         [],
-        "The same for rules, in the words of `ip rule`: `from 192.0.2.10 table 100`. What counts is"
-        " the address in `from` or `to`.",
+        "Lists routing policy rules that move with the addresses, in `ip rule` syntax:"
+        " `from 192.0.2.10 table 100`. Rules are placed like routes, by the address in `from` or"
+        " `to`.",
     ),
 )
 CONFIG = (*OWN, *SHARED)
-NEEDLESS = ("alive", "down", "hook_timeout", "hook_concurrency")  # what nobody asks about then
-SWEEP = 15e-9  # seconds in which the kernel looks at one address when it removes another
+NEEDLESS = ("alive", "down", "hook_timeout", "hook_concurrency")  # not allowed with a provider
+SWEEP = 15e-9  # seconds that the kernel spends per remaining address when it removes one
 
 
 def sweep(count: int) -> float:
-    """Seconds that the kernel takes to remove so many addresses of one interface."""
+    """Estimate the seconds that the kernel needs to remove `count` addresses from an interface."""
     return round(SWEEP * count**2, 2)

@@ -1,4 +1,4 @@
-"""The rules about addresses: nodes must be able to bind them and to reach one another."""
+"""Validation of node addresses: each node must be able to bind its own and reach its peers'."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ Address = IPv4Address | IPv6Address
 
 
 def normal(text: str) -> str:
-    """An address in its one normal form."""
+    """Return an IP address in canonical notation."""
     return str(ip_address(text))
 
 
 def faults(parts: PartialDocument, id: str | None) -> Iterator[ValidationIssue]:
-    """Addresses that cannot be used, at all or together."""
+    """Yield an error for each node address that is unusable or conflicts with a different one."""
     for name, server in parts.servers.items():
         if "ip" in server:
             message = _unusable(ip_address(server["ip"])) or _unreachable(ip_address(server["ip"]))
@@ -29,23 +29,23 @@ def faults(parts: PartialDocument, id: str | None) -> Iterator[ValidationIssue]:
 
 
 def _unusable(address: Address) -> str | None:
-    """Why a node can neither bind an address nor be reached there."""
+    """Return the reason why a node cannot use an address at all, or None."""
     if address.is_multicast or str(address) == "255.255.255.255":
-        return "is an address of many hosts; expected that of one"
+        return "is a multicast or broadcast address; expected a unicast address"
     if isinstance(address, IPv4Address):
         return None
     if address.ipv4_mapped is not None:
-        return f'is IPv4 inside IPv6; write "{address.ipv4_mapped}"'
+        return f'is an IPv4-mapped IPv6 address; write "{address.ipv4_mapped}"'
     if address.is_link_local or address.scope_id is not None:
-        # fe80::1%eth0 is on another link on every host that reads the file.
-        return "is valid on one link only; take a global or unique local address (fd00::/8)"
+        # A zone such as %eth0 can mean a different link on each host that reads the file.
+        return "is valid on one link only; use a global or unique local address (fd00::/8)"
     return None
 
 
 def _unreachable(address: Address) -> str | None:
-    """Why others cannot send to an address that can be bound."""
+    """Return the reason why peers cannot send to an address that can be bound, or None."""
     if address.is_unspecified:
-        return 'stands for every address; give the one that the others send to (see "bind")'
+        return 'is the wildcard address; specify the address that peers send to (see "bind")'
     return None
 
 
@@ -57,8 +57,8 @@ def _shared(parts: PartialDocument) -> Iterator[ValidationIssue]:
         where = normal(server["ip"]), int(server["port"])
         if where in first:
             other = place(("servers", first[where]))
-            message = f"{where[0]} port {where[1]} is that of {other} too; give each its own"
-            yield ValidationIssue(("servers", id, "port"), message)
+            message = f"{where[0]} port {where[1]} is already used by {other}"
+            yield ValidationIssue(("servers", id, "port"), f"{message}; choose a different port")
         first.setdefault(where, id)
 
 
@@ -72,8 +72,8 @@ def _families(parts: PartialDocument) -> Iterator[ValidationIssue]:
             first = id, address
         elif address.version != first[1].version:
             message = (
-                f"{address} is IPv{address.version}, but that of {place(('servers', first[0]))} is"
-                f" IPv{first[1].version}: a node binds one address and reaches only its own kind"
+                f"{address} is IPv{address.version}, but {place(('servers', first[0]))} uses"
+                f" IPv{first[1].version}; all servers must use the same address family"
             )
             yield ValidationIssue(("servers", id, "ip"), message)
 
@@ -88,5 +88,5 @@ def _bind(parts: PartialDocument, id: str | None) -> Iterator[ValidationIssue]:
         yield ValidationIssue(("bind",), f"{shown(parts.top['bind'])} {message}")
     elif ip is not None and ip_address(ip).version != address.version:
         where = place(("servers", str(id), "ip"))
-        message = f"{address} is IPv{address.version}, but {where} is {ip}: take the same kind"
-        yield ValidationIssue(("bind",), message)
+        message = f"{address} is IPv{address.version}, but {where} is {ip}"
+        yield ValidationIssue(("bind",), f"{message}; use the same address family")

@@ -1,4 +1,4 @@
-"""A file that passed every check, as typed values."""
+"""Conversion of a validated configuration file into typed values."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import SYSTEM
 from flip.config.values import Config, Server, System
 
-ABOVE_FILES = 1 << 40  # a `config_version` that no file has
+ABOVE_FILES = 1 << 40  # higher than the `config_version` of any ordinary file
 
 
 def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
-    """All of it, without warnings."""
+    """Build the `Config` of node `id` from a validated document, with no warnings attached."""
     servers, systems = layout(parts.top)
     quorum = int(parts.top.get("quorum", len(servers) // 2 + 1))
     bind = parts.top.get("bind")
@@ -82,7 +82,7 @@ def layout(file: Section) -> Layout:
 
 
 def _servers(parts: PartialDocument) -> dict[str, Server]:
-    """The servers in the order that every division uses."""
+    """Return the servers by ID, in placement order."""
     found = [_server(id, server) for id, server in parts.servers.items()]
     return {server.id: server for server in sorted(found, key=_order)}
 
@@ -94,7 +94,7 @@ def _server(id: str, server: Section) -> Server:
         ip=normal(server["ip"]),
         port=int(server["port"]),
         systems=tuple(listed(server)),
-        # Zero has a sign, which would get into the digest.
+        # Adding 0.0 turns -0.0 into 0.0, which keeps the sign out of the digest.
         priority=None if priority is None else float(priority) + 0.0,
         weight=int(value_of(SERVER, server, "weight")),
     )
@@ -105,7 +105,7 @@ def _order(server: Server) -> tuple[bool, float, str]:
 
 
 def _systems(parts: PartialDocument) -> dict[str, System]:
-    """The systems in the order of their names."""
+    """Return the systems, sorted by name."""
     common = parts.cluster.get("config", {})
     return {
         name: _system(name, system, common, parts) for name, system in sorted(parts.systems.items())
@@ -116,7 +116,7 @@ def _system(
     name: str, system: Section, common: Mapping[str, Any], parts: PartialDocument
 ) -> System:
     value = partial(value_of, SYSTEM, system)
-    sole, config = value("exclusive"), {**common, **system.get("config", {})}
+    is_exclusive, config = value("exclusive"), {**common, **system.get("config", {})}
     return System(
         name=name,
         alive=system.get("alive", ""),
@@ -128,12 +128,12 @@ def _system(
         hook_timeout=exclusive.hook_timeout(system) / 1000,
         hook_concurrency=int(value("hook_concurrency")),
         remove_on_start=value("remove_on_start"),
-        on_isolation="release" if sole else system.get("on_isolation", "hold"),
+        on_isolation="release" if is_exclusive else system.get("on_isolation", "hold"),
         alive_attempts=int(value("alive_attempts")),
         retry_after=value("retry_after") / 1000,
-        exclusive=sole,
-        lease=exclusive.lease(parts.top, system) / 1000 if sole else 0.0,
-        voters=exclusive.voters(tuple(parts.servers), system) if sole else (),
+        exclusive=is_exclusive,
+        lease=exclusive.lease(parts.top, system) / 1000 if is_exclusive else 0.0,
+        voters=exclusive.voters(tuple(parts.servers), system) if is_exclusive else (),
         check=checks.check(system),
         all_unfit=value("all_unfit"),
         failback=checks.failback(system),
@@ -154,7 +154,7 @@ def agreed(
     homes: Mapping[str, Mapping[str, str]],
     fenced: Mapping[str, frozenset[str]] = MappingProxyType({}),
 ) -> Config:
-    """Return a configuration as that of a revision, which takes precedence over any file."""
+    """Return `config` as a committed revision, which takes precedence over any file."""
     systems = {
         name: replace(system, homes=homes.get(name, {}), fenced=fenced.get(name, frozenset()))
         for name, system in config.systems.items()
@@ -167,28 +167,28 @@ def agreed(
 
 
 def digest_of(quorum: int, servers: Iterable[Server], systems: Iterable[System]) -> bytes:
-    """8 bytes that name what the division depends on, equal on every machine."""
+    """Return an 8-byte, platform-independent hash of the settings that determine placement."""
     described = {
         "quorum": quorum,
-        "servers": {server.id: _share(server) for server in servers},
-        "systems": {system.name: _division(system) for system in systems},
+        "servers": {server.id: _server_digest_input(server) for server in servers},
+        "systems": {system.name: _system_digest_input(system) for system in systems},
     }
     text = json.dumps(described, sort_keys=True, separators=(",", ":"), ensure_ascii=True)
     return hashlib.sha256(text.encode("ascii")).digest()[:8]
 
 
-# What a file does not make use of is left out: then nodes of an earlier flip, which did not
-# know of it, have the same digest, and a cluster can be upgraded node by node.
+# Features that a file does not use are omitted from the digest. Older versions that lack those
+# features then compute the same digest, which allows rolling upgrades.
 
 
-def _share(server: Server) -> list[Any]:
-    """What a server's share depends on."""
+def _server_digest_input(server: Server) -> list[Any]:
+    """Return the digest input for a server: the settings that determine its share."""
     described: list[Any] = [server.priority, sorted(server.systems)]
     return described if server.weight == 1 else [*described, server.weight]
 
 
-def _division(system: System) -> list[Any]:
-    """What a system's division, and the right to it, depend on."""
+def _system_digest_input(system: System) -> list[Any]:
+    """Return the digest input for a system: the settings that determine placement and leases."""
     described: list[Any] = [system.type, system.data]
     if system.exclusive:
         described += [system.lease, system.voters]

@@ -1,4 +1,4 @@
-"""One spelling for a valid configuration, so that comparisons ignore how it was written."""
+"""The canonical form of a valid configuration, for comparisons that ignore notation."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Values = Mapping[str, Any]  # the JSON value of a configuration file
 
 
 def canonical(file: Values) -> dict[str, Any]:
-    """Return a configuration with aliases and equivalent forms replaced by one spelling."""
+    """Return a configuration with aliases and equivalent notations normalized."""
     parts, result = PartialDocument(file), dict(file)
     if isinstance(key := file.get("key"), list) and len(key) == 1:
         result["key"] = key[0]
@@ -29,7 +29,7 @@ def canonical(file: Values) -> dict[str, Any]:
 
 
 def equivalent(one: Values, other: Values) -> bool:
-    """Return whether two configurations differ in spelling at most."""
+    """Return whether two configurations have the same canonical form."""
     return identical(canonical(one), canonical(other))
 
 

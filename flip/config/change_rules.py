@@ -1,7 +1,8 @@
-"""One configuration after another on a cluster that runs: what changes, and what may not.
+"""Differences between two configurations, and the rules for changing a running cluster.
 
-While a file is rolled out some nodes go by it, and some by the one before. Whatever both count,
-votes or voters, two groups that do not meet must never both be enough.
+During a rollout, some nodes run the new file and others still run the old one. Any quorum under the
+old configuration must therefore intersect any quorum under the new one, both for failure votes and
+for lease voters.
 """
 
 from __future__ import annotations
@@ -16,40 +17,40 @@ from flip.config.resources import exclusive_slots
 from flip.config.values import Config
 from flip.log import few
 
-NAMES = {"keys": "key", "special": "data"}  # of settings, where a configuration has another
-DERIVED = {  # or told apart from the rest
+NAMES = {"keys": "key", "special": "data"}  # field name -> setting name, where they differ
+DERIVED = {  # fields that are computed, or whose changes are reported separately
     "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
     "key_file",
 }  # fmt: skip
-LISTED = 5  # data points in one line
+LISTED = 5  # maximum number of names in one line
 
 
 def obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
-    """What keeps `after` from following `before` without a restart of all nodes."""
+    """Yield the reasons why changing from `before` to `after` requires a full cluster restart."""
     yield from own_obstacles(before, after)
     yield from _keys(before, after)
     quorums = before.quorum, after.quorum
-    if not before.two_sided and not _meet(quorums, before.servers, after.servers):
+    if not before.two_sided and not _intersect(quorums, before.servers, after.servers):
         yield ValidationIssue(
-            ("servers",), _split(quorums, before.servers, after.servers, "server")
+            ("servers",), _split_message(quorums, before.servers, after.servers, "server")
         )
     yield from split_voters(before, after)
 
 
 def split_voters(before: Config, after: Config) -> Iterator[ValidationIssue]:
-    """Exclusive systems of which the voters before and after could each grant the same."""
+    """Yield an error for each exclusive system whose old and new majorities can be disjoint."""
     for name, system in after.systems.items():
         former = before.systems.get(name)
         if former is None or not (former.exclusive and system.exclusive):
             continue
         majorities = len(former.voters) // 2 + 1, len(system.voters) // 2 + 1
-        if not _meet(majorities, former.voters, system.voters):
-            message = _split(majorities, former.voters, system.voters, "voter")
+        if not _intersect(majorities, former.voters, system.voters):
+            message = _split_message(majorities, former.voters, system.voters, "voter")
             yield ValidationIssue(("cluster", "system", name, "voters"), message)
 
 
 def moved_exclusive(before: Config, after: Config) -> Iterator[ValidationIssue]:
-    """Yield the exclusive data points that gain a resource from a different one.
+    """Yield an error for each exclusive data point that gains a resource from a different one.
 
     Only a revision can fence the old lease, so nodes must not make such a change one by one.
     """
@@ -65,14 +66,17 @@ def moved_exclusive(before: Config, after: Config) -> Iterator[ValidationIssue]:
 
 
 def own_obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
-    """What keeps a node from it without a restart, whatever others go by."""
+    """Yield the reasons why this node cannot apply `after` without a restart."""
     if after.state_dir != before.state_dir:
-        message = f"a node keeps its state directory ({before.state_dir}) until it is restarted"
+        message = f"cannot be changed without a restart; the node is using {before.state_dir}"
         yield ValidationIssue(("state_dir",), message)
 
 
 def counts_otherwise(before: Config, after: Config) -> bool:
-    """Whether other votes decide: then the change before must be in force everywhere."""
+    """Return whether the quorum, the set of servers or the lease voters differ.
+
+    Such a change is safe only once the previous change is active on every node.
+    """
     return (before.quorum, before.servers.keys(), _voters(before)) != (
         after.quorum,
         after.servers.keys(),
@@ -81,20 +85,22 @@ def counts_otherwise(before: Config, after: Config) -> bool:
 
 
 def changes(before: Config, after: Config) -> list[str]:
-    """What is new in `after`: settings by their places, without their values."""
-    told = {"servers", "systems"} | ({"config_version"} if after.revision else set())
-    found = _settings((), before, after, told)
-    found += _named("servers", before.servers, after.servers)
+    """Describe the changes from `before` to `after` by setting path, without the values."""
+    skipped = {"servers", "systems"} | ({"config_version"} if after.revision else set())
+    found = _settings((), before, after, skipped)
+    found += _name_changes("servers", before.servers, after.servers)
     for id, server in before.servers.items():
         if id in after.servers:
             found += _settings(("servers", id), server, after.servers[id], {"id"})
-    found += _named("cluster.system", before.systems, after.systems)
+    found += _name_changes("cluster.system", before.systems, after.systems)
     for name in sorted(before.systems.keys() & after.systems.keys()):
         path, old, new = ("cluster", "system", name), before.systems[name], after.systems[name]
-        found += _named(place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data))
+        found += _name_changes(
+            place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data)
+        )
         found += _settings(path, old, new, {"name", "data"})
         if set(old.data) == set(new.data) and old.data != new.data:
-            found.append(f"{place((*path, 'data'))}: in another order")
+            found.append(f"{place((*path, 'data'))}: reordered")
     return found
 
 
@@ -110,7 +116,9 @@ def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]
         if isinstance(old, dict) and isinstance(new, dict):
             found += differences(old, new, here)
         elif is_name_list(here) and old is not None and new is not None:
-            found += _named(place(here), by_name(old), by_name(new)) or [f"{place(here)}: changed"]
+            found += _name_changes(place(here), by_name(old), by_name(new)) or [
+                f"{place(here)}: changed"
+            ]
         else:
             change = "added" if old is None else "removed" if new is None else "changed"
             found.append(f"{place(here)}: {change}")
@@ -121,28 +129,28 @@ def _keys(before: Config, after: Config) -> Iterator[ValidationIssue]:
     if before.keys[0] in after.keys and after.keys[0] in before.keys:
         return
     message = (
-        "nodes with this key and nodes with the one before would not hear each other: have all"
-        ' nodes take ["OLD", "NEW"] first, then ["NEW", "OLD"], then "NEW"'
+        "nodes with the new key could not communicate with nodes that have the old one; rotate the"
+        ' key in three steps, each on all nodes: ["OLD", "NEW"], then ["NEW", "OLD"], then "NEW"'
     )
     yield ValidationIssue(("key",), message)
 
 
-def _meet(enough: tuple[int, int], before: Iterable[str], after: Iterable[str]) -> bool:
-    """Whether so many of the former and so many of the new ones have somebody in common."""
-    return sum(enough) > len({*before, *after})
+def _intersect(quorums: tuple[int, int], before: Iterable[str], after: Iterable[str]) -> bool:
+    """Return whether old and new quorums of the given sizes always intersect."""
+    return sum(quorums) > len({*before, *after})
 
 
-def _split(
-    enough: tuple[int, int], before: Collection[str], after: Collection[str], what: str
+def _split_message(
+    quorums: tuple[int, int], before: Collection[str], after: Collection[str], what: str
 ) -> str:
-    former, new = enough
+    former, new = quorums
     changed = len(set(before) ^ set(after))
-    cure = f"add or remove one {what} at a time, on all nodes"
+    remedy = f"add or remove one {what} at a time, and apply each step on all nodes"
     if what == "server" and changed < 2:
-        cure = f"the quorum has to be {len(after) // 2 + 1} or more; without the setting it is"
+        remedy = f"set quorum to at least {len(after) // 2 + 1}, or omit it to use a majority"
     return (
-        f"{former} of the {what}s before and {new} of these could each decide without the other:"
-        f" {cure}"
+        f"{former} of the old {what}s and {new} of the new {what}s could form separate quorums"
+        f" (split brain); {remedy}"
     )
 
 
@@ -150,8 +158,10 @@ def _voters(config: Config) -> dict[str, tuple[str, ...]]:
     return {name: system.voters for name, system in config.systems.items() if system.exclusive}
 
 
-def _named(what: str, before: Mapping[str, object], after: Mapping[str, object]) -> list[str]:
-    """Which ones there are more, and which less."""
+def _name_changes(
+    what: str, before: Mapping[str, object], after: Mapping[str, object]
+) -> list[str]:
+    """Describe the names that were added and removed."""
     added = [name for name in after if name not in before]
     removed = [name for name in before if name not in after]
     found = []
@@ -162,10 +172,11 @@ def _named(what: str, before: Mapping[str, object], after: Mapping[str, object])
     return found
 
 
-def _settings(path: tuple[str, ...], before: Any, after: Any, told: set[str]) -> list[str]:
-    """The settings of one part of the file that have another value."""
+def _settings(path: tuple[str, ...], before: Any, after: Any, skipped: set[str]) -> list[str]:
+    """Describe the fields that differ between two dataclasses, except those that are skipped."""
     return [
         f"{place((*path, NAMES.get(one.name, one.name)))}: changed"
         for one in fields(before)
-        if one.name not in told | DERIVED and getattr(before, one.name) != getattr(after, one.name)
+        if one.name not in skipped | DERIVED
+        and getattr(before, one.name) != getattr(after, one.name)
     ]

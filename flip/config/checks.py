@@ -1,4 +1,4 @@
-"""Health checks: their settings, the rules between them, and what they become."""
+"""Declarations, validation and parsing of the health check and failback settings."""
 
 from __future__ import annotations
 
@@ -13,33 +13,39 @@ from flip.config.locations import ValidationIssue, shown
 from flip.config.partial import PartialDocument, Section
 from flip.config.values import Check
 
-# Where to look, of which a check has one.
+# The check types. Each check has exactly one.
 KINDS = ("run", "tcp", "http")
 PORTS = 65535
-WELL = 200  # the status that is expected if nothing is said
-LONGEST_TEXT = 1000  # characters that are said, and that are expected
+WELL = 200  # the default expected HTTP status
+LONGEST_TEXT = 1000  # maximum characters in `send` and `expect`
 
 STATUS = whole(100, 599)
 TEXT = {
     "type": "string",
     "maxLength": LONGEST_TEXT,
-    "description": f"a text of at most {LONGEST_TEXT} characters",
+    "description": f"a string of at most {LONGEST_TEXT} characters",
 }
 
 CHECK = (
-    Setting("run", HOOK, None, "A hook that ends with exit status 0 when this server is fit.", "-"),
+    Setting(
+        "run",
+        HOOK,
+        None,
+        "Specifies a program to run. The check passes if it exits with status 0.",
+        "-",
+    ),
     Setting(
         "tcp",
         {
             "type": "string",
             "pattern": r"^(\[[0-9A-Fa-f:.]+(%\w+)?\]|[^\s:/\[\]]+):[0-9]{1,5}$",
             "maxLength": 300,
-            "description": '"host:port", an IPv6 address in brackets',
+            "description": '"host:port" (an IPv6 address in brackets)',
         },
         None,
-        "Where a connection has to be accepted and, with `expect` or `send`, answered. Without them"
-        " a service that hangs passes: the kernel accepts for it. An address is better than a name,"
-        " which has to be looked up each time.",
+        "Specifies a TCP endpoint that must accept a connection and, if `expect` or `send` is set,"
+        " respond. Without either setting a hung service passes, because the kernel still accepts"
+        " connections. Prefer an IP address: a host name is resolved for every check.",
         "-",
     ),
     Setting(
@@ -51,8 +57,8 @@ CHECK = (
             "description": 'a URL that begins with "http://" or "https://"',
         },
         None,
-        "What has to answer a GET with the status `expect`; redirections are not followed. https"
-        " needs pyOpenSSL: `pip install pyOpenSSL`.",
+        "Specifies a URL that must answer a GET request with the status `expect`. Redirects are not"
+        " followed. HTTPS requires pyOpenSSL (`pip install pyOpenSSL`).",
         "-",
     ),
     Setting(
@@ -62,26 +68,37 @@ CHECK = (
             "description": f"{STATUS['description']}, or {TEXT['description']}",
         },
         None,
-        "With `http`: the status of the answer. With `tcp`: a text in what the service says, as a"
-        ' greeting or in answer to `send`; `""` is content with any sign of life.',
+        "With `http`, sets the expected response status. With `tcp`, sets a string that must occur"
+        ' in the greeting of the service or in its response to `send`; `""` accepts any response.',
         '`200` with `http`, `""` with `send`',
     ),
     Setting(
         "send",
         TEXT,
         None,
-        'What is said first over `tcp`, with the end of the line: `"PING\\r\\n"`.',
-        "nothing",
+        "Specifies the request that a `tcp` check sends after connecting. Include the line ending:"
+        ' `"PING\\r\\n"`.',
+        "none",
     ),
-    Setting("interval", milliseconds(100), 1000, "The time from one check to the next."),
+    Setting("interval", milliseconds(100), 1000, "Sets the interval between checks."),
     Setting(
         "timeout",
         milliseconds(10),
         1000,
-        "How long one may take; then it has failed. Checks never overlap.",
+        "Sets the time after which a check counts as failed. Checks never overlap.",
     ),
-    Setting("rise", whole(1, 1000), 2, "Successes in a row after which an unfit server is fit."),
-    Setting("fall", whole(1, 1000), 3, "Failures in a row after which a fit server is unfit."),
+    Setting(
+        "rise",
+        whole(1, 1000),
+        2,
+        "Sets the number of consecutive successes after which an unhealthy node becomes healthy.",
+    ),
+    Setting(
+        "fall",
+        whole(1, 1000),
+        3,
+        "Sets the number of consecutive failures after which a healthy node becomes unhealthy.",
+    ),
 )
 _FAILBACK = '"auto", "manual" or {"after": milliseconds}'
 FAILBACK = {
@@ -100,7 +117,7 @@ FAILBACK = {
 
 
 def check(system: Section) -> Check | None:
-    """The health check of a system that passed every rule."""
+    """Return the health check of a validated system, or None if it has none."""
     given = system.get("check")
     if given is None:
         return None
@@ -121,7 +138,7 @@ def check(system: Section) -> Check | None:
 
 
 def failback(system: Section) -> float:
-    """Seconds for which a server that comes back is drained; infinite: until it is told."""
+    """Return the seconds that a recovered node stays drained; infinity for manual failback."""
     given = system.get("failback", "auto")
     if isinstance(given, dict):
         return float(given["after"]) / 1000
@@ -129,26 +146,25 @@ def failback(system: Section) -> float:
 
 
 def host_and_port(text: str) -> tuple[str, int]:
-    """The two halves of "host:port"."""
+    """Split "host:port" into host and port, removing the brackets of an IPv6 address."""
     host, _, port = text.rpartition(":")
     return host.strip("[]"), int(port)
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    """Everything in which health checks are not as they must be."""
+    """Yield the errors in each system's `check`, `verify` and `check_interval` settings."""
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
         given = system.get("check")
         if given is not None and (*path, "check") not in parts.lost:
             yield from _faults(parts, (*path, "check"), given)
         if "verify" in system and "provider" in system:
-            message = "the provider looks by itself: remove it, or use hooks"
+            message = 'not allowed with "provider", which verifies its own addresses; remove it'
             yield ValidationIssue((*path, "verify"), message)
         looks = "verify" in system or "provider" in system
         if "check_interval" in system and not looks and (*path, "verify") not in parts.lost:
-            yield ValidationIssue(
-                (*path, "check_interval"), "there is no `verify` to run that often"
-            )
+            message = "has no effect without `verify`; set `verify` or remove this setting"
+            yield ValidationIssue((*path, "check_interval"), message)
 
 
 def _faults(
@@ -158,7 +174,7 @@ def _faults(
     lost = any((*path, kind) in parts.lost for kind in KINDS)
     if len(kinds) != 1 and not lost:
         found = " and ".join(kinds) or "none"
-        yield ValidationIssue(path, f"expected one of {', '.join(KINDS)}, not {found}")
+        yield ValidationIssue(path, f"expected exactly one of {', '.join(KINDS)}; found {found}")
     if len(kinds) == 1:
         yield from _answer(path, given, kinds[0])
     if "tcp" in given and not 1 <= host_and_port(given["tcp"])[1] <= PORTS:
@@ -171,20 +187,21 @@ def _faults(
 
 
 def _answer(path: tuple[str, ...], given: Section, kind: str) -> Iterator[ValidationIssue]:
-    """What of `send` and `expect` does not fit the way to look."""
+    """Yield an error if `send` or `expect` is invalid for the check type."""
     expect = given.get("expect")
     if "send" in given and kind != "tcp":
-        yield ValidationIssue((*path, "send"), "only a check by tcp says something")
+        yield ValidationIssue((*path, "send"), "allowed only in a tcp check; remove it")
     if expect is None:
         return
     if kind == "run":
-        yield ValidationIssue((*path, "expect"), "a hook is to end with exit status 0, always")
+        message = "not allowed in a run check, which always expects exit status 0; remove it"
+        yield ValidationIssue((*path, "expect"), message)
     elif kind == "http" and isinstance(expect, str):
         yield ValidationIssue(
-            (*path, "expect"), f"expected a status, such as {WELL}, not {shown(expect)}"
+            (*path, "expect"), f"expected an HTTP status, such as {WELL}, not {shown(expect)}"
         )
     elif kind == "tcp" and not isinstance(expect, str):
-        message = f'expected a text that the service says, such as "{expect}", not {expect}'
+        message = f'expected a string to find in the response, such as "{expect}", not {expect}'
         yield ValidationIssue((*path, "expect"), message)
 
 
@@ -195,21 +212,21 @@ def _unusable(url: str) -> str:
         port = parts.port
     except ValueError:
         return f"expected a valid host (an IPv6 address in brackets) and a port from 1 to {PORTS}"
-    strange = next((sign for sign in url if not "!" <= sign <= "~"), None)
-    if strange is not None:
-        what = "blank" if strange == " " else shown(strange)
-        return f"a URL has no {what} in it; {_replacement(strange, parts.hostname or '')}"
+    invalid = next((char for char in url if not "!" <= char <= "~"), None)
+    if invalid is not None:
+        what = "a space" if invalid == " " else shown(invalid)
+        return f"a URL must not contain {what}; {_replacement(invalid, parts.hostname or '')}"
     if not parts.hostname:
-        return "this URL names no host"
+        return "the URL has no host"
     if port == 0:
         return f"expected a port from 1 to {PORTS}"
     if parts.username is not None:
-        return "a URL with a password in it is not supported; check with a hook instead"
+        return "credentials in a URL are not supported; use a run check instead"
     return ""
 
 
 def _replacement(character: str, host: str) -> str:
-    """Say how to write a character that is not allowed in a URL."""
+    """Return the remedy for a character that is not allowed in a URL."""
     if character.lower() in host and not character.isascii():
         with suppress(UnicodeError):  # not a valid international name either
             return f"write the host as {shown(host.encode('idna').decode('ascii'))}"

@@ -1,4 +1,4 @@
-"""Data points that are probably not meant so: the warnings about them."""
+"""Warnings about data points and names that are valid but probably mistakes."""
 
 from __future__ import annotations
 
@@ -14,52 +14,52 @@ from flip.config.insecure_keys import placeholder
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.values import Check, Config, System
 
-_NEARLY = re.compile(r"\d+(\.\d+){3}([/-].*)?")  # an address, or a range of them
+_ADDRESS_LIKE = re.compile(r"\d+(\.\d+){3}([/-].*)?")  # resembles an IPv4 address or range
 
 
 def faults(config: Config) -> Iterator[ValidationIssue]:
-    """Everything that an operator should look at once more."""
+    """Yield the warnings about the data points of all systems."""
     addresses = _Addresses(config)
     for name, system in config.systems.items():
         path = ("cluster", "system", name, "data")
-        foreign = []
+        non_ascii = []
         for at, member in _members(system):
             found = host(member)
             if found is not None:
                 yield from addresses.add(system, at, member, found)
             elif not member.strip() or member != member.strip():
-                message = f"{shown(member)} is empty, or begins or ends with a blank"
+                message = f"{shown(member)} is empty or has leading or trailing whitespace"
                 yield ValidationIssue((*path, at), message)
-            elif _NEARLY.fullmatch(member):
+            elif _ADDRESS_LIKE.fullmatch(member):
                 yield ValidationIssue(
-                    (*path, at), f"{shown(member)} looks like an address, and is none"
+                    (*path, at), f"{shown(member)} looks like an IP address but is not a valid one"
                 )
             elif not member.isascii():
-                foreign.append(((*path, at), member))
+                non_ascii.append(((*path, at), member))
             elif (left := placeholder(member)) is not None:
-                yield ValidationIssue((*path, at), f"nothing has filled in {shown(left)}")
-        yield from alike(foreign)
+                yield ValidationIssue((*path, at), f"{shown(left)} is an unexpanded placeholder")
+        yield from alike(non_ascii)
     yield from addresses.elsewhere(config)
 
 
 def names(config: Config) -> Iterator[ValidationIssue]:
-    """Servers, and systems, that nobody can tell apart."""
+    """Yield warnings about server IDs and system names that look identical."""
     yield from alike((("servers", id), id) for id in config.servers)
     yield from alike((("cluster", "system", name), name) for name in config.systems)
 
 
 def alike(texts: Iterable[tuple[JsonPath, str]]) -> Iterator[ValidationIssue]:
-    """Texts that differ only in how their accents are written."""
+    """Yield a warning for each string that equals an earlier one after NFC normalization."""
     first: dict[str, tuple[JsonPath, str]] = {}
     for path, text in texts:
         before, other = first.setdefault(normalize("NFC", text), (path, text))
         if other != text:
-            message = f"looks the same as {place(before)}, and is another one"
+            message = f"looks identical to {place(before)} but uses different Unicode code points"
             yield ValidationIssue(path, f"{message}: {json.dumps(text)}, not {json.dumps(other)}")
 
 
 def _members(system: System) -> Iterator[tuple[int, str]]:
-    """What hooks are run for, and the place of the data point that it belongs to."""
+    """Yield each member of a system's data points, after the index of its data point."""
     for at, id in enumerate(system.data):
         point = system.special.get(id)
         for member in (id,) if point is None else point.members:
@@ -67,7 +67,7 @@ def _members(system: System) -> Iterator[tuple[int, str]]:
 
 
 class _Addresses:
-    """The addresses of all systems, each of which one host at a time can have."""
+    """An index of the VIPs of all systems, used to detect conflicts."""
 
     def __init__(self, config: Config) -> None:
         self._servers: dict[bytes, JsonPath] = {}
@@ -81,54 +81,58 @@ class _Addresses:
     def add(
         self, system: System, at: int, text: str, found: HostAddress
     ) -> Iterator[ValidationIssue]:
-        """One more; what is doubtful about it."""
+        """Record an address and yield the warnings about it."""
         packed, prefix = found
         path = ("cluster", "system", system.name, "data", at)
         point = system.special.get(system.data[at])
         config = system.config if point is None else point.config
         if prefix is None and system.provider is not None:
             prefix = config.get("prefix")
-        odd = never_of_one(packed)
-        if odd is None and is_loopback(packed) and not self._on_one_host:
-            odd = "is a loopback address, which no other host reaches"
-        if odd is None and prefix is not None:
-            odd = of_network(packed, prefix)
-        if odd is not None:
-            yield ValidationIssue(path, f"{text} {odd}")
+        reason = never_of_one(packed)
+        if reason is None and is_loopback(packed) and not self._on_one_host:
+            reason = "is a loopback address, which other hosts cannot reach"
+        if reason is None and prefix is not None:
+            reason = of_network(packed, prefix)
+        if reason is not None:
+            yield ValidationIssue(path, f"{text} {reason}")
         if packed in self._servers:
             server = place(self._servers[packed])
-            message = f"{text} is {server} too: another server that gets it no longer reaches that"
-            yield ValidationIssue(
-                path, f"{message} one, and the cluster falls apart; take another address"
+            message = (
+                f"{text} is also {server}: a peer that acquires it can no longer reach that node,"
+                " which partitions the cluster; use a different address"
             )
+            yield ValidationIssue(path, message)
         link = str(config.get("interface")) if found.is_link_local else ""
         here = (system.name, at, text)
         name, before, other = self._first.setdefault((packed, link), here)
         if name != system.name:
-            message = f"{text} is in {place(('cluster', 'system', name))} too: two servers could"
-            yield ValidationIssue(path, f"{message} have the same address")
+            message = f"{text} is also in {place(('cluster', 'system', name))}"
+            yield ValidationIssue(path, f"{message}, so two nodes could hold it at once")
         elif (before, other) != (at, text):
-            message = f"{text} is the same address as {other} in {place((*path[:-1], before))}"
-            yield ValidationIssue(path, f"{message}: two servers could have it; keep one")
+            message = f"{text} is the same address as {other} at {place((*path[:-1], before))}"
+            yield ValidationIssue(path, f"{message}, so two nodes could hold it; remove one entry")
 
     def elsewhere(self, config: Config) -> Iterator[ValidationIssue]:
-        """What asks such an address, and gets an answer from whoever has it."""
+        """Yield a warning for each health check or witness whose target is a VIP."""
         for name, system in config.systems.items():
             target = _target(system.check)
             found = self._first.get((_packed(target), "")) if target else None
             if system.check is not None and found is not None:
-                message = f"{target} is in the data of {found[0]}: whoever has it answers, not this"
-                path = ("cluster", "system", name, "check", system.check.kind)
+                message = (
+                    f"{target} is a VIP of system {found[0]}, so the check tests its current owner"
+                    " instead of this node; use an address that does not move"
+                )
                 yield ValidationIssue(
-                    path, f"{message} server; check an address that it always has"
+                    ("cluster", "system", name, "check", system.check.kind), message
                 )
         for address in () if config.witness is None else config.witness.addresses:
             found = self._first.get((_packed(address), ""))
             if found is not None:
-                message = f"{address} is in the data of {found[0]}"
-                yield ValidationIssue(
-                    ("witness", "ping"), f"{message}: whoever has it always reaches it"
+                message = (
+                    f"{address} is a VIP of system {found[0]}, so its owner always reaches it; use"
+                    " a host outside the cluster"
                 )
+                yield ValidationIssue(("witness", "ping"), message)
 
 
 def _packed(address: str) -> bytes:
@@ -137,7 +141,7 @@ def _packed(address: str) -> bytes:
 
 
 def _target(check: Check | None) -> str:
-    """The host that a check asks, if it asks one."""
+    """Return the host that a check connects to, or "" if there is none."""
     if check is None or check.kind == "run":
         return ""
     if check.kind == "tcp":

@@ -1,4 +1,4 @@
-"""The words that the settings are declared with: shapes of values, and what a setting is."""
+"""Building blocks for declaring settings: the `Setting` class and shared JSON schemas."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ TYPES = {
     "replicate": "replicate",
     "replicated": "replicate",
 }
-ONE_OWNER = ("shard", "failover")  # the types in which a data point is on one server
+ONE_OWNER = ("shard", "failover")  # the types in which each data point has a single owner
 LEVELS = ("debug", "info", "warning", "error", "fatal")
 MAX_WEIGHT = 10_000
-MAX_VOTERS = 15  # each renewal of a lease is a message to every one of them
-EXCLUSIVE_HOOK_TIMEOUT = 1000  # milliseconds: a lease takes two of them, and so does a takeover
-GUARD_DELAY = 300  # milliseconds by which the guard may be late; `flip.guard.interface`
+MAX_VOTERS = 15  # every lease renewal sends a message to each voter
+EXCLUSIVE_HOOK_TIMEOUT = 1000  # milliseconds; the lease and the failover time both include two
+GUARD_DELAY = 300  # milliseconds by which the guard may be late; see `flip.guard.interface`
 
 REQUIRED = object()
 
@@ -30,42 +30,42 @@ NAME = {
     "minLength": 1,
     "maxLength": 64,
     "not": {"pattern": rf"{_CONTROL}|^\s|\s$"},
-    "description": "1 to 64 characters, no control characters, no blanks around them",
+    "description": "1 to 64 characters, without control characters or surrounding whitespace",
 }
-# Ids stand in paths, and with commas between them on the command line.
+# IDs appear in file paths and in comma-separated lists on the command line.
 ID = {
     "type": "string",
     "minLength": 1,
     "maxLength": 64,
     "not": {"pattern": rf"{_CONTROL}|^\s|\s$|[/,]|^\.{{1,2}}$"},
-    "description": '1 to 64 characters, no "/", "," or control characters, no blanks around them,'
-    ' and not "." or ".."',
+    "description": '1 to 64 characters, without "/", ",", control characters or surrounding'
+    ' whitespace, and not "." or ".."',
 }
 HOOK = {
     "type": "string",
     "minLength": 1,
     "pattern": _WITHOUT_NUL,
-    "description": "a program's name or path",
+    "description": "a program name or path",
 }
 PATH = {"type": "string", "minLength": 1, "pattern": _WITHOUT_NUL, "description": "a path"}
 DATUM = {
     "type": "string",
     "maxLength": 4096,
     "pattern": _WITHOUT_NUL,
-    "description": "a text of at most 4096 characters, without NUL",
+    "description": "a string of at most 4096 characters, without NUL",
 }
 MEMBERS = {
     "type": "array",
     "items": DATUM,
     "uniqueItems": True,
     "minItems": 1,
-    "description": "a list of one or more texts without NUL, each once",
+    "description": "a non-empty list of unique strings without NUL",
 }
 SYSTEMS = {
     "type": "array",
     "items": NAME,
     "uniqueItems": True,
-    "description": "a list of names of systems",
+    "description": "a list of system names",
 }
 VOTERS = {
     "type": "array",
@@ -73,13 +73,13 @@ VOTERS = {
     "uniqueItems": True,
     "minItems": 1,
     "maxItems": MAX_VOTERS,
-    "description": f"a list of 1 to {MAX_VOTERS} ids of servers, each once",
+    "description": f"a list of 1 to {MAX_VOTERS} unique server IDs",
 }
 FLAG = {"type": "boolean", "description": "true or false"}
-KEY = {"type": "string", "minLength": 1, "description": "a text that is not empty"}
+KEY = {"type": "string", "minLength": 1, "description": "a non-empty string"}
 KEYS = {
     "anyOf": [KEY, {"type": "array", "items": KEY, "minItems": 1, "uniqueItems": True}],
-    "description": "a text that is not empty, or a list of such texts, each once",
+    "description": "a non-empty string or a list of unique non-empty strings",
 }
 OBJECT = {"type": "object", "description": "an object"}
 ADDRESS = {"type": "string", "format": "ip", "description": "an IPv4 or IPv6 address"}
@@ -91,7 +91,7 @@ def milliseconds(least: int, most: int = 24 * 3600 * 1000) -> dict[str, Any]:
 
 
 def whole(least: int, most: int) -> dict[str, Any]:
-    description = f"a whole number from {least} to {most}"
+    description = f"an integer from {least} to {most}"
     return {"type": "integer", "minimum": least, "maximum": most, "description": description}
 
 
@@ -101,10 +101,11 @@ def one_of(*words: str) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class Setting:
-    """One key of the file.
+    """The declaration of one setting.
 
-    :ivar default: `REQUIRED`, None for one that is worked out, or the value.
-    :ivar shown: the default in words, where the value itself says little.
+    :ivar default: the default value; `REQUIRED`; or None if it is computed or there is none.
+    :ivar text: the explanation in the configuration reference.
+    :ivar shown: the default as the reference shows it, if the JSON value is not informative.
     """
 
     name: str
@@ -115,12 +116,12 @@ class Setting:
 
 
 def value_of(settings: Iterable[Setting], section: Mapping[str, Any], name: str) -> Any:
-    """What a section of the file says of one of its settings, or the default."""
+    """Return the value of setting `name` in `section`, or its default."""
     return section.get(name, next(one.default for one in settings if one.name == name))
 
 
 def structure(description: str, settings: Iterable[Setting]) -> dict[str, Any]:
-    """The schema of an object with these settings and no others."""
+    """Return the JSON schema of an object that allows only the given settings."""
     settings = tuple(settings)
     return {
         "type": "object",

@@ -1,4 +1,4 @@
-"""The file as a JSON value, or what is wrong with its bytes and its syntax."""
+"""Reading and parsing of a configuration file into a JSON value."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from flip.config.locations import JsonPath, ValidationIssue, is_text, place
 from flip.config.values import Problem
 
 MAX_SIZE = 64 * 1024 * 1024  # bytes
-MAX_DEPTH = 64  # lists and objects within one another
-TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} deep"
-HALF = "holds half of a surrogate pair, which is no text"
+MAX_DEPTH = 64  # nesting levels of lists and objects
+TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} levels deep"
+HALF = "contains an unpaired surrogate, which is not valid Unicode"
 
 
 class UnparsableDocument(Exception):
-    """There is no JSON value to check, for this one reason."""
+    """The file cannot be read or parsed, so its settings cannot be validated."""
 
     def __init__(self, problem: Problem) -> None:
         super().__init__(str(problem))
@@ -31,7 +31,7 @@ class UnparsableDocument(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """A JSON value, and what is wrong with how it is written.
+    """A parsed JSON value and the errors found while parsing it.
 
     :ivar mode: the file's permission bits.
     """
@@ -42,57 +42,57 @@ class Document:
 
 
 def read(path: str) -> Document:
-    """Read a file.
+    """Read and parse a configuration file.
 
-    :raises Unreadable: there is none, or it is not JSON.
+    :raises UnparsableDocument: the file cannot be read, or is not JSON.
     """
     try:
         with open(path, "rb") as file:
             mode = os.fstat(file.fileno()).st_mode
             content = file.read(MAX_SIZE + 1)
     except FileNotFoundError:
-        _fail("no such file; name the configuration with -c FILE")
+        _fail("no such file; specify the configuration file with -c FILE")
     except IsADirectoryError:
-        _fail("a directory; name the file in it")
+        _fail("is a directory; specify the configuration file in it")
     except PermissionError:
-        _fail(f"user {os.geteuid()} may not read it; change its owner or mode, or the user")
+        _fail(f"permission denied for user {os.geteuid()}; change the file's owner or mode")
     except (OSError, ValueError) as error:
         _fail(f"cannot be read: {_reason(error)}")
     if len(content) > MAX_SIZE:
-        _fail(f"larger than {MAX_SIZE // 1024 // 1024} MiB: is it the right file?")
+        _fail(f"larger than the limit of {MAX_SIZE // 1024 // 1024} MiB; is this the right file?")
     value, faults = parse(content)
     return Document(value, faults, mode)
 
 
 def parse(content: bytes) -> tuple[Any, tuple[ValidationIssue, ...]]:
-    """The JSON value that these bytes are, and what is wrong with it anywhere inside.
+    """Parse JSON and return the value with the errors found in it at any depth.
 
-    It may have comments, and a comma after the last item of a list or an object.
+    Comments and trailing commas are allowed.
 
-    :raises Unreadable: they are no such thing.
+    :raises UnparsableDocument: `content` is not valid JSON.
     """
     try:
         text = decode(content)
     except UndecodableFile as error:
         _fail(str(error))
     if not text.strip():
-        _fail("empty; expected a JSON object")
+        _fail("the file is empty; expected a JSON object")
     try:
-        # What is plain JSON, as most files are, is read as ever, and at no further cost.
+        # Most files are strict JSON, so try that before paying for comment removal.
         value, repeated = _parse(text)
     except json.JSONDecodeError:
         without = plain(text)
         try:
             value, repeated = _parse(without)
         except json.JSONDecodeError as error:
-            from flip.config.syntax import problem  # a file that is good has no need of it
+            from flip.config.syntax import problem  # imported only when there is an error
 
             raise UnparsableDocument(problem(text, without, error)) from None
     return value, tuple(_inner_faults(value, repeated))
 
 
 def _parse(text: str) -> tuple[Any, dict[int, list[str]]]:
-    """The value, and by the `id` of an object the names that it has more than once."""
+    """Return the parsed value and the duplicate keys of each object, indexed by its `id()`."""
     repeated: list[tuple[dict[str, Any], list[str]]] = []
 
     def build(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -122,7 +122,7 @@ def _reason(error: OSError | ValueError) -> str:
 
 
 class _Constant(float):
-    """NaN or an infinity, which JSON does not know."""
+    """A NaN or Infinity literal, which JSON does not allow."""
 
 
 def _refuse_constant(name: str) -> float:
@@ -135,16 +135,15 @@ def _integer(digits: str) -> int | float:
 
 
 def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[ValidationIssue]:
-    """What JSON's grammar allows and flip does not, at any depth."""
+    """Yield an error for each duplicate key, invalid string and non-finite number."""
     waiting: list[tuple[JsonPath, Any]] = [((), root)]
     while waiting:
         path, value = waiting.pop()
         if len(path) > MAX_DEPTH:
             raise UnparsableDocument(Problem(f"{place(path[:4])}...", TOO_DEEP))
         for name in repeated.get(id(value), ()):
-            yield ValidationIssue(
-                (*path, name), "there more than once; keep one of them", usable=True
-            )
+            message = "duplicate key; remove all but one"
+            yield ValidationIssue((*path, name), message, usable=True)
         for key, inner in _members(value):
             inside = (*path, key)
             if isinstance(key, str) and not is_text(key):
@@ -161,9 +160,9 @@ def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[Validat
 
 def _not_finite(number: float) -> str:
     if not isinstance(number, _Constant):
-        return "too large a number"
+        return "the number is too large"
     name = "NaN" if math.isnan(number) else str(float(number)).replace("inf", "Infinity")
-    return f"{name} is no number in JSON"
+    return f"{name} is not a valid JSON number"
 
 
 def _members(value: Any) -> Iterator[tuple[str | int, Any]]:

@@ -1,6 +1,6 @@
-"""Exclusive systems: the defaults that depend on other settings, and the rules between them.
+"""Computed defaults and validation of the settings of exclusive systems.
 
-docs/guides/split-brain.md says what a lease is and why it must not be shorter.
+docs/guides/split-brain.md explains leases and their minimum length.
 """
 
 from __future__ import annotations
@@ -20,30 +20,30 @@ from flip.config.partial import PartialDocument, Section
 from flip.config.points import ids
 from flip.config.settings import ping_timeout
 
-MAX_DATUM = 256  # bytes; a question about one data point has to fit the smallest `max_packet`
-OWN = ("lease", "voters")  # the settings that no other system has
+MAX_DATUM = 256  # bytes; a lease request for one data point must fit the smallest `max_packet`
+OWN = ("lease", "voters")  # the settings that only exclusive systems have
 
 
 def hook_timeout(system: Section) -> float:
-    """Milliseconds that a hook of a system may take."""
-    usual = EXCLUSIVE_HOOK_TIMEOUT if system.get("exclusive") else 10_000
-    return float(system.get("hook_timeout", usual))
+    """Return a system's `hook_timeout` or its default, in milliseconds."""
+    default = EXCLUSIVE_HOOK_TIMEOUT if system.get("exclusive") else 10_000
+    return float(system.get("hook_timeout", default))
 
 
 def lease(top: Section, system: Section) -> float:
-    """Milliseconds that a grant of an exclusive system counts."""
-    usual = 2 * ping_timeout(top) + 2 * hook_timeout(system)
-    return float(system.get("lease", max(usual, shortest_lease(top, system))))
+    """Return an exclusive system's `lease` or its default, in milliseconds."""
+    default = 2 * ping_timeout(top) + 2 * hook_timeout(system)
+    return float(system.get("lease", max(default, shortest_lease(top, system))))
 
 
 def shortest_lease(top: Section, system: Section) -> float:
-    """Milliseconds that a lease must have: for a probe's silence, `alive`, and `down`.
+    """Return the minimum lease in milliseconds: time for one probe, `alive` and `down`.
 
-    A hook that is started in the last moment is killed at its deadline; `down` then has
-    its own time, and the guard may be late. Until then a holder must be able to bear
-    that the voters are silent for as long as a member may be.
+    A hook that starts at the last moment is killed at its deadline. `down` then needs its own
+    timeout, and the guard may be late. Before that, the owner must tolerate unresponsive voters for
+    as long as the failure detector tolerates an unresponsive peer.
 
-    With a provider the kernel is the guard: it counts whole seconds, and may be late.
+    With a provider, the kernel enforces the lease. It counts whole seconds and may be late.
     """
     if "provider" in system:
         return max(SHORTEST_EXCLUSIVE_LEASE, ping_timeout(top) + WHOLE_SECOND + KERNEL_DELAY)
@@ -52,12 +52,12 @@ def shortest_lease(top: Section, system: Section) -> float:
 
 
 def voters(servers: Sequence[str], system: Section) -> tuple[str, ...]:
-    """Who grants the data points of an exclusive system."""
+    """Return the sorted IDs of an exclusive system's lease voters; by default, all servers."""
     return tuple(sorted(system.get("voters", servers)))
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    """Everything in which exclusive systems are not as they must be."""
+    """Yield the errors in the settings that concern exclusive systems."""
     exclusive = []
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
@@ -67,7 +67,7 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
         elif (*path, "exclusive") not in parts.lost:
             for setting in OWN:
                 if setting in system:
-                    message = 'only exclusive systems have it: set "exclusive": true, or remove it'
+                    message = 'requires an exclusive system; set "exclusive": true or remove it'
                     yield ValidationIssue((*path, setting), message)
     yield from _quorum(parts, exclusive)
 
@@ -76,20 +76,20 @@ def _faults(
     parts: PartialDocument, path: tuple[str, str, str], system: Section
 ) -> Iterator[ValidationIssue]:
     if TYPES.get(system.get("type", ""), "shard") not in ONE_OWNER:
-        message = "an exclusive system has one owner for each data point: expected shard, sharded"
+        message = "an exclusive system requires one owner per data point; expected shard, sharded"
         yield ValidationIssue(
             (*path, "type"), f"{message} or failover, not {shown(system['type'])}"
         )
     if system.get("on_isolation") == "hold":
-        message = "an exclusive system cannot hold without its voters: expected release, not hold"
+        message = "an exclusive system must release when isolated; expected release, not hold"
         yield ValidationIssue((*path, "on_isolation"), message)
     yield from _voters(parts, path, system)
     yield from _lease(parts, path, system)
     for at, id in ids(system):
         size = len(id.encode())
         if size > MAX_DATUM:
-            message = f"takes {size} bytes; in an exclusive system at most {MAX_DATUM} fit a packet"
-            yield ValidationIssue((*path, "data", at), message)
+            message = f"is {size} bytes long; an exclusive system allows at most {MAX_DATUM}"
+            yield ValidationIssue((*path, "data", at), f"{message}, so that it fits in a packet")
 
 
 def _voters(
@@ -97,11 +97,11 @@ def _voters(
 ) -> Iterator[ValidationIssue]:
     known, lost = parts.servers, (*path, "voters") in parts.lost
     if "voters" not in system and not lost and len(known) > MAX_VOTERS:
-        message = f"missing; with {len(known)} servers, name those that vote, at most {MAX_VOTERS}"
+        message = f"required with {len(known)} servers; list at most {MAX_VOTERS} of them as voters"
         yield ValidationIssue((*path, "voters"), message)
     for at, id in enumerate(system.get("voters", ())):
         if known and id not in known:
-            message = f"there is no such server: {shown(id)}{meant(id, known)}"
+            message = f"unknown server {shown(id)}{meant(id, known)}"
             yield ValidationIssue((*path, "voters", at), message)
 
 
@@ -116,8 +116,8 @@ def _lease(
     if given < least:
         terms = f"ping_timeout {ping:g} + hook_timeout {hook:g} + {max(hook, GUARD_DELAY):g}"
         if "provider" in system:
-            terms = f"{SHORTEST_EXCLUSIVE_LEASE}, or ping_timeout {ping:g} + {WHOLE_SECOND} of the"
-            terms += f" kernel's seconds + {KERNEL_DELAY} of its delay"
+            terms = f"the larger of {SHORTEST_EXCLUSIVE_LEASE} and ping_timeout {ping:g}"
+            terms += f" + kernel rounding {WHOLE_SECOND} + kernel delay {KERNEL_DELAY}"
         yield ValidationIssue(
             (*path, "lease"), f"expected at least {least:g} ({terms}), not {given:g}"
         )
@@ -126,8 +126,8 @@ def _lease(
 def _quorum(parts: PartialDocument, exclusive: list[str]) -> Iterator[ValidationIssue]:
     quorum, count = parts.top.get("quorum"), len(parts.servers)
     if exclusive and quorum is not None and count and 2 * quorum <= count:
-        message = f"{quorum} of {count} is no majority, which exclusive systems"
+        message = f"{quorum} of {count} is not a majority, which exclusive systems"
         least = count // 2 + 1
         yield ValidationIssue(
-            ("quorum",), f"{message} ({', '.join(exclusive)}) need: expected at least {least}"
+            ("quorum",), f"{message} ({', '.join(exclusive)}) require; expected at least {least}"
         )

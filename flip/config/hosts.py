@@ -1,4 +1,4 @@
-"""Texts that are addresses: in their one form, and whether a host can have them."""
+"""Fast parsing and classification of IP addresses."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ import socket
 from ipaddress import ip_interface
 from typing import NamedTuple
 
-_MAPPED = bytes(10) + b"\xff\xff"  # IPv4 inside IPv6
+_MAPPED = bytes(10) + b"\xff\xff"  # prefix of IPv4-mapped IPv6 addresses
 _BROADCAST = b"\xff" * 4
 
 
 class HostAddress(NamedTuple):
-    """An address, however it was written.
+    """An IP address, independent of its notation.
 
-    :ivar packed: its 4 or 16 bytes; the 4 of IPv4 inside IPv6.
-    :ivar prefix: the length that stands behind it, None without one.
+    :ivar packed: the address as 4 or 16 bytes; 4 for an IPv4-mapped IPv6 address.
+    :ivar prefix: the prefix length, or None if none was given.
     """
 
     packed: bytes
@@ -22,14 +22,14 @@ class HostAddress(NamedTuple):
 
     @property
     def is_link_local(self) -> bool:
-        """Whether another host on each link may have it."""
+        """True for an IPv6 link-local address, which is unique only within one link."""
         return len(self.packed) == 16 and self.packed[0] == 0xFE and self.packed[1] & 0xC0 == 0x80
 
 
 def host(text: str) -> HostAddress | None:
-    """The address that a text is, with or without a prefix length; None when it is none."""
+    """Parse an IP address with an optional prefix length; return None if it is invalid."""
     address, slash, length = text.partition("/")
-    # Not `ipaddress`, which takes ten times as long: files have a million of them.
+    # `ipaddress` is ten times slower, and a file can contain a million addresses.
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         packed = socket.inet_pton(family, address)
@@ -42,34 +42,34 @@ def host(text: str) -> HostAddress | None:
 def _prefix(text: str, length: str, longest: int) -> int:
     if length.isascii() and length.isdigit() and int(length[:9]) <= longest:
         return int(length)
-    return ip_interface(text).network.prefixlen  # of a netmask
+    return ip_interface(text).network.prefixlen  # netmask notation
 
 
 def never_of_one(packed: bytes) -> str | None:
-    """Why no single host can have an address."""
+    """Return the reason why an address cannot be assigned to a host, or None if it can."""
     if packed[0] == 0xFF if len(packed) == 16 else 224 <= packed[0] < 240:
-        return "is a multicast address, of many hosts"
+        return "is a multicast address, which cannot be assigned to a host"
     if packed == _BROADCAST:
-        return "is a broadcast address, of all hosts"
+        return "is the broadcast address, which cannot be assigned to a host"
     if not any(packed):
-        return "stands for every address"
+        return "is the wildcard address, which cannot be assigned to a host"
     return None
 
 
 def is_loopback(packed: bytes) -> bool:
-    """Whether no other host reaches an address."""
+    """Return whether an address is a loopback address."""
     return packed[0] == 127 if len(packed) == 4 else packed == bytes(15) + b"\1"
 
 
 def of_network(packed: bytes, prefix: int) -> str | None:
-    """That an address is one of a whole network with this prefix length."""
+    """Return a warning if an address is its subnet's network or broadcast address, else None."""
     bits = 8 * len(packed)
     others = (1 << (bits - prefix)) - 1
     if others <= 1:
-        return None  # a link between two, or a single address
+        return None  # a point-to-point link or a single address
     rest = int.from_bytes(packed) & others
     if rest == 0:
-        return f"is a network (of {prefix} bits), not the address of a host in it"
+        return f"is the network address of a /{prefix} subnet, not a host address"
     if rest == others and bits == 32:
-        return f"is the broadcast address of its network (of {prefix} bits)"
+        return f"is the broadcast address of a /{prefix} subnet, not a host address"
     return None

@@ -1,4 +1,4 @@
-"""`http`: where programs and people can read a node, its settings and the rules for them."""
+"""Declarations, validation and parsing of the `http` settings (the read-only HTTP API)."""
 
 from __future__ import annotations
 
@@ -22,11 +22,12 @@ HTTP = (
             "type": "string",
             "pattern": r"^(\[[0-9A-Fa-f:.]+\]|[0-9.]+):[0-9]{1,5}$",
             "maxLength": 60,
-            "description": '"address:port", an IPv6 address in brackets',
+            "description": '"address:port" (an IPv6 address in brackets)',
         },
         "127.0.0.1:2280",
-        "Where to listen. Whoever reaches it can read what `flip status` tells: beyond this host"
-        " let only those reach it who may.",
+        "Specifies the address and port to listen on. Any client that can connect can read"
+        " everything that `flip status` reports, so restrict access if you listen on an address"
+        " other than loopback.",
     ),
     Setting(
         "names",
@@ -38,39 +39,45 @@ HTTP = (
                 "description": "a host name",
             },
             "uniqueItems": True,
-            "description": "a list of host names, each once",
+            "description": "a list of unique host names",
         },
         (),
-        "By which it can be asked, beside addresses, `localhost` and the id of this server. Another"
-        " name is refused: a web page could have made a browser take it for this host.",
+        "Lists the host names that clients may use, in addition to IP addresses, `localhost` and"
+        " the node's ID. Requests for any other name are rejected, to prevent DNS rebinding.",
         "`[]`",
     ),
     Setting(
         "certificate",
         PATH,
         None,
-        "A PEM file with the certificate of this server, and those between it and its authority:"
-        " then it is read over https. That needs pyOpenSSL: `pip install pyOpenSSL`. `{id}` stands"
-        " for the node's id, and relative paths start at the directory of the configuration file.",
-        "none: http",
+        "Enables HTTPS with the server certificate and intermediate certificates in this PEM file."
+        " Requires pyOpenSSL (`pip install pyOpenSSL`). `{id}` expands to the node's ID, and a"
+        " relative path is resolved against the directory of the configuration file.",
+        "none (plain HTTP)",
     ),
-    Setting("private_key", PATH, None, "A PEM file with its key.", "that of `certificate`"),
+    Setting(
+        "private_key",
+        PATH,
+        None,
+        "Specifies the PEM file that contains the certificate's private key.",
+        "the `certificate` file",
+    ),
     Setting(
         "clients",
         PATH,
         None,
-        "A PEM file with the authorities of those who may read: nobody else can without a"
-        " certificate of theirs.",
-        "everybody may",
+        "Requires clients to present a certificate issued by one of the certificate authorities in"
+        " this PEM file (mutual TLS).",
+        "none (no client authentication)",
     ),
 )
 
 
 def http(top: Section, id: str, base: Path) -> Http | None:
-    """Where the node of a file that passed every rule is read; None: nowhere.
+    """Return the HTTP settings of a validated file, or None if the HTTP API is disabled.
 
-    :param id: the node's.
-    :param base: the directory of the file.
+    :param id: the node's ID, which replaces ``{id}`` in paths.
+    :param base: the directory of the configuration file.
     """
     given = top.get("http")
     if given is None:
@@ -88,11 +95,11 @@ def http(top: Section, id: str, base: Path) -> Http | None:
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    """Everything in which the place to listen is none, or not as safe as it is meant to be."""
+    """Yield an error for an invalid listen address or incomplete TLS settings."""
     given = parts.top.get("http", {})
     for name in ("private_key", "clients"):
         if name in given and "certificate" not in given:
-            yield ValidationIssue(("http", name), "it needs a `certificate` of this server, too")
+            yield ValidationIssue(("http", name), "requires `certificate` to be set as well")
     listen = given.get("listen")
     if listen is None:
         return
@@ -102,4 +109,4 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     try:
         ip_address(host)
     except ValueError:
-        yield ValidationIssue(path, f"{shown(host)} is no address")
+        yield ValidationIssue(path, f"{shown(host)} is not a valid IP address")

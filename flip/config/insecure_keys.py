@@ -1,21 +1,21 @@
-"""Keys that are no secret: out of documents, or texts that something was to replace."""
+"""Detection of insecure cluster keys: published examples and placeholders."""
 
 from __future__ import annotations
 
 import re
 
-# Those in flip's own pages and samples.
+# The keys that appear in flip's documentation and sample files.
 PUBLISHED = (
     "secret",
     "a line that flip keygen prints",
     "a line of flip keygen",
     "replace this by a line of flip keygen",
 )
-FEW = 6  # different characters; chance leaves at least twice as many in 32 bytes of base64
+FEW = 6  # distinct characters; 32 random bytes in base64 have at least twice as many
 
-_RANDOM = re.compile(r"[A-Za-z0-9+/]{43}=")  # what flip keygen prints
-# What people write who mean to come back to it.
-_LATER = re.compile(
+_RANDOM = re.compile(r"[A-Za-z0-9+/]{43}=")  # the output format of `flip keygen`
+# Placeholder phrases such as "change me" or "your secret here".
+_PLACEHOLDER_PHRASE = re.compile(
     r"(please )?(change|replace|insert|enter|put|paste|set|add|your|my|the|some|super|very)?"
     r"( ?(this|it|me|a|an|the|your|my|own|here|with|by|top|very|super|long|new|real|random|strong"
     r"|shared|cluster|flip|default|example|sample|test|dummy|secret|key|keygen|password|passphrase"
@@ -24,19 +24,19 @@ _LATER = re.compile(
 
 
 def everybody_knows(key: str) -> str | None:
-    """Why a key is no secret, without a word of it; None when nothing speaks against it."""
+    """Return the reason why a key is not secret, or None. The reason never quotes the key."""
     if key in PUBLISHED:
-        return "it stands in flip's documents"
+        return "it appears in flip's documentation"
     if len(set(key)) < min(FEW, len(key)):
-        return "it repeats a few characters"
+        return "it has too few distinct characters"
     if _RANDOM.fullmatch(key):
         return None
     if placeholder(key) == key:
-        return "it is a variable or a mark that nothing has filled in"
-    if _LATER.fullmatch(re.sub(r"[\W\d_]+", " ", key).strip().lower()):
-        return "it says what is to stand there"
+        return "it is an unexpanded variable or template marker"
+    if _PLACEHOLDER_PHRASE.fullmatch(re.sub(r"[\W\d_]+", " ", key).strip().lower()):
+        return "it is a placeholder phrase"
     if re.match(r"(file:|~?/|\./|\.\./)\S+$", key):
-        return "it is a path, and flip reads no file for it"
+        return "it looks like a path, but is used literally (see key_file)"
     return None
 
 
@@ -46,6 +46,6 @@ _LINE_OF_X = re.compile(r"x{3,}([.:-]x{2,})*", re.IGNORECASE)
 
 
 def placeholder(text: str) -> str | None:
-    """The variable or the mark in a text that nothing has filled in."""
+    """Return the first unexpanded variable or template marker in `text`, or None."""
     found = _WITHIN.search(text) or _LINE_OF_X.fullmatch(text)
     return found.group() if found else None

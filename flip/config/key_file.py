@@ -15,12 +15,12 @@ MAX_SIZE = 64 * 1024  # bytes
 
 
 def location(setting: str, directory: Path) -> Path:
-    """Return the absolute path of a key file; a relative one starts at `directory`."""
+    """Return the absolute path of a key file, resolving a relative one against `directory`."""
     return Path(os.path.abspath(directory / os.path.expanduser(setting)))
 
 
 def with_key(document: Document, directory: Path) -> Document:
-    """Return the document with `key` read from its key file, or with a fault that says why not."""
+    """Return the document with `key` read from its key file, or with an error if that fails."""
     setting = document.value.get(SETTING)
     if not isinstance(setting, str) or not setting or "\0" in setting or not is_text(setting):
         return document  # the schema reports an invalid value
@@ -52,7 +52,7 @@ def _read(path: Path) -> tuple[list[str], int]:
         raise ValueError(f"larger than {MAX_SIZE // 1024} KiB; expected one key per line")
     keys = [*dict.fromkeys(filter(None, map(str.strip, decode(content).split("\n"))))]
     if not keys:
-        raise ValueError("empty; write the output of 'flip keygen' into it")
+        raise ValueError("the file is empty; write the output of 'flip keygen' to it")
     return keys, mode
 
 

@@ -1,4 +1,4 @@
-"""From a file to a `Config`, or to a report of everything that is wrong with it."""
+"""Entry points that load and validate a configuration file, reporting all errors at once."""
 
 from __future__ import annotations
 
@@ -35,17 +35,17 @@ from flip.errors import ConfigError
 
 INTERFACES = "/proc/sys/net/ipv4/conf"
 MOUNTS = "/proc/self/mounts"
-OWNERS_ONLY = 0o600  # the mode of what is no file of its own
+OWNERS_ONLY = 0o600  # the file mode assumed for a configuration that was not read from a file
 MIB = 1024 * 1024
 
 
 def load(
     path: Path | str, *, id: str | None = None, environ: Mapping[str, str] = os.environ
 ) -> Config:
-    """Read and check a configuration file.
+    """Read and validate a configuration file.
 
-    :param id: which of its servers this node is; else FLIP_ID, else the file says.
-    :raises ConfigError: with every problem that was found.
+    :param id: this node's server ID; defaults to FLIP_ID, then to the file's `id`.
+    :raises ConfigError: with every error that was found.
     """
     return load_file(path, id=id, environ=environ)[0]
 
@@ -53,7 +53,7 @@ def load(
 def load_file(
     path: Path | str, *, id: str | None = None, environ: Mapping[str, str] = os.environ
 ) -> tuple[Config, Mapping[str, Any]]:
-    """The same, and the file's JSON.
+    """Load a configuration file like `load`, and also return its JSON value.
 
     :raises ConfigError: as with `load`.
     """
@@ -68,13 +68,13 @@ def load_cluster(
     environ: Mapping[str, str] = os.environ,
     most: int | None = None,
 ) -> tuple[Config, Mapping[str, Any]]:
-    """The same for whom it does not matter which of the servers this is.
+    """Load a configuration file for a caller that needs only the cluster-wide settings.
 
-    :param id: which one it is all the same; else any.
-    :param most: bytes that it may have, written as short as possible.
-    :returns: the configuration, and the file's JSON: what is read may be a pipe, which tells
-        it only once.
-    :raises ConfigError: as with `load`; or it does not say what the cluster holds.
+    :param id: the server ID to load the file as; defaults to the first server.
+    :param most: the size limit in bytes, measured as compact JSON.
+    :returns: the configuration and its JSON value, because `path` may be a pipe that can be read
+        only once.
+    :raises ConfigError: as with `load`, or if the file has no `cluster` section.
     """
     document = read_document(path)
     if most is not None:
@@ -84,8 +84,8 @@ def load_cluster(
     config = from_document(path, document, id or first, environ)
     if config.joining:
         message = (
-            "missing, for this file only lets a server join; 'flip config' on one that runs prints"
-            " what is in force"
+            "missing, so this file can only be used to join a cluster; run 'flip config' on a"
+            " running node to print the committed configuration"
         )
         raise ConfigError(str(path), (Problem("cluster", message),))
     return config, document.value
@@ -95,7 +95,9 @@ def _check_size(path: Path | str, value: Any, most: int) -> None:
     text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
     size = len(text.encode(errors="replace"))
     if size > most:
-        message = f"it has {size / MIB:.1f} MiB without blanks, and {most / MIB:.0f} are the limit"
+        message = (
+            f"too large: {size / MIB:.1f} MiB as compact JSON; the limit is {most / MIB:.0f} MiB"
+        )
         raise ConfigError(str(path), (Problem("", message),))
 
 
@@ -106,7 +108,7 @@ def assemble(
     id: str,
     environ: Mapping[str, str] = os.environ,
 ) -> Config:
-    """What the file would be if it said this.
+    """Validate `value` as if it were the content of the file at `path`, and return the result.
 
     :raises ConfigError: as with `load`.
     """
@@ -122,8 +124,9 @@ def read_document(path: Path | str) -> Document:
         document = read(os.fspath(path))
         if not isinstance(document.value, dict):
             found = shown(document.value)
-            if isinstance(document.value, str) and "{" in document.value:  # with the key in it
-                found = 'an object in a text; take away its quotes, and each \\ before a "'
+            # do not quote it: it contains the key
+            if isinstance(document.value, str) and "{" in document.value:
+                found = 'a string that contains one; remove the outer quotes and unescape each \\"'
             raise UnparsableDocument(Problem("", f"expected an object, {{...}}, not {found}"))
     except UnparsableDocument as error:
         raise ConfigError(str(path), (error.problem,)) from None
@@ -133,9 +136,9 @@ def read_document(path: Path | str) -> Document:
 def locate(
     path: Path | str, document: Document, id: str | None, environ: Mapping[str, str] = os.environ
 ) -> tuple[str, Paths] | None:
-    """Return a node's ID and paths, whatever is wrong with the other settings.
+    """Return a node's ID and paths, ignoring errors in the other settings.
 
-    Returns None if the ID is not given, or one of the paths is invalid.
+    Return None if the ID is not given or one of the paths is invalid.
     """
     value = document.value
     me = id or environ.get("FLIP_ID") or value.get("id")
@@ -187,7 +190,7 @@ def _promoting(interfaces: Iterable[str]) -> list[str]:
 
 
 def _mounts() -> dict[str, str]:
-    """What is mounted where; nothing on systems that do not say so in Linux's way."""
+    """Return the file system type by mount point; empty if there is no Linux-style /proc."""
     try:
         lines = Path(MOUNTS).read_text(errors="replace").splitlines()
     except OSError:
@@ -196,7 +199,7 @@ def _mounts() -> dict[str, str]:
 
 
 def _problems(value: dict[str, Any], faults: Iterable[ValidationIssue]) -> tuple[Problem, ...]:
-    """All in the order of the file, but of a value that cannot be used only the first reason."""
+    """Return the errors in file order, keeping only the first for each unusable value."""
     problems: dict[Problem, tuple[int, ...]] = {}
     refused: set[JsonPath] = set()
     order = _Order(value)
@@ -209,14 +212,14 @@ def _problems(value: dict[str, Any], faults: Iterable[ValidationIssue]) -> tuple
 
 
 class _Order:
-    """Where things are in a file."""
+    """Sort keys that put JSON paths in file order."""
 
     def __init__(self, root: Any) -> None:
         self._root = root
-        self._names: dict[int, dict[str, int]] = {}  # by the `id` of an object
+        self._names: dict[int, dict[str, int]] = {}  # indexed by the object's `id()`
 
     def position(self, path: JsonPath) -> tuple[int, ...]:
-        """What is missing comes after all that is there."""
+        """Return the sort key of a path; a missing key sorts after its existing siblings."""
         value, position = self._root, []
         for step in path:
             if isinstance(value, dict) and step in value:
@@ -238,12 +241,12 @@ def _own_id(
     environ: Mapping[str, str],
     faults: list[ValidationIssue],
 ) -> str | None:
-    """This node's id, from where it is said first; None when it is no server's."""
+    """Return this node's ID from --id, FLIP_ID or the file; None if it is missing or unknown."""
     known = parts.servers
     for candidate, source in (
-        (id, "--id says"),
-        (environ.get("FLIP_ID") or None, "the variable FLIP_ID says"),
-        (parts.top.get("id"), "the file says"),
+        (id, "--id"),
+        (environ.get("FLIP_ID") or None, "FLIP_ID"),
+        (parts.top.get("id"), "the file"),
     ):
         if candidate is None:
             continue
@@ -251,9 +254,9 @@ def _own_id(
             return candidate
         if known:
             hint = meant(candidate, known)
-            message = f"{source} {shown(candidate)}, and there is no such server{hint}"
+            message = f"unknown server {shown(candidate)} (from {source}){hint}"
             faults.append(ValidationIssue(("id",), message))
         return None
-    message = "missing; expected one of the servers, here, with --id or in FLIP_ID"
+    message = "missing; specify this node's server ID here, with --id or in FLIP_ID"
     faults.append(ValidationIssue(("id",), message))
     return None

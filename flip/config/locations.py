@@ -1,4 +1,4 @@
-"""How places in the file and the values there are written in reports."""
+"""Formatting of JSON paths, values and spelling suggestions for error messages."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from flip.config.values import Problem
 
 JsonPath = tuple[str | int, ...]
 
-LONGEST = 60  # characters of a value that are shown
+LONGEST = 60  # maximum characters of a value in a message
 
-MOST_NAMES = 20  # that are listed
-MOST_GUESSES = 20  # names of a file for which the closest is looked for
+MOST_NAMES = 20  # maximum names listed in a message
+MOST_GUESSES = 20  # maximum unknown names that get a spelling suggestion
 
 _PLAIN = re.compile(r"[\w-]+")
 
 
 @dataclass(frozen=True, slots=True)
 class ValidationIssue:
-    """Something that is wrong with the value at a path.
+    """An error or warning about the value at a JSON path.
 
-    :ivar usable: whether the value can be used to look for more faults.
+    :ivar usable: whether later validation rules can still use the value.
     """
 
     path: JsonPath
@@ -38,7 +38,7 @@ class ValidationIssue:
 
 
 def place(path: JsonPath) -> str:
-    """A path as people write it: ``servers.flip1.systems[0]``."""
+    """Format a JSON path for messages, such as ``servers.flip1.systems[0]``."""
     text = ""
     for step in path:
         if isinstance(step, int):
@@ -50,7 +50,7 @@ def place(path: JsonPath) -> str:
 
 
 def shown(value: Any) -> str:
-    """A value as the file has it, shortened when it is long."""
+    """Format a value as JSON, truncated if long; for a list or object, name only its type."""
     if isinstance(value, list):
         return "a list"
     if isinstance(value, dict):
@@ -62,12 +62,12 @@ def shown(value: Any) -> str:
 
 
 def printable(text: str) -> str:
-    """Without anything that could move the cursor or break the line."""
+    """Escape non-printable characters, which could move the cursor or break the line."""
     return "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in text)
 
 
 def is_text(value: str) -> bool:
-    """Whether it can be written in UTF-8, which half of a surrogate pair cannot."""
+    """Return whether a string can be encoded as UTF-8, that is, has no unpaired surrogate."""
     if value.isascii():
         return True
     try:
@@ -78,11 +78,11 @@ def is_text(value: str) -> bool:
 
 
 def closest(name: str, known: Iterable[str], *, alike: float = 0.6) -> str | None:
-    """The name that was perhaps meant.
+    """Return the known name that is most similar to `name`, or None.
 
-    :param alike: how much it must be like it, from 0 to 1.
+    :param alike: the minimum similarity, from 0 to 1.
     """
-    import difflib  # a file that is good has no need of it
+    import difflib  # imported only when there is an error
 
     by_letters = {_letters(candidate): candidate for candidate in known}
     close = difflib.get_close_matches(_letters(name), by_letters, n=1, cutoff=alike)
@@ -90,44 +90,44 @@ def closest(name: str, known: Iterable[str], *, alike: float = 0.6) -> str | Non
 
 
 def _letters(name: str) -> str:
-    """A name whatever the case and the width of its letters."""
+    """Normalize a name so that comparisons ignore case and character width."""
     return normalize("NFKC", name).lower()
 
 
 def meant(name: str, known: Iterable[str]) -> str:
-    """``; did you mean "..."?`` when one is close, or which there are."""
+    """Return a message suffix that suggests a similar known name, or else lists the known names."""
     names = [*known]
     close = closest(name, names)
     if close is not None:
         if _look_alike(name, close):
-            # JSON's own way to write them, which can be copied into the file.
+            # JSON escapes make the difference visible and can be pasted into the file.
             here, there = json.dumps(name), json.dumps(close)
-            alike = "It looks the same, but has other accents, dashes or letters"
+            alike = "It looks the same but uses different Unicode characters"
             return f"; did you mean {shown(close)}? {alike}: {there}, not {here}"
         return f"; did you mean {shown(close)}?"
     more = f" and {len(names) - MOST_NAMES} more" if len(names) > MOST_NAMES else ""
-    return f"; there are {printable(', '.join(names[:MOST_NAMES])) or 'none'}{more}"
+    return f"; available: {printable(', '.join(names[:MOST_NAMES])) or 'none'}{more}"
 
 
 class Suggestions:
-    """What `meant` says of the names that are not known.
+    """A bounded cache of `meant` suggestions for unknown names.
 
-    Each takes time for every name that is known: so it is asked once for each, and only about
-    the first ones, from which people see what they did to the others.
+    Each suggestion scans all known names, so only the first `MOST_GUESSES` unknown names get one.
+    That is enough to reveal a systematic mistake.
     """
 
     def __init__(self, known: Iterable[str]) -> None:
         self._known = known
-        self._told: dict[str, str] = {}
+        self._cache: dict[str, str] = {}
 
     def __getitem__(self, name: str) -> str:
-        if name not in self._told and len(self._told) < MOST_GUESSES:
-            self._told[name] = meant(name, self._known)
-        return self._told.get(name, "")
+        if name not in self._cache and len(self._cache) < MOST_GUESSES:
+            self._cache[name] = meant(name, self._known)
+        return self._cache.get(name, "")
 
 
 def _look_alike(one: str, other: str) -> bool:
-    """Whether two names may differ by signs that nobody can see: accents, dashes, alphabets."""
+    """Return whether two names differ only in non-ASCII characters, which may be look-alikes."""
     one, other = normalize("NFC", one), normalize("NFC", other)
     return len(one) == len(other) and not any(
         a != b and (a + b).isascii() for a, b in zip(one, other, strict=True)

@@ -10,7 +10,7 @@ from flip.config.canonical import Values, by_name, canonical, identical, is_name
 from flip.config.locations import JsonPath, place, printable
 from flip.config.redaction import redact_urls
 
-ABSENT: Any = object()  # the value of a setting that is not there
+ABSENT: Any = object()  # the value of a setting that is not set
 LONGEST = 200  # characters of a value in a report
 
 
@@ -41,7 +41,7 @@ class Merged(NamedTuple):
 def merge(base: Values, edited: Values, committed: Values) -> Merged:
     """Apply the difference between `base` and `edited` to `committed`; all must be valid.
 
-    If the result is equivalent to `committed` or to `edited`, that very object is returned.
+    If the result is equivalent to `committed` or to `edited`, that same object is returned.
     """
     conflicts: list[MergeConflict] = []
     ours, theirs = canonical(edited), canonical(committed)

@@ -1,4 +1,4 @@
-"""What of a file can be used to look for more faults, though others were found."""
+"""The valid remainder of a file with errors, so that validation can continue."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ _GAP = object()
 
 @dataclass(frozen=True, slots=True)
 class PartialDocument:
-    """A file without the values that do not fit the schema.
+    """A configuration document with the values that violate the schema removed.
 
-    What is there has the right type, and anything may be missing.
+    Every remaining value has the right type, but any value may be missing.
 
-    :ivar lost: where something was taken out.
+    :ivar lost: the paths of the removed values.
     """
 
     top: Section
@@ -28,13 +28,13 @@ class PartialDocument:
 
     @property
     def servers(self) -> Mapping[str, Section]:
-        """The servers by id."""
+        """The servers by ID."""
         found: Mapping[str, Section] = self.top.get("servers", {})
         return found
 
     @property
     def cluster(self) -> Section:
-        """What the cluster holds."""
+        """The `cluster` section."""
         found: Section = self.top.get("cluster", {})
         return found
 
@@ -46,12 +46,12 @@ class PartialDocument:
 
     @property
     def knows_systems(self) -> bool:
-        """Whether `systems` has every name that the file has."""
+        """True if `systems` contains every system name in the file."""
         return "system" in self.cluster
 
     @property
     def knows_lists(self) -> bool:
-        """Whether the lists of the servers name every system that they do in the file."""
+        """True if no server's list of systems can have lost an entry through removal."""
         other = ("ip", "port", "priority")
         return "servers" in self.top and not any(
             path[:1] == ("servers",) and (len(path) < 3 or path[2] not in other)
@@ -60,19 +60,19 @@ class PartialDocument:
 
 
 def listed(server: Section) -> list[str]:
-    """The systems that a server lists."""
+    """Return the names of the systems that a server lists, under `systems` or `system`."""
     names: list[str] = server.get("systems", server.get("system", []))
     return names
 
 
 def usable(value: dict[str, Any], faults: Iterable[ValidationIssue]) -> PartialDocument:
-    """What is left without the values that cannot be used."""
+    """Return the document without the values that `faults` marks as unusable."""
     lost = {fault.path for fault in faults if not fault.usable}
     if not lost:
         return PartialDocument(value)
     left: dict[str, Any] = copy.deepcopy(value)
-    gaps: dict[int, list[Any]] = {}  # lists by their `id`
-    # What is within comes before what holds it.
+    gaps: dict[int, list[Any]] = {}  # lists with removed items, indexed by `id()`
+    # Remove nested values before their containers.
     for path in sorted(lost, key=len, reverse=True):
         _take_out(left, path, gaps)
     for items in gaps.values():
@@ -85,13 +85,13 @@ def _take_out(value: Any, path: JsonPath, gaps: dict[int, list[Any]]) -> None:
     for step in above:
         value = value[step]
     if isinstance(value, dict) and last not in value:
-        return  # the fault is that it is missing
+        return  # the error is that the value is missing
     is_server = len(path) == 2 and path[0] == "servers"
     is_system = len(path) == 3 and path[:2] == ("cluster", "system")
     if (is_server or is_system) and is_text(str(last)):
-        value[last] = {}  # the name is still known
+        value[last] = {}  # keep the name, so that references to it stay valid
     elif isinstance(value, list):
-        value[int(last)] = _GAP  # until the end, so that all others keep their places
+        value[int(last)] = _GAP  # compacted later, so that the other indexes stay valid
         gaps[id(value)] = value
     else:
         del value[last]

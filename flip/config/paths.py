@@ -1,4 +1,4 @@
-"""Where a node keeps its state and its control socket."""
+"""Resolution of a node's hook directory, state directory and control socket path."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from pathlib import Path
 
 from flip.config.locations import ValidationIssue, shown
 
-LONGEST_SOCKET = 100  # bytes; Linux takes 107, macOS and the BSDs 103
+LONGEST_SOCKET = 100  # bytes; Linux allows 107, macOS and the BSDs 103
 
 _PLACEHOLDER = re.compile(r"\{[^{}/]*\}")
 
 
 class Paths:
-    """The paths of one node, and what is wrong with them.
+    """The resolved paths of one node.
 
-    :ivar faults: without any, the paths can be used.
+    :ivar faults: the errors found; the paths are usable only if this is empty.
     """
 
     def __init__(
@@ -30,11 +30,12 @@ class Paths:
         environ: Mapping[str, str],
         user: int,
     ) -> None:
-        """
-        :param settings: `hook_dir`, `state_dir` and `control`, those that the file gives.
-        :param id: the node's id, None when it is not known.
+        """Resolve and validate the paths.
+
+        :param settings: `hook_dir`, `state_dir` and `control`, as far as the file sets them.
+        :param id: the node's ID, or None if it is unknown.
         :param base: the directory of the configuration file.
-        :param user: the numeric id of the user that runs the node.
+        :param user: the numeric ID of the user that runs the node.
         """
         self.faults: list[ValidationIssue] = []
         self._settings = settings
@@ -49,13 +50,13 @@ class Paths:
             self._check_length(self.control)
 
     def _explicit(self, name: str) -> Path | None:
-        """``{id}`` is the node's id, ``~`` the user's home; relative ones start beside the file."""
+        """Return a configured path with ``{id}`` and ``~`` expanded, or None if it is not set."""
         text = self._settings.get(name)
         if text is None:
             return None
         for placeholder in _PLACEHOLDER.findall(text):
             if placeholder != "{id}":
-                message = f"{shown(placeholder)} stands for nothing; only {{id}} does"
+                message = f"unknown placeholder {shown(placeholder)}; only {{id}} is supported"
                 self.faults.append(ValidationIssue((name,), message, usable=True))
         text = text.replace("{id}", self._id)
         if text == "~" or text.startswith("~/"):
@@ -73,26 +74,29 @@ class Paths:
         return run / f"{self._id}.sock" if run else self.state_dir / "control.sock"
 
     def _can_be_written(self) -> bool:
-        """Whether the locale has names for them: in ASCII there is no directory for "köln"."""
+        """Return whether the locale can encode all paths ("köln" fails in ASCII)."""
         for name in ("hook_dir", "state_dir", "control"):
             path = getattr(self, name)
             try:
                 os.fsencode(path or "")
             except UnicodeEncodeError as error:
-                message = f"{shown(str(path))} cannot be written in {error.encoding}, which this"
-                cure = "locale has for file names: set LC_ALL=C.UTF-8, or PYTHONUTF8=1"
-                self.faults.append(ValidationIssue((name,), f"{message} {cure}"))
+                message = (
+                    f"{shown(str(path))} cannot be encoded in {error.encoding}, this locale's file"
+                    " name encoding; set LC_ALL=C.UTF-8 or PYTHONUTF8=1"
+                )
+                self.faults.append(ValidationIssue((name,), message))
                 return False
         return True
 
     def _check_length(self, control: Path) -> None:
         length = len(os.fsencode(control))
         if length > LONGEST_SOCKET:
-            cure = "give a shorter one" if "control" in self._settings else "set a shorter one"
-            message = f"{shown(str(control))} has {length} bytes, and a UNIX socket's path has"
-            self.faults.append(
-                ValidationIssue(("control",), f"{message} at most {LONGEST_SOCKET}: {cure}")
+            remedy = "shorten it" if "control" in self._settings else "set a shorter path"
+            message = (
+                f"{shown(str(control))} is {length} bytes long, but a UNIX socket path is limited"
+                f" to {LONGEST_SOCKET}; {remedy}"
             )
+            self.faults.append(ValidationIssue(("control",), message))
 
     def _home(self, name: str) -> Path:
         home = _absolute(self._environ, "HOME")
@@ -101,15 +105,15 @@ class Paths:
         try:
             return Path(pwd.getpwuid(self._user).pw_dir)
         except KeyError:
-            message = f"user {self._user} has no home directory: give an absolute path"
+            message = f"user {self._user} has no home directory; specify an absolute path"
             self.faults.append(ValidationIssue((name,), message))
             return self._base
 
 
 def run_directory(environ: Mapping[str, str], user: int) -> Path | None:
-    """Where the control sockets of a user's nodes are, unless the file says otherwise.
+    """Return the default directory for a user's control sockets.
 
-    None: the user has no such directory, so each is in its node's `state_dir`.
+    Return None if the user has no runtime directory; each socket is then in its node's `state_dir`.
     """
     run = _absolute(environ, "XDG_RUNTIME_DIR")
     if user == 0:
@@ -119,5 +123,5 @@ def run_directory(environ: Mapping[str, str], user: int) -> Path | None:
 
 def _absolute(environ: Mapping[str, str], variable: str) -> Path | None:
     path = environ.get(variable, "")
-    # The XDG specification has relative ones ignored.
+    # The XDG specification requires relative paths to be ignored.
     return Path(path) if path.startswith("/") else None

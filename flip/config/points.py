@@ -1,4 +1,4 @@
-"""Data points: the three ways to write one, and the rules between them."""
+"""Parsing and validation of data points, each written as a string, a list or an object."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ Written = str | list[str] | Section
 
 
 def id_of(written: Written) -> str:
-    """What a data point is called.
+    """Return the ID of a data point.
 
-    A list goes by its first member: no other data point can have that, and it stays the
-    same when the group grows, so that nodes which know the group as it was, and those
-    which know only its first member, mean the same.
+    The ID of a list is its first member. No other data point can contain that member, and it stays
+    the same when the group grows, so nodes with an older configuration still refer to the same data
+    point.
 
-    :raises KeyError: an object without an id.
+    :raises KeyError: `written` is an object without an `id`.
     """
     if isinstance(written, str):
         return written
@@ -31,7 +31,7 @@ def id_of(written: Written) -> str:
 
 
 def members_of(written: Written) -> tuple[str, ...]:
-    """What its hooks are run for, in order; KeyError as with `id_of`."""
+    """Return the members of a data point in hook order; raise KeyError like `id_of`."""
     if isinstance(written, str):
         return (written,)
     if isinstance(written, list):
@@ -40,9 +40,9 @@ def members_of(written: Written) -> tuple[str, ...]:
 
 
 def special(data: Iterable[Written], config: Mapping[str, Any]) -> dict[str, Point]:
-    """The data points that are more than a text, by id.
+    """Return the data points that are written as lists or objects, by ID.
 
-    :param config: the system's, complete.
+    :param config: the system's `config`, merged with `cluster.config`.
     """
     found: dict[str, Point] = {}
     for written in data:
@@ -57,17 +57,17 @@ def special(data: Iterable[Written], config: Mapping[str, Any]) -> dict[str, Poi
 
 
 def ids(system: Section) -> Iterator[tuple[int, str]]:
-    """The ids of a system's data points, and where each is in the list."""
+    """Yield the index and ID of each of a system's data points."""
     for at, written in written_points(system):
         yield at, id_of(written)
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    """Everything in which data points do not agree, with one another and with the servers."""
+    """Yield errors for duplicate members, conflicting IDs and invalid `prefer` settings."""
     guesses = Suggestions(parts.servers)
     for name, system in parts.systems.items():
         if all(isinstance(written, str) for written in system.get("data", ())):
-            continue  # the schema wants each once, and 100,000 of them are no more to look at
+            continue  # the schema checks plain strings for duplicates, and there may be 100,000
         path: JsonPath = ("cluster", "system", name)
         data = [*written_points(system)]
         yield from _members(data, (*path, "data"))
@@ -76,7 +76,7 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def written_points(system: Section) -> Iterator[tuple[int, Written]]:
-    """The data points that lack nothing, and where each is in the list."""
+    """Yield the index and JSON value of each data point that has an ID."""
     for at, written in enumerate(system.get("data", ())):
         if isinstance(written, str) or (isinstance(written, list) and written) or "id" in written:
             yield at, written
@@ -88,13 +88,14 @@ def _members(data: Iterable[tuple[int, Written]], path: JsonPath) -> Iterator[Va
         for where, member in members_at(written):
             here = (*path, at, *where)
             before = first.setdefault(member, here)
-            # Texts that stand twice in one list are the schema's to find.
+            # The schema reports duplicates within one list.
             if before is not here and before[:-1] != here[:-1]:
-                yield ValidationIssue(here, f"{shown(member)} is in {place(before)} already")
+                message = f"{shown(member)} is already listed at {place(before)}"
+                yield ValidationIssue(here, message)
 
 
 def members_at(written: Written) -> Iterator[tuple[JsonPath, str]]:
-    """Each member, and where it is written."""
+    """Yield each member of a data point, after its JSON path within the data point."""
     if isinstance(written, str):
         yield (), written
     elif isinstance(written, list):
@@ -106,19 +107,19 @@ def members_at(written: Written) -> Iterator[tuple[JsonPath, str]]:
 
 
 def _ids(data: list[tuple[int, Written]], path: JsonPath) -> Iterator[ValidationIssue]:
-    """An id names one data point and nothing else: it is what people type."""
+    """Yield an error for each ambiguous ID, because commands select data points by ID."""
     owners: dict[str, int] = {}
     for at, written in data:
         for member in members_of(written):
             owners.setdefault(member, at)
     for at, written in data:
         if isinstance(written, str | list) or "members" not in written:
-            continue  # it goes by a member of its own, which nobody else may have
+            continue  # the ID is one of the members, which are checked for uniqueness elsewhere
         id = written["id"]
         if owners.setdefault(id, at) != at:
             other = place((*path, owners[id]))
             yield ValidationIssue(
-                (*path, at, "id"), f"{shown(id)} is in {other} too: take another name"
+                (*path, at, "id"), f"{shown(id)} is also used by {other}; choose a different ID"
             )
 
 
@@ -135,11 +136,12 @@ def _preferences(
             continue
         id, here = written["prefer"], (*path, at, "prefer")
         if type is not None and TYPES[type] != "shard":
-            yield ValidationIssue(
-                here, f"only data that is divided has it: the system's type is {type}"
-            )
+            yield ValidationIssue(here, f"requires type shard, but the system's type is {type}")
         elif parts.servers and id not in parts.servers:
-            yield ValidationIssue(here, f"there is no such server: {shown(id)}{guesses[id]}")
+            yield ValidationIssue(here, f"unknown server {shown(id)}{guesses[id]}")
         elif parts.knows_lists and name not in listed(parts.servers.get(id, {})):
-            message = f"{shown(id)} does not list the system {shown(name)}: add it to its systems"
-            yield ValidationIssue(here, f"{message}, or prefer a server that does")
+            message = (
+                f"server {shown(id)} does not list the system {shown(name)}; add it to that"
+                " server's systems, or prefer a different server"
+            )
+            yield ValidationIssue(here, message)

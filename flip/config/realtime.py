@@ -1,4 +1,4 @@
-"""`realtime`: whether, and how far, a node goes before the other processes of its host."""
+"""The `realtime` setting: a node's real-time scheduling priority."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 from flip.config.partial import Section
 
-USUAL = 10  # above everything ordinary, below what a kernel's own threads have
+USUAL = 10  # the priority for `true`: above ordinary processes, below real-time kernel threads
 REALTIME: dict[str, Any] = {
     "anyOf": [{"type": "boolean"}, {"type": "integer", "minimum": 1, "maximum": 99}],
     "description": "true, false, or a priority from 1 to 99",
@@ -14,6 +14,6 @@ REALTIME: dict[str, Any] = {
 
 
 def realtime(top: Section) -> int:
-    """The priority, 0 for none."""
+    """Return the configured real-time priority, or 0 if it is disabled."""
     given = top.get("realtime", False)
     return USUAL if given is True else int(given)

@@ -18,7 +18,7 @@ class ResourceSlot(NamedTuple):
 
 
 def resource_of(member: str) -> str:
-    """Return the identity of a data point's member; an address has one in any notation."""
+    """Return the identity of a data point's member; all notations of an address share one."""
     address = host(member)
     return member if address is None else address.packed.hex()
 

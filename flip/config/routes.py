@@ -1,6 +1,7 @@
-"""`routes` and `rules` of a system of addresses: texts in the words of `ip route` and `ip rule`.
+"""Parsing and validation of the `routes` and `rules` settings, in `ip route`/`ip rule` syntax.
 
-One that names an address of the system belongs to that address, any other one to all of them.
+An entry that names a VIP of the system follows that VIP. Any other entry is installed wherever at
+least one of the system's VIPs is.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ from flip.config.partial import Section
 from flip.config.points import members_at, written_points
 from flip.config.values import RouteOrRule
 
-MAIN, HIGHEST = 254, 0xFFFFFFFF  # RT_TABLE_MAIN; of tables, metrics and priorities
-FIRST_METRIC = {4: 0, 6: 1}  # the one that comes before all others; for IPv6 0 means 1024
-ON_LINK = "onlink"  # the only word that nothing follows
+MAIN, HIGHEST = 254, 0xFFFFFFFF  # RT_TABLE_MAIN; the maximum table, metric or priority
+FIRST_METRIC = {4: 0, 6: 1}  # the most preferred metric by IP version; in IPv6, 0 means 1024
+ON_LINK = "onlink"  # the only keyword without a value
 ROUTE = ("to", "via", "dev", "src", "table", "metric", ON_LINK)
 RULE = ("from", "to", "table", "priority")
 OTHER_WORDS = {"gw": "via", "lookup": "table", "pref": "priority", "preference": "priority"}
@@ -30,9 +31,9 @@ Network = IPv4Network | IPv6Network
 
 
 def companions(system: Section, config: Mapping[str, Any]) -> tuple[RouteOrRule, ...]:
-    """What moves with the addresses of a system that passed every rule.
+    """Return the routes and rules of a validated system.
 
-    :param config: of the system, complete.
+    :param config: the system's `config`, merged with `cluster.config`.
     """
     if not any(config.get(setting) for setting in READERS):
         return ()
@@ -45,14 +46,14 @@ def companions(system: Section, config: Mapping[str, Any]) -> tuple[RouteOrRule,
 
 
 def former(config: str) -> Iterator[RouteOrRule]:
-    """What an earlier configuration had, as far as it can be read; it belongs to no address.
+    """Yield the parsable routes and rules of an earlier configuration, attached to no address.
 
-    :param config: of a data point, as JSON text.
+    :param config: a data point's `config`, as JSON text.
     """
     read = json.loads(config) if any(f'"{setting}"' in config for setting in READERS) else {}
     for setting in READERS:
         for text in read.get(setting, ()):
-            with suppress(ValueError):  # a later flip may know more words
+            with suppress(ValueError):  # a newer version may have stored unknown keywords
                 yield _companion(setting, text, read, {})._replace(spots=frozenset())
 
 
@@ -72,10 +73,10 @@ def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
 def faults(
     system: Section, config: Mapping[str, Any], places: Mapping[str, JsonPath]
 ) -> Iterator[ValidationIssue]:
-    """Everything that is wrong with them.
+    """Yield the errors in a system's routes and rules.
 
-    :param config: of the system, complete, of which each setting has the right form.
-    :param places: where each setting is written.
+    :param config: the system's merged `config`, already validated against the schema.
+    :param places: the JSON path of each setting.
     """
     if not any(config.get(setting) for setting in READERS):
         return
@@ -90,19 +91,17 @@ def faults(
                 continue
             source = words.get("src")
             if source is not None and source not in spots:
-                message = "is no address of this system: take one of its data, or leave src out"
+                message = "is not an address of this system; use one that is, or omit src"
                 yield ValidationIssue(path, f"{shown(text)}: {source} {message}")
             if setting == "routes" and ":" in words["to"]:
                 before = first.setdefault((words["to"], words["table"], words["metric"]), path)
                 if before is not path:
-                    message = f"IPv6 has one route of a metric, and {place(before)} is it"
-                    yield ValidationIssue(
-                        path, f"{shown(text)}: {message}: add metric and another number"
-                    )
+                    message = f"{place(before)} has the same IPv6 destination, table and metric"
+                    yield ValidationIssue(path, f"{shown(text)}: {message}; set a different metric")
 
 
 def _spots(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
-    """The interface of each address that can be read."""
+    """Return the interface of each valid address in a system, by address."""
     spots = {}
     for _, written in written_points(system):
         own = written.get("config", {}) if isinstance(written, Mapping) else {}
@@ -124,7 +123,7 @@ def _companion(
     if setting == "routes" and "dev" not in words:
         interface = config.get("interface") if owner is None else spots[owner]
         if not isinstance(interface, str):
-            raise ValueError("its interface is missing: add dev and a name")
+            raise ValueError("the interface is missing; add dev NAME")
         words["dev"] = interface
     return RouteOrRule(setting, words, frozenset((interface, ip) for ip, interface in belongs))
 
@@ -132,14 +131,14 @@ def _companion(
 def _route(text: str) -> Words:
     words = _pairs(text, ROUTE)
     if "to" not in words:
-        raise ValueError("its destination is missing: begin with a network, or default")
+        raise ValueError("the destination is missing; begin with a network or default")
     hosts: Words = {word: _host(word, words[word]) for word in ("via", "src") if word in words}
     if words["to"] == "default":
         words["to"] = "::/0" if any(":" in ip for ip in hosts.values()) else "0.0.0.0/0"
     network = _network("to", words["to"])
-    _agree(network.version, *(ip_address(ip).version for ip in hosts.values()))
+    _require_one_family(network.version, *(ip_address(ip).version for ip in hosts.values()))
     if len(words.get("dev", "").encode()) > LONGEST_LABEL:
-        raise ValueError(f"no interface has a name as long as {words['dev']}")
+        raise ValueError(f"the interface name {words['dev']} is longer than {LONGEST_LABEL} bytes")
     first = FIRST_METRIC[network.version]
     return {
         **words,
@@ -154,15 +153,15 @@ def _route(text: str) -> Words:
 def _rule(text: str) -> Words:
     words = _pairs(text, RULE)
     if "table" not in words:
-        raise ValueError("its table is missing: add table and a number")
+        raise ValueError("the table is missing; add table NUMBER")
     networks = {
         word: _network(word, words[word])
         for word in ("from", "to")
         if words.get(word, "all") != "all"
     }
     if not networks:
-        raise ValueError("it is for every packet: add from or to, and an address or a network")
-    _agree(*(network.version for network in networks.values()))
+        raise ValueError("the rule matches every packet; add from or to with an address or network")
+    _require_one_family(*(network.version for network in networks.values()))
     return {
         **{word: str(network) for word, network in networks.items()},
         "table": _table(words),
@@ -174,20 +173,20 @@ READERS: dict[str, Callable[[str], Words]] = {"routes": _route, "rules": _rule}
 
 
 def _pairs(text: str, known: Sequence[str]) -> dict[str, str]:
-    """The words, each with what follows it."""
+    """Split a route or rule into a mapping from keyword to value."""
     found: dict[str, str] = {}
     rest = iter(text.split())
     for one in rest:
         word = OTHER_WORDS.get(one, one)
         if known is ROUTE and (one == "default" or one[0].isdigit() or ":" in one):
-            word, rest = "to", chain([one], rest)  # it may be left out, wherever it stands
+            word, rest = "to", chain([one], rest)  # the keyword "to" is optional in any position
         if word not in known:
-            raise ValueError(f"{shown(word)} is unknown{meant(word, known)}")
+            raise ValueError(f"unknown keyword {shown(word)}{meant(word, known)}")
         if word in found:
-            raise ValueError(f"{word} is there twice")
+            raise ValueError(f"{word} is specified twice")
         value = "" if word == ON_LINK else next(rest, None)
         if value is None:
-            raise ValueError(f"nothing follows {word}")
+            raise ValueError(f"{word} requires a value")
         found[word] = value
     return found
 
@@ -207,12 +206,12 @@ def _network(word: str, text: str) -> Network:
             f"expected an address or a network after {word}, not {shown(text)}"
         ) from None
     if _normal(text.partition("/")[0]) != str(network.network_address):
-        raise ValueError(f"{text} is in the network {network}: write that, or the address alone")
+        raise ValueError(f"{text} has host bits set; write {network}, or omit the prefix length")
     return network
 
 
 def _table(words: Mapping[str, str]) -> int:
-    """Names of tables are each host's own."""
+    """Return the routing table number. Names except "main" are rejected: they vary by host."""
     return MAIN if words.get("table", "main") == "main" else _number(words, "table", MAIN)
 
 
@@ -225,18 +224,18 @@ def _number(words: Mapping[str, str], word: str, default: int) -> int:
     return int(text)
 
 
-def _agree(*versions: int) -> None:
+def _require_one_family(*versions: int) -> None:
     if len({*versions}) > 1:
-        raise ValueError("it has addresses of IPv4 and of IPv6")
+        raise ValueError("IPv4 and IPv6 addresses cannot be mixed")
 
 
 def _ends(rule: Words) -> Iterator[str]:
-    """Where a rule's packets come from, and where they go."""
+    """Return the `from` and `to` networks of a rule, as far as it has them."""
     return (rule[word] for word in ("from", "to") if word in rule)
 
 
 def _single(network: str) -> str | None:
-    """The address that is all of a network."""
+    """Return the address of a /32 or /128 network, or None for a larger network."""
     ip, _, length = network.partition("/")
     return ip if length == ("128" if ":" in ip else "32") else None
 

@@ -1,4 +1,4 @@
-"""The rules between the settings of a file."""
+"""Validation rules that the JSON schema cannot express, mostly between settings."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from flip.config.declarations import KEYS
 from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
 from flip.config.partial import PartialDocument, listed
 
-MAX_NAME = 64  # bytes; a packet of 512 bytes has to hold several
-MAX_ARGUMENT = 100_000  # bytes; Linux gives 131,072 to one argument of a program
+MAX_NAME = 64  # bytes; several names must fit in a 512-byte packet
+MAX_ARGUMENT = 100_000  # bytes; Linux limits a single program argument to 131,072
 
 Rule = Callable[[PartialDocument], Iterator[ValidationIssue]]
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    """Everything in which the settings do not agree, addresses aside."""
+    """Yield the errors found by all rules in this module."""
     for rule in RULES:
         yield from rule(parts)
 
@@ -39,14 +39,14 @@ def names_fit_packets(parts: PartialDocument) -> Iterator[ValidationIssue]:
         for name in names:
             size = len(name.encode())
             if size > MAX_NAME >= len(name):
-                message = f"the name takes {size} bytes in UTF-8; at most {MAX_NAME} fit a packet"
+                message = f"the name is {size} bytes long in UTF-8; the limit is {MAX_NAME}"
                 yield ValidationIssue((*above, name), message)
 
 
 def one_list_of_systems(parts: PartialDocument) -> Iterator[ValidationIssue]:
     for id, server in parts.servers.items():
         if "system" in server and "systems" in server:
-            message = 'another spelling of "systems", which is there too; keep one of them'
+            message = 'an alias of "systems", which is also set; remove one of them'
             yield ValidationIssue(("servers", id, "system"), message)
 
 
@@ -59,7 +59,7 @@ def systems_known(parts: PartialDocument) -> Iterator[ValidationIssue]:
         for key in ("systems", "system"):
             for at, name in enumerate(server.get(key, ())):
                 if name not in known:
-                    message = f"there is no system {shown(name)}{guesses[name]}"
+                    message = f"unknown system {shown(name)}{guesses[name]}"
                     yield ValidationIssue(("servers", id, key, at), message)
 
 
@@ -71,12 +71,12 @@ def systems_used(parts: PartialDocument) -> Iterator[ValidationIssue]:
         used.update(server.get("systems", ()), server.get("system", ()))
     for name in parts.systems:
         if name not in used:
-            message = 'no server lists it: name it in the "systems" of the servers that can hold it'
+            message = 'no server lists this system; add it to the "systems" of at least one server'
             yield ValidationIssue(("cluster", "system", name), message)
 
 
 def systems_given(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    """Who only joins need not know what there is, and cannot say who has it."""
+    """Require `cluster`, except in a join file: two or more servers that list no systems."""
     if "cluster" in parts.top or ("cluster",) in parts.lost:
         return
     if len(parts.servers) < 2 or any(map(listed, parts.servers.values())):
@@ -92,15 +92,15 @@ def config_fits_argument(parts: PartialDocument) -> Iterator[ValidationIssue]:
         for at, written in enumerate(system.get("data", ())):
             if isinstance(written, Mapping) and "config" in written:
                 own = {**config, **written["config"]}
-                yield from _fits(own, (*path, "data", at, "config"), "the system's")
+                yield from _fits(own, (*path, "data", at, "config"), "the system's config")
 
 
 def _fits(config: Mapping[str, Any], path: JsonPath, base: str) -> Iterator[ValidationIssue]:
     size = len(json.dumps(config))
     if size > MAX_ARGUMENT:
         message = (
-            f"takes {size} bytes as JSON, with {base}; at most {MAX_ARGUMENT} can be"
-            " handed to a hook: put the rest into a file and its path here"
+            f"is {size} bytes of JSON when merged with {base}, but at most {MAX_ARGUMENT} can be"
+            " passed to a hook; move large values to a file and pass its path"
         )
         yield ValidationIssue(path, message)
 

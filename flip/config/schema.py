@@ -1,4 +1,4 @@
-"""A JSON value against the schema: what is missing, unknown or of the wrong kind."""
+"""JSON schema validation, with readable errors for missing, unknown and invalid settings."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from flip.config.system_settings import POINT, SYSTEM
 if TYPE_CHECKING:
     from jsonschema.exceptions import ValidationError
 
-_HOMES = (
-    ("the top of the file", TOP),
+_SECTIONS = (
+    ("the top level", TOP),
     ("servers.ID", SERVER),
     ("cluster.system.NAME", SYSTEM),
     ("a data point", POINT),
@@ -25,20 +25,20 @@ _HOMES = (
 
 
 def faults(value: Any) -> Iterator[ValidationIssue]:
-    """Everything in which a JSON value differs from the schema."""
+    """Yield every schema violation in a JSON value."""
     for error in _validator().iter_errors(value):
         yield from _faults(error)
 
 
 def fits(value: Any, schema: dict[str, Any]) -> bool:
-    """Whether a value is what the schema of a setting asks for."""
+    """Return whether a value conforms to the schema of a setting."""
     found: bool = _validator().evolve(schema=schema).is_valid(value)
     return found
 
 
 @cache
 def _validator() -> Any:
-    """jsonschema's validator of configurations."""
+    """Return the jsonschema validator for configuration files."""
     from jsonschema import Draft202012Validator, FormatChecker, validators
 
     checker = FormatChecker(formats=())
@@ -49,14 +49,15 @@ def _validator() -> Any:
 
 
 def _is_address(value: Any) -> bool:
-    """Whether a text is an IPv4 or IPv6 address; ValueError if not."""
+    """Check the "ip" format; raise ValueError for a string that is not an IP address."""
     return not isinstance(value, str) or bool(ip_address(value))
 
 
 def _items(validator: Any, asked: Any, value: Any, _schema: Any) -> Iterator[ValidationError]:
-    """jsonschema's own prepares the schema anew for each item, of which there may be a million.
+    """Implement the "items" keyword efficiently for lists of up to a million items.
 
-    Beside "anyOf" the schema of an item has its description, and nothing else to be held to.
+    The jsonschema implementation prepares the schema again for each item. This one assumes that an
+    item schema with "anyOf" has no other constraints.
     """
     if isinstance(value, list):
         forms = [validator.evolve(schema=form) for form in asked.get("anyOf", [asked])]
@@ -66,7 +67,7 @@ def _items(validator: Any, asked: Any, value: Any, _schema: Any) -> Iterator[Val
 
 
 def _unique(_validator: Any, _unique: bool, value: Any, _schema: Any) -> Iterator[ValidationError]:
-    """jsonschema's own takes quadratic time when items are of several types."""
+    """Implement "uniqueItems" for strings; jsonschema takes quadratic time on mixed types."""
     from jsonschema.exceptions import ValidationError
 
     if isinstance(value, list):
@@ -81,16 +82,14 @@ def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
     schema: Any = error.schema
     needed: Any = error.validator_value
     if "propertyNames" in error.absolute_schema_path:
-        yield ValidationIssue((*path, value), f"a bad name; expected {schema['description']}")
+        yield ValidationIssue((*path, value), f"invalid name; expected {schema['description']}")
     elif error.validator == "additionalProperties":
         known = schema["properties"]
         for name in value:
             if name not in known:
-                yield ValidationIssue(
-                    (*path, name), f"there is no such setting{_hint(name, known)}"
-                )
+                yield ValidationIssue((*path, name), f"unknown setting{_hint(name, known)}")
     elif error.validator == "required":
-        # jsonschema tells one missing name at a time, and in words only.
+        # jsonschema provides the missing name only as part of its message text.
         for name in needed:
             if name not in value:
                 expected = schema["properties"][name]["description"]
@@ -107,7 +106,7 @@ def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
 
 
 def _form(value: Any, schema: Any) -> int | None:
-    """Which of several forms a value has; None when that says nothing about what is wrong."""
+    """Return the index of the "anyOf" alternative of the value's type, or None if unclear."""
     forms = schema["anyOf"]
     if all("description" in form for form in forms):
         for at, form in enumerate(forms):
@@ -117,29 +116,30 @@ def _form(value: Any, schema: Any) -> int | None:
 
 
 def _hint(name: str, known: Any) -> str:
-    """Where a setting of that name belongs, but for one that is here and all but the same."""
+    """Return a hint for an unknown setting: a close match here, or the section it belongs in."""
     if closest(name, known, alike=0.85) is None:
-        for home, settings in _HOMES:
+        for section, settings in _SECTIONS:
             if any(setting.name == name for setting in settings):
-                return f"; it belongs to {home}"
+                return f"; it belongs in {section}"
     return meant(name, known)
 
 
 def _repeated(path: JsonPath, value: list[Any]) -> Iterator[ValidationIssue]:
-    """Texts that are in the list before; anything else has no business there anyway."""
+    """Yield an error for each duplicate string in a list; other types are checked elsewhere."""
     first: dict[str, int] = {}
     for at, item in enumerate(value):
         if isinstance(item, str) and first.setdefault(item, at) != at:
             before = place((*path, first[item]))
-            yield ValidationIssue((*path, at), f"{_found(path, item)} is in {before} already")
+            message = f"{_found(path, item)} is already listed at {before}"
+            yield ValidationIssue((*path, at), message)
 
 
 def _found(path: JsonPath, value: Any) -> str:
-    """The value, if it is no secret."""
+    """Format a value for an error message, or only describe it if it may be secret."""
     # A check's URL may hold a token, also if it is malformed or in the wrong setting.
     url = "check" in path and isinstance(value, str) and any(char in value for char in "/?@")
     if path[:1] != ("key",) and not url:
         return shown(value)
     if isinstance(value, str):
-        return "this text" if value else '""'
-    return {bool: "true or false", type(None): "null"}.get(type(value), "this")
+        return "this string" if value else '""'
+    return {bool: "a boolean", type(None): "null"}.get(type(value), "this value")

@@ -1,7 +1,6 @@
-"""Every setting, declared once: its name, default, JSON schema and explanation.
+"""Declarations of the top-level and server settings: name, default, schema and explanation.
 
-The schema that a file is checked against and docs/reference/configuration.md are both made
-from these tables.
+Both the JSON schema and docs/reference/configuration.md are generated from these declarations.
 """
 
 from __future__ import annotations
@@ -38,182 +37,203 @@ TOP = (
         "id",
         ID,
         REQUIRED,
-        "Which of `servers` this node is. `--id` or the variable FLIP_ID come before it, so that"
-        " one file serves all nodes.",
+        "Specifies which entry of `servers` is this node. `--id` and the `FLIP_ID` environment"
+        " variable override it, so that all nodes can share one file.",
     ),
     Setting(
         "quorum",
         whole(1, 65535),
         None,
-        "How many votes make a member down, and how many members, itself included, a node must"
-        " reach to take anything over.",
+        "Sets the number of failure votes needed to declare a node down. It is also the number of"
+        " nodes, itself included, that a node must reach before it acquires any resource.",
         "`len(servers) // 2 + 1`",
     ),
-    Setting("gossip_interval", milliseconds(10), 1000, "The time between two rounds of probes."),
+    Setting(
+        "gossip_interval",
+        milliseconds(10),
+        1000,
+        "Sets the interval between the failure detector's rounds of probes.",
+    ),
     Setting(
         "key",
         KEYS,
         REQUIRED,
-        "The cluster's secret: 32 bytes in base64 (`flip keygen`) or a passphrase. A list rotates"
-        " keys: the first seals, all open.",
+        "Specifies the cluster key, which encrypts and authenticates the traffic between nodes: 32"
+        " bytes in base64 (from `flip keygen`) or a passphrase. Use a list to rotate keys: the"
+        " first key encrypts, and every key decrypts.",
+        "**required** without `key_file`",
     ),
     Setting(
         "key_file",
         PATH,
         None,
-        "A file that contains the key, instead of `key`, so that this file holds no secret. It has"
-        " one key per line and at most 64 KiB. A relative path starts at this file's directory.",
+        "Specifies a file to read the cluster key from, instead of `key`, so that the configuration"
+        " contains no secret. The file has one key per line and is limited to 64 KiB. A relative"
+        " path is resolved against the directory of the configuration file.",
         "none",
     ),
-    Setting("ping_per_interval", whole(1, 1000), 3, "Members probed per round."),
+    Setting("ping_per_interval", whole(1, 1000), 3, "Sets the number of peers probed per round."),
     Setting(
         "ping_timeout",
         milliseconds(10),
         1500,
-        "How long one probe may take: a ping, and without an answer another every sixth"
-        " of it, from the third on through up to three other members too. Without any answer by"
-        " then, this node votes against the member.",
+        "Sets the time that a peer has to answer a probe. An unanswered ping is repeated every"
+        " sixth of this time; from the third ping on, it is also relayed through up to three other"
+        " peers. If no reply arrives in time, this node casts a failure vote against the peer.",
     ),
-    Setting("log_level", one_of(*LEVELS), "info", "The least severe messages that are logged."),
+    Setting("log_level", one_of(*LEVELS), "info", "Sets the minimum severity of logged messages."),
     Setting(
         "log_format",
         one_of("text", "json"),
         "text",
-        "How they are written to a file or to standard output: json is an object a line.",
+        "Sets the format of the log in a file or on standard output. `json` writes one JSON object"
+        " per line.",
     ),
     Setting(
         "config_version",
         whole(0, 2**53),
         0,
-        "While nodes run different configurations, the highest version plans.",
+        "Determines which configuration takes precedence while nodes run different files: only"
+        " nodes with the highest version take over resources.",
     ),
     Setting(
         "max_packet",
         whole(512, 8192),
         1232,
-        "The largest datagram, in bytes. The default fits IPv6's minimum MTU and most VPNs.",
+        "Sets the maximum datagram size, in bytes. The default fits the IPv6 minimum MTU and most"
+        " VPNs.",
     ),
     Setting(
         "bind",
         ADDRESS,
         None,
-        "The address to bind instead of the server's `ip`: behind NAT, in containers.",
-        "the server's ip",
+        "Specifies the local address to bind instead of the server's `ip`, for example behind NAT"
+        " or in a container.",
+        "the server's `ip`",
     ),
     Setting(
         "hook_dir",
         PATH,
         None,
-        "A directory to look for hooks in, after that of this file.",
+        "Specifies a directory to search for hooks, after the directory of the configuration file.",
         "none",
     ),
     Setting(
         "notify",
         HOOK,
         None,
-        "A program that is told of everything that happens, as this server sees it: see"
-        " [notify.md](notify.md). Each server takes this from its own file.",
+        "Specifies a program to run for every event that this node observes. Each node reads this"
+        " setting from its own file. See [Hooks](../guides/hooks.md).",
         "none",
     ),
     Setting(
         "state_dir",
         PATH,
         None,
-        "The directory of the node's journal. No two nodes may share it.",
-        "for root `/var/lib/flip/{id}`, else `$XDG_STATE_HOME/flip/{id}`, where XDG_STATE_HOME is"
-        " `~/.local/state` unless it is set",
+        "Specifies the directory of the node's state database. Each node must have its own.",
+        "`/var/lib/flip/{id}` for root; otherwise `$XDG_STATE_HOME/flip/{id}`, where"
+        " `XDG_STATE_HOME` defaults to `~/.local/state`",
     ),
     Setting(
         "control",
         PATH,
         None,
-        "The UNIX socket that `flip status` asks: a path of at most 100 bytes.",
-        "for root `/run/flip/{id}.sock`, else `$XDG_RUNTIME_DIR/flip/{id}.sock`, or `control.sock`"
-        " in the state directory where XDG_RUNTIME_DIR is not set",
+        "Specifies the path of the UNIX control socket, to which commands such as `flip status`"
+        " connect. The path is limited to 100 bytes.",
+        "`/run/flip/{id}.sock` for root; otherwise `$XDG_RUNTIME_DIR/flip/{id}.sock`, or"
+        " `control.sock` in the state directory if `XDG_RUNTIME_DIR` is not set",
     ),
     Setting(
         "witness",
         structure('an object with "ping"', WITNESS),
         None,
-        "Something outside the cluster that every node can ping, the gateway say. A node that it"
-        " answers has one more vote, and one more member that it reaches: so the survivor of two"
-        " servers takes over, and a node that is cut off from everything does not. See below, and"
-        " [two-nodes.md](two-nodes.md). Not with exclusive systems.",
+        "Configures a tiebreaker outside the cluster that every node can ping, such as the gateway."
+        " A reachable witness counts as one more vote and one more reachable node, so the survivor"
+        " of a two-node cluster takes over, but a fully isolated node does not. Not allowed with"
+        " exclusive systems. See the `witness` section below.",
         "none",
     ),
     Setting(
         "realtime",
         REALTIME,
         False,
-        "Run before all ordinary processes (Linux: SCHED_RR), at this priority; true is 10. Hooks"
-        " and other children do not. It takes CAP_SYS_NICE or a RLIMIT_RTPRIO that allows it;"
-        " without, the node runs on, with an alarm. See [choosing.md](choosing.md#busy-hosts).",
+        "Runs the node with real-time scheduling (`SCHED_RR` on Linux) at this priority; true means"
+        " 10. Hooks and other child processes do not inherit it. Requires CAP_SYS_NICE or a"
+        " sufficient RLIMIT_RTPRIO; otherwise the node raises an alarm and runs at normal priority."
+        " See [Concepts](../start/concepts.md).",
     ),
     Setting(
         "http",
-        structure("an object with the settings below", HTTP),
+        structure("an object with the HTTP settings", HTTP),
         None,
-        "Where programs and browsers can read this node: what `flip status` tells, as JSON. `{}`"
-        " is enough. See below.",
+        "Enables the read-only HTTP API, which serves the information of `flip status` as JSON."
+        " `{}` enables it with the defaults. See the `http` section below.",
         "none",
     ),
-    Setting("servers", {}, REQUIRED, "The members, by id; see below."),
+    Setting(
+        "servers",
+        {},
+        REQUIRED,
+        "Defines the nodes of the cluster, by ID. See the `servers` section below.",
+    ),
     Setting(
         "cluster",
         {},
         None,
-        "What the cluster holds; see below. Without it a server that was invited (`flip join`) asks"
-        " the others what they have agreed on.",
-        "**needed**, but to join",
+        "Defines the systems and their resources. See the `cluster` section below. A node that"
+        " joins with `flip join` can omit it and fetch the committed configuration from its peers.",
+        "**required**, except to join",
     ),
 )
 
 SERVER = (
-    Setting("ip", ADDRESS, REQUIRED, "The server's address, IPv4 or IPv6."),
-    Setting("port", whole(1, 65535), REQUIRED, "Its port, for UDP and for TCP."),
+    Setting("ip", ADDRESS, REQUIRED, "Specifies the address at which peers reach the node."),
+    Setting("port", whole(1, 65535), REQUIRED, "Specifies the node's port, for both UDP and TCP."),
     Setting(
         "systems",
         SYSTEMS,
         (),
-        "The systems that this server can hold data of; none makes it an arbiter, which only"
-        " votes. `system` is accepted too.",
+        "Lists the systems whose resources the node can hold. A node without systems is an arbiter,"
+        " which only votes.",
         "`[]`",
     ),
-    Setting("system", SYSTEMS, None, "Another spelling of `systems`.", "-"),
+    Setting("system", SYSTEMS, None, "An alias of `systems`.", "-"),
     Setting(
         "priority",
         {"type": "number", "minimum": -(2**53), "maximum": 2**53, "description": "a number"},
         None,
-        "Servers are ordered by it, lower first, ties by id.",
+        "Sets the server's position in the placement order. Lower values come first, and ties are"
+        " broken by ID.",
         "last",
     ),
     Setting(
         "weight",
         {
             **whole(1, MAX_WEIGHT),
-            "description": f"a whole number from 1 to {MAX_WEIGHT} (to hold nothing of a system, a"
-            " server does not list it)",
+            "description": f"an integer from 1 to {MAX_WEIGHT} (to give a server no share of a"
+            " system, remove the system from its list)",
         },
         1,
-        "Its share of the data that is divided: twice the weight, twice the data points.",
+        "Sets the server's relative share of each `shard` system: a server with twice the weight"
+        " gets twice as many data points.",
     ),
 )
 
 
 def ping_timeout(top: Mapping[str, Any]) -> float:
-    """Milliseconds that a probe may take, from which other defaults follow."""
+    """Return `ping_timeout` or its default, in milliseconds; other defaults derive from it."""
     return float(value_of(TOP, top, "ping_timeout"))
 
 
 def schema() -> dict[str, Any]:
-    """The JSON schema (2020-12) of a configuration file."""
+    """Return the JSON schema (draft 2020-12) of a configuration file."""
     top = structure("an object with the settings", TOP)
     top["properties"]["servers"] = {
         "type": "object",
         "minProperties": 1,
         "propertyNames": ID,
         "additionalProperties": structure("an object with ip and port", SERVER),
-        "description": "an object with at least one server, by id",
+        "description": "an object with at least one server, by ID",
     }
     top["properties"]["cluster"] = {
         "type": "object",
@@ -230,7 +250,7 @@ def schema() -> dict[str, Any]:
         },
         "description": "an object with the systems",
     }
-    # The command line and the environment may name the node instead.
+    # --id or FLIP_ID can supply the node's ID instead.
     top["required"].remove("id")
     top["required"].remove("key")  # `key_file` can replace it: see `flip.config.rules.key_given`
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **top}

@@ -1,4 +1,4 @@
-"""Broken JSON: the place, the line, and what people do that leads there."""
+"""Diagnosis of JSON syntax errors: the position, an excerpt and the likely cause."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from flip.config.encoding import TEXT
 from flip.config.redaction import URL_IN_JSON
 from flip.config.values import Problem
 
-EXCERPT = 100  # characters of a line that are shown
+EXCERPT = 100  # maximum characters of a line in an excerpt
 
-# The value of "key", in whatever notation, as far as broken JSON lets one tell.
+# Matches the value of "key" in any notation, as far as that is possible in invalid JSON.
 _SECRET = re.compile(
     r"""\bkey\b["'\u2019\u201d]?\s*[:=]?\s*"""
     r"""(\[[^\]]*\]?|"(?:[^"\\\n]|\\.)*"?|'[^'\n]*'?|[^\n]*)""",
@@ -22,32 +22,32 @@ _SECRET = re.compile(
 )
 _BRACKET = re.compile(rf'(?:[^"\[\]{{}}]++|{TEXT})*+([\[\]{{}}]|\Z)')
 _NUMBER = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?")
-_QUOTES = "\u00b4\u201a\u201e\u2032\u2033\u301d\u301e"  # beside those that Unicode calls so
+_QUOTES = "\u00b4\u201a\u201e\u2032\u2033\u301d\u301e"  # in addition to Unicode's Pi and Pf
 _MEANT = {
     **dict.fromkeys(("true", "yes", "on"), "true"),
     **dict.fromkeys(("false", "no", "off"), "false"),
     **dict.fromkeys(("null", "none", "nil", "undefined"), "null"),
 }
-# How a line of a file begins that is no JSON at all.
+# Line patterns that identify a file in a format other than JSON.
 _LANGUAGES = (
-    (r"\w[^=:]*\{\s*$", "the configuration of another program, such as keepalived"),
+    (r"\w[^=:]*\{\s*$", "the configuration of a different program, such as keepalived"),
     (r"<[!?\w]", "XML or HTML"),
     (r"\[+[\w.\" -]+\]+\s*$|[\w.-]+\s*=", "TOML or INI"),
     (r"---|%YAML|- |[\w.-]+:(\s|$)", "YAML"),
 )
-_BEGINNING = 4096  # characters in which such a line, or a strange quote, is looked for
-_NAMES = 'put names in double quotes: "..."'
+_BEGINNING = 4096  # characters searched for such a line, or for a typographic quote
+_NAMES = 'enclose keys in double quotes: "..."'
 
 
 class Position:
-    """Where JSON is broken.
+    """The context of a JSON syntax error.
 
-    :ivar message: what the parser says.
-    :ivar rest: the file from there on; `sign` is its first character, empty at the end.
-    :ivar word: the word or number around the place.
-    :ivar touching: the character right before it; `before`: the last that is no blank.
-    :ivar begins_line: whether only blanks stand before it on its line.
-    :ivar last: the text that ends or goes on there, if one does.
+    :ivar message: the parser's error message.
+    :ivar rest: the file from the error on; `sign` is its first character, empty at end of file.
+    :ivar word: the word or number around the error.
+    :ivar touching: the preceding character; `before` is the last one that is not whitespace.
+    :ivar begins_line: whether only whitespace precedes the error on its line.
+    :ivar last: the string literal that ends at the error or contains it, if any.
     """
 
     def __init__(self, plain: str, position: int, message: str) -> None:
@@ -65,7 +65,7 @@ class Position:
 
     @property
     def open(self) -> str:
-        """The bracket that is open there, and its line; empty where none is."""
+        """A description of the innermost unclosed bracket and its line; empty if there is none."""
         brackets: list[int] = []
         for match in _BRACKET.finditer(self._before):
             if match[1] in ("[", "{"):
@@ -75,16 +75,16 @@ class Position:
         if not brackets:
             return ""
         line = self._before.count("\n", 0, brackets[-1]) + 1
-        return f"the {self._before[brackets[-1]]} of line {line}"
+        return f"the {self._before[brackets[-1]]} on line {line}"
 
 
 def problem(text: str, plain: str, error: JSONDecodeError) -> Problem:
-    """What to tell about a file.
+    """Describe a syntax error with its line, column, likely cause and an excerpt.
 
-    :param plain: the same without comments, which the error is about.
+    :param plain: `text` with comments blanked out, to which `error` refers.
     """
     message = error.msg[0].lower() + error.msg[1:].removesuffix(" at")
-    # At the end of the file, the last line that says something is the one to show.
+    # For an error at the end of the file, show the last non-empty line.
     position = min(error.pos, len(plain.rstrip()))
     line = text.count("\n", 0, position) + 1
     column = position - text.rfind("\n", 0, position)
@@ -96,7 +96,7 @@ def problem(text: str, plain: str, error: JSONDecodeError) -> Problem:
 
 
 def _language(plain: str, position: int) -> str:
-    """That a file does not even begin as JSON, and which other language it may be in."""
+    """Return a hint, with the likely format, if the file does not even begin as JSON."""
     if plain[:position].strip() not in ("", "["):
         return ""
     lines = plain.lstrip()[:_BEGINNING].splitlines()
@@ -111,40 +111,40 @@ def _cause(place: Position) -> str:
 
 
 def _quote_within(place: Position) -> Iterator[str]:
-    """A text that was to end with a quote which ends none, so that it went on."""
-    went_on = place.touching == '"' and place.sign.isalnum()
-    text = place.last if went_on or not place.last.endswith('"') else ""
+    """Detect a typographic quote that was meant to close a string."""
+    continued = place.touching == '"' and place.sign.isalnum()
+    text = place.last if continued or not place.last.endswith('"') else ""
     if place.message.startswith("unterminated"):
         text = place.rest.partition("\n")[0]
     for sign in filter(_is_quote, text[:_BEGINNING]):
-        yield f'a text here holds {_code(sign)}, which ends no text; write "'
+        yield f'a string here contains {_code(sign)}, which does not close it; write "'
 
 
 def _end(place: Position) -> Iterator[str]:
     if not place.rest.strip():
         yield f"the file ends here, and {place.open or 'a bracket'} is not closed"
     elif place.message.startswith("unterminated"):
-        yield "this text does not end; is its quote not closed?"
+        yield "this string is not terminated; is the closing quote missing?"
 
 
 def _within_text(place: Position) -> Iterator[str]:
     if place.sign == "\n":
-        yield "a text ends on the line on which it begins; is its quote not closed?"
+        yield "a string cannot span lines; is the closing quote missing?"
     elif place.message.startswith("invalid \\"):
-        yield r"a \ in a text is written \\"
+        yield r"write a backslash in a string as \\"
     elif place.sign == "\t":
-        yield r"a tab in a text is written \t"
+        yield r"write a tab in a string as \t"
 
 
-def _strange_sign(place: Position) -> Iterator[str]:
+def _unexpected_character(place: Position) -> Iterator[str]:
     if place.sign == "\0":
-        yield "zeros, as a crash or a full disk leaves them; restore the file"
+        yield "NUL bytes, probably after a crash or a full disk; restore the file"
     elif unicodedata.category(place.sign) in ("Cc", "Cf"):
-        yield f"{_code(place.sign)} cannot be seen; take it away"
+        yield f"{_code(place.sign)} is invisible; remove it"
     elif not place.sign.isascii():
         meant = _meant(place.sign)
         if meant:
-            yield f"{_code(place.sign)} only looks like {meant}; write that"
+            yield f"{_code(place.sign)} only looks like {meant}; use the ASCII character"
 
 
 def _is_quote(sign: str) -> bool:
@@ -152,12 +152,12 @@ def _is_quote(sign: str) -> bool:
 
 
 def _meant(sign: str) -> str:
-    """The sign of ASCII that another one was taken for."""
+    """Return the ASCII character that a non-ASCII one resembles, or "" if there is none."""
     category = unicodedata.category(sign)
     if _is_quote(sign):
         return '"'
     if category in ("Zs", "Zl", "Zp"):
-        return "a blank"
+        return "a space"
     if category == "Pd" or sign == "\N{MINUS SIGN}":
         return "-"
     normal = unicodedata.normalize("NFKC", sign)
@@ -165,23 +165,23 @@ def _meant(sign: str) -> str:
 
 
 def _left_over(place: Position) -> Iterator[str]:
-    """What another program, or a person, was to replace."""
+    """Detect merge conflict markers, template placeholders and HTML entities."""
     braces = place.touching + place.sign
     if re.match(r"<{7}|={7}|>{7}", place.rest):
-        yield "git left this of a merge; keep one of the two sides"
+        yield "a git merge conflict marker; resolve the conflict"
     elif re.match(r"\$\W?\w|%\w+%|<\w", place.rest) or braces in ("{{", "{%"):
-        yield "a placeholder that nothing has filled in"
+        yield "an unexpanded placeholder"
     elif place.sign == "&":
-        yield "copied from the source of a web page; copy what the page shows"
+        yield "probably an HTML entity; copy from the rendered page, not from its source"
 
 
 def _other_notation(place: Position) -> Iterator[str]:
     if place.rest.startswith("/*"):
-        yield "this comment does not end; */ is missing"
+        yield "this comment is not terminated; */ is missing"
     elif place.rest.startswith(("--", "<!--", "!")) or (place.sign == ";" and place.begins_line):
         yield "comments begin with // or #"
     elif place.rest.startswith("```"):
-        yield "take away the lines with ```"
+        yield "remove the lines with ```"
     elif place.sign in ("'", "`"):
         yield 'JSON uses double quotes: "..."'
     elif place.sign == ";":
@@ -194,7 +194,7 @@ def _comma(place: Position) -> Iterator[str]:
     if place.sign in (",", "]", "}") and place.before == ":":
         yield "a value is missing before it"
     elif place.sign == ",":
-        yield "a comma too many; take it away"
+        yield "an extra comma; remove it"
 
 
 def _number(place: Position) -> Iterator[str]:
@@ -203,36 +203,36 @@ def _number(place: Position) -> Iterator[str]:
     try:
         number = float(int(place.word, 0) if place.word[:2] in ("0x", "0o", "0b") else place.word)
     except ValueError:
-        yield 'put texts in double quotes: "..."'
+        yield 'enclose strings in double quotes: "..."'
     else:
-        yield f"JSON writes this number {json.dumps(int(number) if number % 1 == 0 else number)}"
+        yield f"write this number as {json.dumps(int(number) if number % 1 == 0 else number)}"
 
 
 def _word(place: Position) -> Iterator[str]:
     if place.word in ("true", "false", "null") or not re.match(r"[^\W\d]|[-/.]", place.word):
         return
     if place.touching == '"' and place.last:
-        yield r"is a quote missing before it? One within a text is written \""
+        yield r"is a quote missing before it? Write a quote inside a string as \""
     elif place.message.startswith("expecting property"):
         yield _NAMES
     elif place.word.lower() in _MEANT:
         yield f"write {_MEANT[place.word.lower()]}"
     else:
-        yield 'put texts in double quotes: "..."'
+        yield 'enclose strings in double quotes: "..."'
 
 
 def _between(place: Position) -> Iterator[str]:
     if place.message.startswith("extra data"):
         if place.sign == ":":
-            yield "put { and } around the whole"
+            yield "enclose the whole configuration in { and }"
         else:
-            yield "the configuration has ended before it; is there a bracket too many?"
+            yield "the configuration ends before this point; is there an extra closing bracket?"
     elif place.sign in ("]", "}") and place.open:
-        yield f"{place.open} is to be closed first"
+        yield f"{place.open} must be closed first"
     elif place.sign == ":" and place.open.startswith("the ["):
-        yield "names stand in objects, {...}, not in lists, [...]"
+        yield "keys belong in objects, {...}, not in lists, [...]"
     elif place.sign not in '"[{' and not place.sign.isalnum():
-        yield f"JSON has no {place.sign} here"
+        yield f"{place.sign} is not allowed here"
     elif place.message.startswith("expecting ','"):
         yield "a comma is missing before it"
     elif place.message.startswith("expecting ':'"):
@@ -241,12 +241,12 @@ def _between(place: Position) -> Iterator[str]:
         yield _NAMES
 
 
-# The first that knows the cause tells it.
+# The first rule that yields a cause wins.
 RULES: tuple[Callable[[Position], Iterator[str]], ...] = (
     _quote_within,
     _end,
     _within_text,
-    _strange_sign,
+    _unexpected_character,
     _left_over,
     _other_notation,
     _comma,
@@ -257,7 +257,7 @@ RULES: tuple[Callable[[Position], Iterator[str]], ...] = (
 
 
 def _last_text(line: str) -> str:
-    """The text with which a line ends."""
+    """Return the string literal at the end of a line, or "" if there is none."""
     last, end = "", 0
     for match in re.finditer(TEXT, line):
         last, end = match.group(), match.end()
@@ -274,7 +274,7 @@ def _code(sign: str) -> str:
 
 
 def _excerpt(text: str, position: int) -> str:
-    """The line, without the key or secrets in URLs, and a mark under the place."""
+    """Return the line with a caret under the error, masking the key and any secrets in URLs."""
     shown = URL_IN_JSON.sub(_mask, _SECRET.sub(_mask, text))
     start = shown.rfind("\n", 0, position) + 1
     end = shown.find("\n", position)

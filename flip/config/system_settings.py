@@ -1,4 +1,4 @@
-"""The settings of a system, each declared once."""
+"""Declarations of the settings of a system and of a data point."""
 
 from __future__ import annotations
 
@@ -25,38 +25,44 @@ from flip.config.declarations import (
 )
 
 POINT = (
-    Setting("id", DATUM, REQUIRED, "What status, plans, logs and `flip release` call it."),
+    Setting(
+        "id",
+        DATUM,
+        REQUIRED,
+        "Sets the name of the data point in status output, plans, logs and `flip release`.",
+    ),
     Setting(
         "members",
         MEMBERS,
         None,
-        "What the hooks are run for, one after the other: a group, which moves as a whole.",
-        "the id",
+        "Lists the resources of a group, which move together. Hooks run for each member in order.",
+        "the `id`",
     ),
     Setting(
         "prefer",
         ID,
         None,
-        "The server that has it while that is up. Only with the type shard.",
-        "as the data is divided",
+        "Specifies the server that holds the data point whenever that server is eligible. Allowed"
+        " only in `shard` systems.",
+        "none (automatic placement)",
     ),
     Setting(
         "config",
         OBJECT,
         None,
-        "Handed to the hooks, on top of the system's `config`.",
+        "Specifies hook parameters for this data point. They override the system's `config`.",
         "`{}`",
     ),
 )
 DATA = {
     "type": "array",
     "items": {
-        "anyOf": [DATUM, MEMBERS, structure("an object with an id", POINT)],
-        "description": "a text of at most 4096 characters, without NUL, a list of such texts, or an"
-        " object with an id",
+        "anyOf": [DATUM, MEMBERS, structure('an object with "id"', POINT)],
+        "description": "a string of at most 4096 characters without NUL, a list of such strings, or"
+        ' an object with "id"',
     },
     "uniqueItems": True,
-    "description": "a list of data points, each once",
+    "description": "a list of unique data points",
 }
 
 SYSTEM = (
@@ -64,170 +70,186 @@ SYSTEM = (
         "alive",
         HOOK,
         None,
-        "The hook that makes a data point live on this node.",
-        "**needed** without `provider`",
+        "Specifies the hook that activates a data point on this node.",
+        "**required** without `provider`",
     ),
     Setting(
         "down",
         HOOK,
         None,
-        "The hook that takes it away from this node.",
-        "**needed** without `provider`",
+        "Specifies the hook that deactivates a data point on this node.",
+        "**required** without `provider`",
     ),
     Setting(
         "provider",
         one_of(*PROVIDERS),
         None,
-        "What flip does by itself in place of hooks. address: the data points are IP addresses,"
-        " which it puts on an interface and announces; `config` says how, see below.",
+        "Selects a built-in provider instead of hooks. With `address`, the data points are virtual"
+        " IPs, which flip adds to an interface and announces. See the `addresses` section below.",
         "none",
     ),
     Setting(
         "type",
         one_of(*TYPES),
         REQUIRED,
-        "shard (also sharded): each data point on one server, evenly divided; failover: all on the"
-        " first server that can have them; replicate (also replicated): each on every server.",
+        "Sets the placement policy. `shard` (alias `sharded`) distributes the data points evenly,"
+        " each to one node. `failover` places all of them on the first eligible node. `replicate`"
+        " (alias `replicated`) activates each on every eligible node.",
     ),
     Setting(
         "config",
         OBJECT,
         None,
-        "Handed to the hooks, on top of `cluster.config`: at most 100,000 bytes of JSON.",
+        "Specifies parameters for the hooks or the provider. They override `cluster.config`, and"
+        " the merged result is limited to 100,000 bytes of JSON.",
         "`{}`",
     ),
     Setting(
         "data",
         DATA,
         REQUIRED,
-        "The data points, in an order that counts: a text, a list of texts, which is a group, or an"
-        " object; see below.",
+        "Lists the data points. Their order affects placement. Each is a string, a list of strings"
+        " (a group) or an object. See the `data` section below.",
     ),
     Setting(
         "delay",
         milliseconds(0),
         50,
-        "How long several starts and returns are gathered to become one plan.",
+        "Sets how long to wait before rebalancing after a node starts or returns, so that changes"
+        " in quick succession are handled together.",
     ),
     Setting(
         "hook_timeout",
         milliseconds(10),
         None,
-        "How long a hook may run; then it is terminated, and killed a second later. In an exclusive"
-        " system it is killed by then.",
+        "Sets the maximum run time of a hook. A hook that exceeds it is terminated, and killed one"
+        " second later. In an exclusive system, it is killed no later than the timeout.",
         f"`10000`; `{EXCLUSIVE_HOOK_TIMEOUT}` in an exclusive system",
     ),
-    Setting("hook_concurrency", whole(1, 1000), 4, "How many hooks of the system run at once."),
+    Setting(
+        "hook_concurrency",
+        whole(1, 1000),
+        4,
+        "Sets the maximum number of this system's hooks that run concurrently on a node.",
+    ),
     Setting(
         "remove_on_start",
         FLAG,
         True,
-        "Whether a starting node runs `down` for all data points that are not its own, or only"
-        " for what it held before; without its journal it cannot tell, and means all. In an"
-        " exclusive system it always means all.",
+        "Controls cleanup at startup. If true, the node runs `down` for every data point that is"
+        " not assigned to it; if false, only for those that it held before. A node without its"
+        " state database, and any node in an exclusive system, behaves as if this were true.",
     ),
     Setting(
         "on_isolation",
         one_of("hold", "release"),
         None,
-        "What a node that reaches no quorum does with what it holds: keep it (the other side of a"
-        " partition may take it over too, until that heals) or let go of it.",
+        "Determines what a node does with its resources when it loses quorum. `hold` keeps them, so"
+        " they can be active on both sides of a partition until it heals (split brain). `release`"
+        " releases them.",
         "`hold`; an exclusive system always releases",
     ),
     Setting(
         "alive_attempts",
         whole(1, 1000),
         3,
-        "Failures of `alive` in a row after which another server takes over.",
+        "Sets the number of consecutive `alive` failures after which the node gives up and a"
+        " different node takes over.",
     ),
     Setting(
         "retry_after",
         milliseconds(0),
         60000,
-        "How long a server that gave up stays out at least, unless `flip retry` lets it in before."
-        " Then it needs a reason: see docs/guides/health-checks.md.",
+        "Sets the minimum time that a node stays ineligible after giving up, unless `flip retry`"
+        " ends it earlier. After that, the node retries once there is evidence that it can succeed."
+        " See [Health checks](../guides/health-checks.md).",
     ),
     Setting(
         "check",
         structure("an object with one of run, tcp and http", CHECK),
         None,
-        "The health check of the system; see below. A server that is not fit gets no data of it.",
+        "Configures the system's health check. An unhealthy node is not assigned the system's data"
+        " points. See the `check` section below.",
         "none",
     ),
     Setting(
         "all_unfit",
         one_of("stay", "divide", "release"),
         "stay",
-        "What is done while no server is fit: the data stays where it is, and only what nobody has"
-        " is divided; or all of it is divided as if all were fit; or every server lets go of it.",
+        "Determines what happens while no node is healthy. `stay` leaves resources where they are"
+        " and places only those without an owner. `divide` places all resources as if every node"
+        " were healthy. `release` releases them on all nodes.",
     ),
     Setting(
         "failback",
         FAILBACK,
         "auto",
-        "When a server that was down or unfit gets data again: as soon as it is back (auto), after"
-        ' a time ({"after": milliseconds}), or after `flip undrain` (manual). Until then it is'
-        " drained, and serves only when no other server can.",
+        "Determines when a node that was down or unhealthy gets resources back: immediately"
+        ' (`"auto"`), after a delay (`{"after": milliseconds}`), or after `flip undrain`'
+        ' (`"manual"`). Until then the node is drained and serves only if no other node can.',
     ),
     Setting(
         "verify",
         HOOK,
         None,
-        "A hook that looks whether a data point really is here: exit status 0 says so, after any"
-        " other `alive` is run again.",
+        "Specifies a hook that verifies that a held data point is still active on this node. If it"
+        " exits with a non-zero status, `alive` runs again.",
         "none",
     ),
     Setting(
         "on_acquire",
         HOOK,
         None,
-        "A program that runs after this node has acquired data points, and is retried until it"
-        " succeeds. See [state hooks](notify.md#state-hooks).",
+        "Specifies a state hook that runs after this node has acquired data points. It is retried"
+        " until it succeeds. See [Hooks](../guides/hooks.md).",
         "none",
     ),
     Setting(
         "on_release",
         HOOK,
         None,
-        "A program that runs after this node has lost data points, with the same guarantees.",
+        "Specifies a state hook that runs after this node has lost data points, with the same"
+        " guarantees as `on_acquire`.",
         "none",
     ),
     Setting(
         "notify",
         HOOK,
         None,
-        "A program that is told what happens to this system: what was taken and by whom, what"
-        " failed; also beside a provider. See [notify.md](notify.md).",
+        "Specifies a program to run for this system's events, such as changes of owner and"
+        " failures. It can be combined with a provider. See [Hooks](../guides/hooks.md).",
         "none",
     ),
     Setting(
         "check_interval",
         milliseconds(100),
         30000,
-        "How often that is looked at, for each data point that is held.",
+        "Sets how often each held data point is verified, by `verify` or by the provider. For"
+        " health checks, see `check.interval`.",
     ),
     Setting(
         "exclusive",
         FLAG,
         False,
-        "Whether no data point may ever have two owners: a server serves one only while a majority"
-        " of `voters` has granted it the right to, and nobody serves where there is no majority.",
+        "Guarantees that a data point never has two owners. A node serves a data point only while"
+        " it holds a lease from a majority of `voters`; without a majority, the data point is not"
+        " served. See [Split brain](../guides/split-brain.md).",
     ),
     Setting(
         "lease",
         milliseconds(10),
         None,
-        "How long a voter's grant counts, from when it was asked for: at least `ping_timeout`"
-        f" + `hook_timeout` + the longer of `hook_timeout` and {GUARD_DELAY}. A takeover after a"
-        " crash may wait for as long.",
+        "Sets the duration of a lease, measured from when it was requested. The minimum is"
+        f" `ping_timeout` + `hook_timeout` + the larger of `hook_timeout` and {GUARD_DELAY}."
+        " Failover after a crash can be delayed by up to this time.",
         "2 x `ping_timeout` + 2 x `hook_timeout`",
     ),
     Setting(
         "voters",
         VOTERS,
         None,
-        "The servers that grant an exclusive system's data points. An odd number is best; change"
-        " them one at a time.",
-        f"all servers, if they are at most {MAX_VOTERS}",
+        "Lists the servers that grant the leases of an exclusive system. Use an odd number, and add"
+        " or remove one voter at a time.",
+        f"all servers, if there are at most {MAX_VOTERS}",
     ),
 )

@@ -1,4 +1,4 @@
-"""A configuration as the rest of flip sees it: typed, complete, frozen; times in seconds."""
+"""The typed, immutable configuration, with defaults applied. All times are in seconds."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
-ERA = 1_000_000  # revisions; nobody makes as many changes by hand
+ERA = 1_000_000  # revision numbers per forced reconfiguration; more than operators will ever use
 
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing that is wrong or doubtful, and where: a place like ``servers.flip1.port``."""
+    """A configuration error or warning, with its location, such as ``servers.flip1.port``."""
 
     place: str
     message: str
@@ -24,7 +24,7 @@ class Problem:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """One server; without systems it is an arbiter."""
+    """An entry of `servers`. A server without systems is an arbiter."""
 
     id: str
     ip: str
@@ -36,12 +36,12 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """A data point: what moves as a whole.
+    """A data point: the unit of placement and failover.
 
-    :ivar id: what status, claims, plans and logs call it.
-    :ivar members: what the hooks are run for, in order; more than one make it a group.
-    :ivar prefer: the server that is its home, None where the deal decides.
-    :ivar config: for its hooks, complete: ``cluster.config``, the system's, its own.
+    :ivar id: its name in status output, claims, plans and logs.
+    :ivar members: the resources that hooks run for, in order; a group has more than one.
+    :ivar prefer: the preferred server, or None for automatic placement.
+    :ivar config: the hook parameters: ``cluster.config``, overridden by the system's, then its own.
     """
 
     id: str
@@ -51,12 +51,13 @@ class Point:
 
 
 class Points(Mapping[str, Point]):
-    """A system's data points by id, in order.
+    """A system's data points by ID, in configuration order.
 
-    Most are a text and no more: 100,000 of them must not cost an object each.
+    Most data points are plain strings, so `Point` objects are created on demand instead of being
+    stored for each of up to 100,000.
 
-    :param special: those that are more than a text.
-    :param config: of all others.
+    :param special: the data points that are written as lists or objects.
+    :param config: the hook parameters of all other data points.
     """
 
     def __init__(
@@ -88,10 +89,10 @@ class Check:
 
     :ivar kind: "run", "tcp" or "http".
     :ivar target: the hook, "host:port" or the URL.
-    :ivar expect: the status of an answer by http.
-    :ivar send: what is said over tcp.
-    :ivar answer: what has to be in the answer to that; empty: any sign of life will do; None: to
-        be connected is enough.
+    :ivar expect: the expected HTTP status.
+    :ivar send: the request of a TCP check.
+    :ivar answer: the bytes that the TCP response must contain. If empty, any response passes; if
+        None, connecting is sufficient.
     """
 
     kind: str
@@ -106,11 +107,11 @@ class Check:
 
 
 class RouteOrRule(NamedTuple):
-    """A route or a rule that is there while one of some addresses is.
+    """A route or routing rule that is installed while at least one of its addresses is held.
 
     :ivar setting: "routes" or "rules".
-    :ivar words: what it says, by the words of `ip route` and `ip rule`.
-    :ivar spots: the addresses, each with its interface.
+    :ivar words: its attributes, by `ip route` or `ip rule` keyword.
+    :ivar spots: its addresses, as (interface, address) pairs.
     """
 
     setting: str
@@ -120,15 +121,15 @@ class RouteOrRule(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Addressing:
-    """How the addresses of a system with the provider "address" are kept; times in seconds.
+    """The settings of a system that uses the address provider; times in seconds.
 
-    :ivar kernel_lease: for how long the kernel keeps them without flip; 0: for ever.
-    :ivar wait_for_lease: whether to take them from a server that is down only when that is over.
+    :ivar kernel_lease: the kernel lifetime of the addresses; 0 means unlimited.
+    :ivar wait_for_lease: whether failover waits until the failed node's kernel lease has expired.
     :ivar on_conflict: "take" or "wait".
-    :ivar announcements: when they are announced, counted from when they were put.
-    :ivar repeat: the time between further announcements; 0: there are none.
+    :ivar announcements: the times of the announcements, relative to adding the address.
+    :ivar repeat: the interval between later announcements; 0 disables them.
     :ivar companions: the routes and rules that move with the addresses.
-    :ivar shared_lease: whether they have one lifetime, where the kernel can do that.
+    :ivar shared_lease: whether the addresses share one lifetime where the kernel supports it.
     """
 
     kernel_lease: int
@@ -142,7 +143,7 @@ class Addressing:
 
 @dataclass(frozen=True, slots=True)
 class Witness:
-    """What a node pings to know whether its own network works; times in seconds."""
+    """The external addresses that a node pings to test its connectivity; times in seconds."""
 
     addresses: tuple[str, ...]
     interval: float
@@ -151,9 +152,9 @@ class Witness:
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """Files in the form of PEM.
+    """The PEM files for HTTPS.
 
-    :ivar clients: the authorities of those who may read; None: everybody may.
+    :ivar clients: the CA certificates for client authentication; None disables it.
     """
 
     certificate: Path
@@ -163,9 +164,9 @@ class Tls:
 
 @dataclass(frozen=True, slots=True)
 class Http:
-    """Where a node is read over HTTP.
+    """The settings of the HTTP API.
 
-    :ivar names: by which it can be asked, in lower case.
+    :ivar names: the additional host names that clients may use, in lower case.
     """
 
     host: str
@@ -175,30 +176,30 @@ class Http:
 
     @property
     def place(self) -> tuple[str, int]:
-        """Where to listen."""
+        """The host and port to listen on."""
         return self.host, self.port
 
 
 @dataclass(frozen=True)
 class System:
-    """A set of data points, with its hooks.
+    """A set of data points with one placement policy, and its hooks or provider.
 
     :ivar type: "shard", "failover" or "replicate", never an alias.
-    :ivar config: ``cluster.config`` overlaid by the system's own, for the hooks.
-    :ivar data: the ids of its data points, in order.
-    :ivar exclusive: whether a data point never has two owners; `lease` and `voters` (ids, sorted)
-        say how that is kept, and are blank in other systems.
+    :ivar config: the hook parameters: ``cluster.config``, overridden by the system's own.
+    :ivar data: the IDs of its data points, in order.
+    :ivar exclusive: whether leases guarantee a single owner per data point. If false, `lease` is 0
+        and `voters` (sorted IDs) is empty.
     :ivar all_unfit: "stay", "divide" or "release".
-    :ivar failback: seconds for which a server that was down or unfit stays drained; infinite:
-        until an operator says otherwise.
-    :ivar verify: the hook that looks, every `check_interval`, whether a data point is here.
-    :ivar notify: the program that is told what happens to it.
-    :ivar on_acquire: and `on_release`, the state hooks.
-    :ivar special: the data points that are more than a text, by id.
-    :ivar provider: what flip does in place of hooks, None where there are hooks; `alive` and
-        `down` are blank then.
-    :ivar addressing: of the provider "address".
-    :ivar homes: by data point, its server, where the cluster keeps a map of them.
+    :ivar failback: the seconds that a node stays drained after it was down or unhealthy; infinity
+        means until an operator undrains it.
+    :ivar verify: the hook that verifies each held data point every `check_interval`.
+    :ivar notify: the program that is run for this system's events.
+    :ivar on_acquire: the state hook that runs after acquiring; `on_release` is its counterpart.
+    :ivar special: the data points that are written as lists or objects, by ID.
+    :ivar provider: the built-in provider, or None if hooks are used. With a provider, `alive` and
+        `down` are empty.
+    :ivar addressing: the settings of the address provider.
+    :ivar homes: the default owner of each data point, if the committed revision records them.
     :ivar fenced: the data points that voters must not grant yet; see `flip.consensus.fences`.
     """
 
@@ -234,26 +235,25 @@ class System:
 
     @cached_property
     def points(self) -> Points:
-        """Its data points, by id."""
+        """The system's data points by ID."""
         return Points(self.data, self.special, self.config)
 
 
 @dataclass(frozen=True)
 class Config:
-    """The whole configuration, for the node `id`.
+    """The complete configuration of the node `id`.
 
-    :ivar servers: in the order that every division uses: by priority (lower
-        first, absent last), then id.
-    :ivar systems: in the order of their names.
-    :ivar path: the file; relative hooks are looked for beside it.
-    :ivar realtime: the priority that the node asks the kernel for, 1 to 99; 0: it asks for none.
-    :ivar http: where it is read over HTTP; None: nowhere.
-    :ivar notify: the program that is told all that happens.
-    :ivar revision: of what all servers have agreed on; 0: it is a file's. After a majority was
-        lost they begin a new era, at the next multiple of `ERA`.
-    :ivar joining: whether it is no more than a server needs to ask the others for all else.
-    :ivar digest: 8 bytes that name what the division depends on: two nodes with
-        the same digest and the same view of the members divide alike.
+    :ivar servers: in placement order: by priority (lower first, unset last), then by ID.
+    :ivar systems: sorted by name.
+    :ivar path: the configuration file; relative hook paths are resolved against its directory.
+    :ivar realtime: the real-time priority to request, from 1 to 99; 0 disables it.
+    :ivar http: the settings of the HTTP API, or None if it is disabled.
+    :ivar notify: the program that is run for every event.
+    :ivar revision: the number of the committed revision, or 0 for a configuration from a file. A
+        forced reconfiguration continues at the next multiple of `ERA`.
+    :ivar joining: whether this is a join file, with only enough to fetch the rest from peers.
+    :ivar digest: an 8-byte hash of the settings that determine placement. Nodes with the same
+        digest and the same membership view compute the same placement.
     """
 
     id: str
@@ -285,21 +285,21 @@ class Config:
 
     @property
     def me(self) -> Server:
-        """This node's own server."""
+        """This node's entry in `servers`."""
         return self.servers[self.id]
 
     @property
     def era(self) -> int:
-        """How often a majority of those who agree was lost for good."""
+        """The number of forced reconfigurations, each after the permanent loss of a majority."""
         return self.revision // ERA
 
     @property
     def two_sided(self) -> bool:
-        """Whether two groups of servers that hear nothing of each other may both agree."""
+        """True if both sides of a network partition can have quorum."""
         return self.witness is not None or 2 * self.quorum <= len(self.servers)
 
     def servers_of(self, system: str) -> tuple[str, ...]:
-        """The ids of the servers that list a system, in order."""
+        """Return the IDs of the servers that list a system, in placement order."""
         return self._servers_of.get(system, ())
 
     @cached_property

@@ -1,4 +1,4 @@
-"""What is allowed, and probably not meant: the warnings."""
+"""Configuration warnings: settings that are valid but probably mistakes."""
 
 from __future__ import annotations
 
@@ -23,30 +23,30 @@ from flip.config.redaction import redact_urls
 from flip.config.routes import outliving
 from flip.config.values import Config, Problem, System
 
-MOST_TOLD = 50  # warnings of one kind
+MOST_TOLD = 50  # maximum warnings reported per rule
 SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
-RECORD_SIZE = 200  # bytes of a packet with one record, without the five ids and the systems
-SHORT_HOOK = 0.1  # seconds; Python alone takes 0.02
-SEARCH = 5e-9  # seconds that the kernel needs for an address, for each other one on its interface
-RENEWALS, BUSY = 3, 0.1  # within a lease, and how much of it they may take
-SWEEPING = 0.15  # of the lease of an exclusive system, for the removal of its addresses
+RECORD_SIZE = 200  # bytes of a packet with one record, excluding five IDs and the system names
+SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
+SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address on the interface
+RENEWALS, BUSY = 3, 0.1  # renewals per lease; the fraction of the lease that they may take
+SWEEPING = 0.15  # the fraction of an exclusive lease that removing the addresses may take
 SHORT_PING = 0.01  # seconds; a probe is six pings
-IN_MEMORY = {"tmpfs", "ramfs"}  # kinds of file systems
-FIRST_FINAL = 200  # the least status of HTTP with which an answer ends
-NOT_MODIFIED = 304  # only for who says what he has already
+IN_MEMORY = {"tmpfs", "ramfs"}  # file system types
+FIRST_FINAL = 200  # the lowest final (non-informational) HTTP status
+NOT_MODIFIED = 304  # returned only for conditional requests
 
 _EXPANDED = re.compile(r"/(?P<what>~[^/]*|[^/]*(\$\w|\$\{|%[a-zA-Z])[^/]*)(/|$)")
 
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """What the rules see of this host.
+    """The properties of the local host that the warning rules depend on.
 
     :ivar interfaces: the names of its network interfaces.
-    :ivar mode: the permission bits of the configuration file.
-    :ivar encoding: of the names of files and the arguments of programs, by this process's locale.
-    :ivar mounts: the kind of file system by where it is mounted.
-    :ivar promoting: the interfaces with `promote_secondaries`; "all" stands for each.
+    :ivar mode: the permission bits of the file that contains the cluster key.
+    :ivar encoding: the locale's encoding for file names and program arguments.
+    :ivar mounts: the file system type by mount point.
+    :ivar promoting: the interfaces with `promote_secondaries` on; "all" applies to every interface.
     """
 
     interfaces: Collection[str]
@@ -60,36 +60,37 @@ Doubt = Callable[[Config, Host], Iterator[ValidationIssue]]
 
 
 def warnings(config: Config, host: Host) -> tuple[Problem, ...]:
-    """Everything that an operator should think about once more, but not a million times."""
-    told: list[ValidationIssue] = []
-    for doubt in DOUBTS:
-        faults = doubt(config, host)
-        told += islice(faults, MOST_TOLD)
+    """Return the warnings for a configuration, at most `MOST_TOLD` per rule plus a count."""
+    reported: list[ValidationIssue] = []
+    for rule in DOUBTS:
+        faults = rule(config, host)
+        reported += islice(faults, MOST_TOLD)
         left = sum(1 for _ in faults)
         if left:
-            told.append(ValidationIssue(told[-1].path[:-1], f"{left} more like these"))
-    return tuple(fault.problem for fault in told)
+            reported.append(
+                ValidationIssue(reported[-1].path[:-1], f"{left} similar warnings omitted")
+            )
+    return tuple(fault.problem for fault in reported)
 
 
 def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
     count, needed = len(config.servers), config.quorum
     if config.joining:
-        return  # the others know how many there are
+        return  # a join file may not list all servers
     if count == 1:
-        yield ValidationIssue(
-            ("servers",), "there is one server only: when it is down, so is everything"
-        )
+        yield ValidationIssue(("servers",), "there is only one server, so no failover is possible")
     elif needed == count and config.witness is None:
-        cure = "add an arbiter, a third server without systems, or a witness that both can ping"
+        remedy = "add an arbiter (a third server without systems) or a witness that both can ping"
         if count > 2:
-            cure = f"lower the quorum to {count // 2 + 1}, a majority"
-        message = f"{needed} of {count} can never be reached when one server is down, so nothing"
-        yield ValidationIssue(("quorum",), f"{message} would be taken over: {cure}")
+            remedy = f"lower the quorum to {count // 2 + 1}, a majority"
+        message = f"{needed} of {count} cannot be reached when one node is down"
+        yield ValidationIssue(("quorum",), f"{message}, so no failover is possible; {remedy}")
     elif 2 * needed <= count:
-        message = f"{needed} of {count} is no majority: the two halves of a partition would both"
-        yield ValidationIssue(
-            ("quorum",), f"{message} take everything over (split brain); use {count // 2 + 1}"
+        message = (
+            f"{needed} of {count} is not a majority, so both sides of a partition could take over"
+            f" all resources (split brain); use {count // 2 + 1}"
         )
+        yield ValidationIssue(("quorum",), message)
 
 
 def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -97,15 +98,15 @@ def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if config.witness is None or config.joining:
         return
     if count == 1:
-        yield ValidationIssue(
-            ("witness",), "a single server agrees with itself: it needs no witness"
-        )
+        yield ValidationIssue(("witness",), "a single-node cluster needs no witness; remove it")
     elif count > 2 and 2 * enough <= count:
-        message = f"with it {enough} of {count} are enough: if the cluster is cut in two, and both"
-        cure = "remove it: an odd number needs none"
+        remedy = "remove it, because an odd number of servers needs no tiebreaker"
         if count % 2 == 0:
-            cure = "an arbiter, one more server without systems, does better"
-        message = f"{message} sides reach it, both take everything over (split brain); {cure}"
+            remedy = "use an arbiter (one more server without systems) instead"
+        message = (
+            f"with the witness, {enough} of {count} nodes form a quorum, so both sides of a"
+            f" partition can take over all resources if both reach it (split brain); {remedy}"
+        )
         yield ValidationIssue(("witness",), message)
 
 
@@ -113,8 +114,8 @@ def voters(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for name, system in config.systems.items():
         count = len(system.voters)
         if system.exclusive and count % 2 == 0:
-            bears = "the loss of none" if count == 2 else f"no more losses than {count - 1}"
-            message = f"an even number of voters, {count}, bears {bears}: make it {count + 1}"
+            limit = "no failure" if count == 2 else f"no more failures than {count - 1} voters"
+            message = f"an even number of voters ({count}) tolerates {limit}; use {count + 1}"
             yield ValidationIssue(("cluster", "system", name, "voters"), message)
 
 
@@ -122,16 +123,17 @@ def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
     weak = False
     for number, key in enumerate(config.keys):
         reason = everybody_knows(key)
-        message = f"everybody knows this key: {reason}; take what flip keygen prints"
+        message = f"this key is insecure: {reason}; generate one with 'flip keygen'"
         if reason is None:
             if len(key) >= SHORT_KEY:
                 continue
-            message = f"a short key can be guessed: take one of {SHORT_KEY} characters or more,"
-            message += " best from flip keygen"
+            message = f"a short key can be guessed; use at least {SHORT_KEY} characters,"
+            message += " preferably from 'flip keygen'"
         weak = True
         yield ValidationIssue(("key",) if len(config.keys) == 1 else ("key", number), message)
     if not weak and host.mode & stat.S_IROTH:
-        message = f"every user of this host can read it: chmod o-r {config.key_file or config.path}"
+        file = config.key_file or config.path
+        message = f"readable by every user of this host; run chmod o-r {file}"
         yield ValidationIssue(("key",), message)
 
 
@@ -145,19 +147,19 @@ def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
             for at, id in enumerate(system.data)
             if id in system.special
         ]
-        told: set[str] = set()
+        reported: set[str] = set()
         for settings, where in places:
             interface = settings.get("interface")
-            if isinstance(interface, str) and interface not in (*host.interfaces, *told):
-                told.add(interface)
+            if isinstance(interface, str) and interface not in (*host.interfaces, *reported):
+                reported.add(interface)
                 message = _no_interface(interface, host)
                 if system.provider is not None:
-                    message += ". Until it appears this node gets nothing of the system"
+                    message += ". This node is ineligible for the system until the interface exists"
                 yield ValidationIssue((*where, "config", "interface"), message)
 
 
 def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Those that leave by another interface than that of their addresses."""
+    """Warn of routes through an interface that does not exist on this host."""
     for name in config.me.systems:
         addressing = config.systems[name].addressing
         for at, one in enumerate(addressing.companions if addressing is not None else ()):
@@ -169,7 +171,7 @@ def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def lasting_routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of routes that outlive a lease and then give packets a source that has moved away."""
+    """Warn of routes that outlive a lease and keep using a source address that has moved."""
     for name, system in config.systems.items():
         addressing = system.addressing
         if addressing is not None and (addressing.kernel_lease or system.exclusive):
@@ -184,28 +186,28 @@ def lasting_routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 def _no_interface(name: str, host: Host) -> str:
     known = ", ".join(host.interfaces) or "none"
-    return f"this host has no interface {shown(name)}; it has {known}"
+    return f"this host has no interface {shown(name)}; available: {known}"
 
 
 def loopback(config: Config, host: Host) -> Iterator[ValidationIssue]:
     inside = [id for id, server in config.servers.items() if ip_address(server.ip).is_loopback]
     if inside and len(inside) < len(config.servers):
         for id in inside:
-            message = f"{config.servers[id].ip} is this host itself: servers elsewhere cannot"
-            yield ValidationIssue(("servers", id, "ip"), f"{message} reach it")
+            message = f"{config.servers[id].ip} is a loopback address, which nodes on other hosts"
+            yield ValidationIssue(("servers", id, "ip"), f"{message} cannot reach")
 
 
 def lone_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if not (config.systems or config.joining):
         yield ValidationIssue(
-            ("cluster", "system"), "there is no system: this cluster holds nothing"
+            ("cluster", "system"), "no systems are defined, so this cluster manages no resources"
         )
     if len(config.servers) == 1:
         return
     for name, system in config.systems.items():
         servers = config.servers_of(name)
         if system.type in ONE_OWNER and len(servers) == 1:
-            message = f"only {servers[0]} lists it: nobody takes over when that is down"
+            message = f"only server {servers[0]} lists this system, so no failover is possible"
             yield ValidationIssue(("cluster", "system", name), message)
 
 
@@ -213,16 +215,16 @@ def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for name, system in config.systems.items():
         place = ("cluster", "system", name, "data")
         if system.hook_timeout < SHORT_HOOK and system.provider is None:
-            message = f"{system.hook_timeout * 1000:g} ms are over before most hooks have begun"
-            yield ValidationIssue((*place[:-1], "hook_timeout"), f"{message}: raise that")
+            message = f"{system.hook_timeout * 1000:g} ms is too short for most hooks to start"
+            yield ValidationIssue((*place[:-1], "hook_timeout"), f"{message}; increase it")
             continue
         for at, id in enumerate(system.data if system.special else ()):
             point = system.special.get(id)
             count = 1 if point is None else len(point.members)
             each = system.hook_timeout / count
             if count > 1 and each < SHORT_HOOK and system.provider is None:
-                message = f"each of the {count} hooks of {id} has {each * 1000:.0f} ms"
-                yield ValidationIssue((*place, at), f"{message} of hook_timeout: raise that")
+                message = f"each of the {count} hooks of group {id} gets only {each * 1000:.0f} ms"
+                yield ValidationIssue((*place, at), f"{message}; increase hook_timeout")
 
 
 def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -232,31 +234,33 @@ def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
         for id, count in found.items():
             share = math.ceil(len(system.data) * weights[id] / sum(weights.values()))
             if count > share:
-                message = f"{count} data points prefer {id}, whose fair share of"
-                message += f" {len(system.data)} is {share}: it has {count} of them"
+                message = f"{count} of {len(system.data)} data points prefer {id}, whose fair share"
+                message += f" is {share}, so placement will be uneven"
                 yield ValidationIssue(("cluster", "system", name, "data"), message)
 
 
 def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Checks that see less than they seem to, or whose result is known beforehand."""
+    """Warn of health checks that always fail or that cannot detect a hung service."""
     for name, system in config.systems.items():
         check, path = system.check, ("cluster", "system", name, "check")
         if check is None:
             continue
         if check.kind == "http" and (check.expect < FIRST_FINAL or check.expect == NOT_MODIFIED):
-            message = f"no GET ends with the status {check.expect}, so this check always fails"
-            yield ValidationIssue((*path, "expect"), f"{message}; 200 says that all is well")
+            message = f"a plain GET never has the final status {check.expect}, so this check always"
+            yield ValidationIssue((*path, "expect"), f"{message} fails; the usual status is 200")
         elif check.kind == "tcp" and check.answer is None:
-            message = "a service that hangs passes, since the kernel accepts connections for it:"
-            message += ' add "expect": "" (any answer will do) or what it says, or ask it by http'
+            message = (
+                "a hung service passes this check, because the kernel still accepts connections;"
+                ' set "expect" to part of the response ("" accepts any), or use an http check'
+            )
             yield ValidationIssue((*path, "tcp"), message)
         elif check.send and not check.send.endswith((b"\n", b"\0")) and check.send.isascii():
-            message = "most services answer only when a line has ended: does it lack"
-            yield ValidationIssue((*path, "send"), rf"{message} \r\n?")
+            message = r"most services respond only to a complete line; is \r\n missing?"
+            yield ValidationIssue((*path, "send"), message)
 
 
 def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """What a shell or systemd would replace."""
+    """Warn of paths with shell or systemd expansions, which flip does not perform."""
     own = ("hook_dir", "state_dir", "control")
     given: list[tuple[JsonPath, str]] = [
         ((name,), str(getattr(config, name) or "")) for name in own
@@ -271,10 +275,10 @@ def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for path, text in given:
         found = _EXPANDED.search(redact_urls(text))
         if found:
-            cure = "write the whole path"
+            remedy = "write the full path"
             if path[0] in own:
-                cure += ", or begin it with ~/"
-            yield ValidationIssue(path, f"{shown(found['what'])} is taken as it stands; {cure}")
+                remedy += ", or begin it with ~/"
+            yield ValidationIssue(path, f"{shown(found['what'])} is not expanded; {remedy}")
 
 
 def encoding(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -284,21 +288,29 @@ def encoding(config: Config, host: Host) -> Iterator[ValidationIssue]:
         system = config.systems[name]
         for at, id in enumerate(system.data):
             if not id.isascii():
-                message = f"hooks get {shown(id)} in {host.encoding} from this process, in UTF-8"
-                cure = "from others: set LC_ALL=C.UTF-8, or PYTHONUTF8=1"
-                yield ValidationIssue(("cluster", "system", name, "data", at), f"{message} {cure}")
+                message = (
+                    f"hooks receive {shown(id)} in {host.encoding} on this node, but in UTF-8 on"
+                    " others; set LC_ALL=C.UTF-8 or PYTHONUTF8=1"
+                )
+                yield ValidationIssue(("cluster", "system", name, "data", at), message)
                 return
 
 
 def timing(config: Config, host: Host) -> Iterator[ValidationIssue]:
     each = config.ping_timeout / 6
     if each < SHORT_PING:
-        message = f"each of the six pings of a probe has {each * 1000:.1f} ms"
-        yield ValidationIssue(("ping_timeout",), f"{message}: a busy host is easily late")
+        message = (
+            f"each of the six pings of a probe gets only {each * 1000:.1f} ms, which a busy host"
+            " can easily exceed; increase it"
+        )
+        yield ValidationIssue(("ping_timeout",), message)
 
 
 def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """The kernel looks for each address that it renews among all of its interface."""
+    """Warn of leases that are too short for the number of addresses, or cannot be shared.
+
+    The kernel scans all addresses of the interface for each one that it renews or removes.
+    """
     for name in config.me.systems:
         system = config.systems[name]
         if system.addressing is None:
@@ -307,58 +319,66 @@ def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
         lease = system.lease if system.exclusive else system.addressing.kernel_lease
         place = ("cluster", "system", name, *((word,) if system.exclusive else ("config", word)))
         count, shared = len(system.data), system.addressing.shared_lease
-        if shared and (hindrance := _against_sharing(system, host)):
-            message = f"each address has a lifetime of its own here, for {hindrance}"
+        if shared and (obstacle := _sharing_obstacle(system, host)):
+            message = (
+                f"has no effect on this host, so each address has its own lifetime: {obstacle}"
+            )
             yield ValidationIssue(("cluster", "system", name, "config", "shared_lease"), message)
         elif shared:
             count = sum(":" in datum for datum in system.data)
         taken, removing = SEARCH * count**2, sweep(len(system.data))
         if system.exclusive and removing > SWEEPING * lease:
-            message = f"to remove {len(system.data)} addresses takes the kernel {removing:.1f} s"
             least = math.ceil(removing / SWEEPING)
-            yield ValidationIssue(
-                place, f"{message}, which is taken off: take {1000 * least} or more"
+            message = (
+                f"the kernel needs {removing:.1f} s to remove {len(system.data)} addresses, which"
+                f" is deducted from the lease; use at least {1000 * least}"
             )
+            yield ValidationIssue(place, message)
         if lease and RENEWALS * taken > BUSY * lease:
             least = math.ceil(RENEWALS * taken / BUSY)
-            message = f"to renew {count} addresses takes the kernel {taken:.1f} s each"
-            cure = f"time, and they may end while this node lives: take {1000 * least} or more"
-            yield ValidationIssue(
-                place, f"{message} {cure}" + ("" if shared else ", or set shared_lease")
+            message = (
+                f"the kernel needs {taken:.1f} s for each renewal of {count} addresses, so they may"
+                f" expire while this node is running; use at least {1000 * least}"
             )
+            yield ValidationIssue(place, message + ("" if shared else ", or set shared_lease"))
 
 
-def _against_sharing(system: System, host: Host) -> str | None:
+def _sharing_obstacle(system: System, host: Host) -> str | None:
+    """Return why a lease cannot be shared: Linux would keep addresses without their anchor."""
     for config in (system.config, *(point.config for point in system.special.values())):
         for name in ("all", config.get("interface")):
             if name in host.promoting:
                 setting = f"net/ipv4/conf/{name}/promote_secondaries"
-                return f"Linux would keep it without its anchor: sysctl -w {setting}=0"
+                return f"promote_secondaries is on; run sysctl -w {setting}=0"
     return None
 
 
 def heads(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """A member's record must fit a datagram also when it can take nothing of any system."""
+    """Warn if a node's record would not fit in a datagram when it is ineligible for all systems."""
     id = max(len(id.encode()) for id in config.servers)
     names = max(
         sum(len(name.encode()) + 2 for name in server.systems) for server in config.servers.values()
     )
     needed = RECORD_SIZE + 5 * id + names
     if needed > config.max_packet:
-        message = f"the names of a server's systems need up to {needed} bytes of a packet; set it"
-        yield ValidationIssue(
-            ("max_packet",), f"{message} so high, or news of failed hooks comes late"
+        message = (
+            f"a server's system names require packets of up to {needed} bytes; increase it to that"
+            " size, or peers learn of hook failures late"
         )
+        yield ValidationIssue(("max_packet",), message)
 
 
 def memory(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """What all servers agree on, and who has what, must outlive a power cut."""
+    """Warn if the state directory would not survive a reboot or a power failure."""
     state = Path(os.path.realpath(config.state_dir))
     around = [one for one in host.mounts if state.is_relative_to(one)]
     if around and host.mounts[max(around, key=len)] in IN_MEMORY:
-        message = f"{config.state_dir} is in memory, and lost when this host restarts. If that"
-        cure = "happens to all servers at once they go back to their files, whatever 'flip apply'"
-        yield ValidationIssue(("state_dir",), f"{message} {cure} has changed since")
+        message = (
+            f"{config.state_dir} is on an in-memory file system and is lost on reboot. If all hosts"
+            " reboot at once, the nodes revert to their files and lose the changes made with"
+            " 'flip apply'; use persistent storage"
+        )
+        yield ValidationIssue(("state_dir",), message)
 
 
 DOUBTS: tuple[Doubt, ...] = (

@@ -1,10 +1,10 @@
-"""The settings of a witness."""
+"""Declarations of the `witness` settings."""
 
 from __future__ import annotations
 
 from flip.config.declarations import ADDRESS, REQUIRED, Setting, milliseconds
 
-MOST_WITNESSES = 8  # each is pinged all the time
+MOST_WITNESSES = 8  # each address is pinged continuously
 
 WITNESS = (
     Setting(
@@ -15,25 +15,26 @@ WITNESS = (
             "uniqueItems": True,
             "minItems": 1,
             "maxItems": MOST_WITNESSES,
-            "description": f"a list of 1 to {MOST_WITNESSES} addresses, each once",
+            "description": f"a list of 1 to {MOST_WITNESSES} unique IP addresses",
         },
         REQUIRED,
-        "What is pinged (ICMP echo). One that answers is enough. It takes a group in"
-        " `net.ipv4.ping_group_range`, or CAP_NET_RAW; `flip check` tells what is missing.",
+        "Lists the addresses to ping (ICMP echo). A reply from any of them is sufficient. Requires"
+        " a group in `net.ipv4.ping_group_range`, or CAP_NET_RAW; `flip check` reports missing"
+        " privileges.",
     ),
     Setting(
         "interval",
         milliseconds(50),
         None,
-        "The time from one ping to the next, of each of them.",
-        "a third of `ping_timeout`, or 50",
+        "Sets the interval between pings to each address.",
+        "a third of `ping_timeout`, at least 50",
     ),
     Setting(
         "timeout",
         milliseconds(100),
         None,
-        "For how long a ping that was answered shows that the witness is reached: the pings of"
-        " that time may all be lost but one. At least two intervals.",
-        "twice the `ping_timeout`, at least two intervals",
+        "Sets how long the witness counts as reachable after a ping that was answered. Must be at"
+        " least twice `interval`, so that a single lost ping is tolerated.",
+        "twice `ping_timeout`, at least twice `interval`",
     ),
 )

@@ -87,7 +87,7 @@ class FaultTests(ProviderCase):
     def test_hooks_too(self) -> None:
         """There are no hooks to be named, nor to be limited."""
         self.system |= {"alive": "ip_up", "down": "ip_down", "hook_concurrency": 3}
-        reason = 'a system with "provider" runs no hooks: remove it'
+        reason = 'not allowed with "provider", which replaces the hooks; remove it'
         self.expect(
             f"{PLACE}.alive: {reason}",
             f"{PLACE}.down: {reason}",
@@ -102,9 +102,7 @@ class FaultTests(ProviderCase):
     def test_unknown_setting(self) -> None:
         """A setting that does not exist, with what was perhaps meant."""
         self.config["kernel-lease"] = 3000
-        self.expect(
-            f'{PLACE}.config.kernel-lease: there is no such setting; did you mean "kernel_lease"?'
-        )
+        self.expect(f'{PLACE}.config.kernel-lease: unknown setting; did you mean "kernel_lease"?')
 
     def test_wrong_values(self) -> None:
         """Each with what is expected, at the place where it was written."""
@@ -112,28 +110,27 @@ class FaultTests(ProviderCase):
         self.config |= {"prefix": 0, "kernel_lease": True, "announce": {"count": 11, "evry": 1}}
         self.expect(
             'cluster.config.on_conflict: expected one of take, wait, not "fight"',
-            f"{PLACE}.config.prefix: expected a whole number from 1 to 128, not 0",
+            f"{PLACE}.config.prefix: expected an integer from 1 to 128, not 0",
             f"{PLACE}.config.kernel_lease: expected false, or a number of milliseconds from 2000 to"
             " 86400000, not true",
-            f"{PLACE}.config.announce.count: expected a whole number from 1 to 10, not 11",
-            f"{PLACE}.config.announce.evry: there is no such setting; there are count, interval,"
-            " repeat",
+            f"{PLACE}.config.announce.count: expected an integer from 1 to 10, not 11",
+            f"{PLACE}.config.announce.evry: unknown setting; available: count, interval, repeat",
         )
 
     def test_no_interface(self) -> None:
         """It is told once, not for each data point."""
         del self.config["interface"]
         self.expect(
-            f"{PLACE}.config.interface: missing; expected the name of an interface: 1 to 15"
-            " characters, no blanks or slashes"
+            f"{PLACE}.config.interface: missing; expected an interface name of 1 to 15"
+            " characters, without whitespace or slashes"
         )
 
     def test_broken_seconds(self) -> None:
         """The kernel has no half seconds."""
         self.config["kernel_lease"] = 2500
         self.expect(
-            f"{PLACE}.config.kernel_lease: the kernel counts whole seconds: expected a multiple of"
-            " 1000, not 2500"
+            f"{PLACE}.config.kernel_lease: expected a multiple of 1000, not 2500; the kernel"
+            " counts whole seconds"
         )
 
     def test_nothing_to_share(self) -> None:
@@ -141,18 +138,17 @@ class FaultTests(ProviderCase):
         self.config["shared_lease"] = True
         self.system["data"] = ["10.0.0.1/24"]
         self.expect(
-            f"{PLACE}.config.shared_lease: the addresses have no lease that they could share: set"
-            " kernel_lease too",
-            f'{PLACE}.data[0]: "10.0.0.1/24" with a prefix length needs promote_secondaries, and'
-            " shared_lease needs that off: do without one of them",
+            f"{PLACE}.config.shared_lease: requires a lease to share; set kernel_lease as well",
+            f'{PLACE}.data[0]: "10.0.0.1/24" has a prefix length, which requires'
+            " promote_secondaries on, but shared_lease requires it off; remove the prefix length"
+            " or shared_lease",
         )
 
     def test_nothing_to_wait_for(self) -> None:
         """To wait for a lease takes one."""
         self.config["wait_for_lease"] = True
         self.expect(
-            f"{PLACE}.config.wait_for_lease: nothing ends by itself that could be waited for: set"
-            " kernel_lease too"
+            f"{PLACE}.config.wait_for_lease: requires a lease to wait for; set kernel_lease as well"
         )
 
     def test_exclusive(self) -> None:
@@ -160,18 +156,18 @@ class FaultTests(ProviderCase):
         self.system["exclusive"] = True
         self.config |= {"kernel_lease": 3000, "wait_for_lease": True}
         self.expect(
-            f"{PLACE}.config.kernel_lease: the addresses of an exclusive system end with its"
-            " `lease`: remove it",
-            f"{PLACE}.config.wait_for_lease: an exclusive system waits for the voters' grants:"
-            " remove it",
+            f"{PLACE}.config.kernel_lease: not allowed in an exclusive system, whose addresses"
+            " expire with its `lease`; remove it",
+            f"{PLACE}.config.wait_for_lease: not allowed in an exclusive system, which already"
+            " waits for lease grants; remove it",
         )
 
     def test_short_lease(self) -> None:
         """The kernel's delay and its whole seconds have to fit."""
         self.system |= {"exclusive": True, "lease": 3999}
         self.expect(
-            f"{PLACE}.lease: expected at least 4000 (4000, or ping_timeout 1500 + 1000 of the"
-            " kernel's seconds + 1100 of its delay), not 3999"
+            f"{PLACE}.lease: expected at least 4000 (the larger of 4000 and ping_timeout 1500 +"
+            " kernel rounding 1000 + kernel delay 1100), not 3999"
         )
 
     def test_label(self) -> None:
@@ -180,7 +176,7 @@ class FaultTests(ProviderCase):
         assert_that(self.problems(), empty())
         self.config["label"] = "flip"
         self.expect(
-            f'{PLACE}.config.label: "enp129s0f1np1:flip" takes 18 bytes; Linux has 15',
+            f'{PLACE}.config.label: "enp129s0f1np1:flip" is 18 bytes long; Linux allows at most 15',
         )
 
     def test_data(self) -> None:
@@ -195,12 +191,12 @@ class FaultTests(ProviderCase):
         ]
         place = f"{PLACE}.data"
         self.expect(
-            f'{place}[0]: expected an IPv4 or IPv6 address, with this provider, not "billing"',
-            f'{place}[1]: "224.0.0.1" is a multicast address, of many hosts',
-            f'{place}[2]: "::ffff:192.0.2.1" is IPv4 inside IPv6; write "192.0.2.1"',
-            f'{place}[3]: "fe80::1%eth0" names an interface: leave out "%" and what follows, and'
-            " set config.interface",
-            f'{place}[5][1]: "2001:DB8:0::1" is in {place}[4] already',
+            f'{place}[0]: expected an IPv4 or IPv6 address for this provider, not "billing"',
+            f'{place}[1]: "224.0.0.1" is a multicast address, which cannot be assigned to a host',
+            f'{place}[2]: "::ffff:192.0.2.1" is an IPv4-mapped IPv6 address; write "192.0.2.1"',
+            f'{place}[3]: "fe80::1%eth0" has a zone index; remove the "%" suffix and set'
+            " config.interface instead",
+            f'{place}[5][1]: "2001:DB8:0::1" is already listed at {place}[4]',
         )
 
     def test_interface_of_one(self) -> None:
@@ -215,7 +211,7 @@ class FaultTests(ProviderCase):
         self.config["prefix"] = 64
         self.system["data"] = ["2001:db8::1", "192.0.2.1"]
         self.expect(
-            f"{PLACE}.data[1]: the prefix 64 is longer than an address of IPv4: write"
+            f"{PLACE}.data[1]: prefix length 64 is too long for an IPv4 address; write"
             ' "192.0.2.1/32"'
         )
 
@@ -226,11 +222,11 @@ class FaultTests(ProviderCase):
         ]
         place = f"{PLACE}.data[0].config"
         self.expect(
-            f"{place}.interface: expected the name of an interface: 1 to 15 characters, no blanks"
-            ' or slashes, not ""',
-            f"{place}.kernel_lease: a data point has interface, prefix and label of its own,"
-            " nothing else: set it in the system's config",
-            f"{place}.vlan: there is no such setting; there are interface, prefix, label,"
-            " kernel_lease, wait_for_lease, shared_lease, announce, on_conflict,"
-            " reset_connections, routes, rules",
+            f"{place}.interface: expected an interface name of 1 to 15 characters, without"
+            ' whitespace or slashes, not ""',
+            f"{place}.kernel_lease: a data point can override only interface, prefix and label;"
+            " set this in the system's config",
+            f"{place}.vlan: unknown setting; available: interface, prefix, label, kernel_lease,"
+            " wait_for_lease, shared_lease, announce, on_conflict, reset_connections, routes,"
+            " rules",
         )

@@ -14,7 +14,8 @@ class ServerAddressTests(ConfigurationCase):
         """Two servers at the same place would steal each other's packets."""
         self.servers["flip2"]["port"] = 2200
         expected = (
-            "servers.flip2.port: 127.0.0.1 port 2200 is that of servers.flip too; give each its own"
+            "servers.flip2.port: 127.0.0.1 port 2200 is already used by servers.flip; choose a"
+            " different port"
         )
         assert_that(self.problems(), equal_to([expected]))
 
@@ -23,7 +24,8 @@ class ServerAddressTests(ConfigurationCase):
         for id, ip in (("flip", "fd00::1"), ("flip1", "fd00::2"), ("flip2", "FD00:0:0::0001")):
             self.servers[id] |= {"ip": ip, "port": 2200}
         expected = (
-            "servers.flip2.port: fd00::1 port 2200 is that of servers.flip too; give each its own"
+            "servers.flip2.port: fd00::1 port 2200 is already used by servers.flip; choose a"
+            " different port"
         )
         assert_that(self.problems(), equal_to([expected]))
         self.servers["flip2"]["port"] = 2201
@@ -33,16 +35,16 @@ class ServerAddressTests(ConfigurationCase):
         """A node binds one address, of one kind."""
         self.servers["flip1"]["ip"] = "::1"
         expected = (
-            "servers.flip1.ip: ::1 is IPv6, but that of servers.flip is IPv4: a node binds one"
-            " address and reaches only its own kind"
+            "servers.flip1.ip: ::1 is IPv6, but servers.flip uses IPv4; all servers must use the"
+            " same address family"
         )
         assert_that(self.problems(), equal_to([expected]))
 
     def test_unusable(self) -> None:
         """Addresses that are nobody's, everybody's, or not the same everywhere."""
-        several = "is an address of many hosts; expected that of one"
-        every = 'stands for every address; give the one that the others send to (see "bind")'
-        link = "is valid on one link only; take a global or unique local address (fd00::/8)"
+        several = "is a multicast or broadcast address; expected a unicast address"
+        every = 'is the wildcard address; specify the address that peers send to (see "bind")'
+        link = "is valid on one link only; use a global or unique local address (fd00::/8)"
         for ip, message in {
             "224.0.0.18": several,
             "255.255.255.255": several,
@@ -52,7 +54,7 @@ class ServerAddressTests(ConfigurationCase):
             "fe80::1": link,
             "fe80::1%eth0": link,
             "2001:db8::1%eth0": link,
-            "::ffff:10.0.0.1": 'is IPv4 inside IPv6; write "10.0.0.1"',
+            "::ffff:10.0.0.1": 'is an IPv4-mapped IPv6 address; write "10.0.0.1"',
         }.items():
             for server in self.servers.values():
                 server["ip"] = ip
@@ -76,13 +78,15 @@ class BindTests(ConfigurationCase):
     def test_other_kind(self) -> None:
         """A node that listens on IPv6 cannot send to IPv4."""
         self.description["bind"] = "::"
-        expected = "bind: :: is IPv6, but servers.flip.ip is 127.0.0.1: take the same kind"
+        expected = "bind: :: is IPv6, but servers.flip.ip is 127.0.0.1; use the same address family"
         assert_that(self.problems(), equal_to([expected]))
 
     def test_unusable(self) -> None:
         """Multicast cannot be bound."""
         self.description["bind"] = "224.0.0.1"
-        expected = 'bind: "224.0.0.1" is an address of many hosts; expected that of one'
+        expected = (
+            'bind: "224.0.0.1" is a multicast or broadcast address; expected a unicast address'
+        )
         assert_that(self.problems(), equal_to([expected]))
 
     def test_normal_form(self) -> None:

@@ -73,7 +73,7 @@ class ObstacleTests(SuccessionCase):
             new["quorum"] = 2
 
         [refusal] = self.refused(add)
-        assert_that(refusal, contains_string("the quorum has to be 3 or more"))
+        assert_that(refusal, contains_string("set quorum to at least 3"))
 
     def test_voters(self) -> None:
         """The voters of an exclusive system change one at a time, too."""
@@ -107,7 +107,7 @@ class ObstacleTests(SuccessionCase):
     def test_state(self) -> None:
         """What a node has written down is where it is."""
         [refusal] = self.refused(lambda new: new.update(state_dir="/elsewhere"))
-        assert_that(refusal, contains_string("until it is restarted"))
+        assert_that(refusal, contains_string("cannot be changed without a restart"))
 
     @given(before=st.integers(1, 9), first=st.integers(0, 9), after=st.integers(1, 9))
     def test_law(self, before: int, first: int, after: int) -> None:
@@ -185,4 +185,4 @@ class ChangeTests(SuccessionCase):
     def test_order(self) -> None:
         """The order of data points is told, for it moves them."""
         found = changes(*self.pair(lambda new: new["cluster"]["system"]["ip"]["data"].reverse()))
-        assert_that(found, equal_to(["cluster.system.ip.data: in another order"]))
+        assert_that(found, equal_to(["cluster.system.ip.data: reordered"]))

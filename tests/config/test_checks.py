@@ -46,7 +46,7 @@ class CheckTests(ConfigurationCase):
     def test_one_kind(self) -> None:
         """There is one way to look, not two, and not none."""
         self.check(interval=500)
-        one = f"{PLACE}: expected one of run, tcp, http, not"
+        one = f"{PLACE}: expected exactly one of run, tcp, http; found"
         assert_that(self.problems(), equal_to([f"{one} none"]))
         self.check(run="a", tcp="b:1")
         assert_that(self.problems(), equal_to([f"{one} run and tcp"]))
@@ -54,7 +54,7 @@ class CheckTests(ConfigurationCase):
     def test_lost(self) -> None:
         """A target of the wrong kind is one fault, not two."""
         self.check(tcp=80)
-        expected = f'{PLACE}.tcp: expected "host:port", an IPv6 address in brackets, not 80'
+        expected = f'{PLACE}.tcp: expected "host:port" (an IPv6 address in brackets), not 80'
         assert_that(self.problems(), equal_to([expected]))
 
     def test_answer(self) -> None:
@@ -76,23 +76,23 @@ class CheckTests(ConfigurationCase):
             (
                 {"tcp": "a:1", "expect": 220},
                 "expect",
-                'expected a text that the service says, such as "220", not 220',
+                'expected a string to find in the response, such as "220", not 220',
             ),
             (
                 {"http": "http://a/", "expect": "200"},
                 "expect",
-                'expected a status, such as 200, not "200"',
+                'expected an HTTP status, such as 200, not "200"',
             ),
             (
                 {"run": "a", "expect": 200},
                 "expect",
-                "a hook is to end with exit status 0, always",
+                "not allowed in a run check, which always expects exit status 0; remove it",
             ),
-            ({"http": "http://a/", "send": "a"}, "send", "only a check by tcp says something"),
+            ({"http": "http://a/", "send": "a"}, "send", "allowed only in a tcp check; remove it"),
             (
                 {"tcp": "a:1", "send": "a" * 1001},
                 "send",
-                f'expected a text of at most 1000 characters, not "{"a" * 60}..."',
+                f'expected a string of at most 1000 characters, not "{"a" * 60}..."',
             ),
         ):
             self.check(**check)
@@ -113,16 +113,19 @@ class CheckTests(ConfigurationCase):
         """A URL that names a host, and keeps no secret."""
         for bad, reason in (
             ("ftp://a/", "expected a URL"),
-            ("http://", "this URL names no host"),
-            ("http:///path", "this URL names no host"),
+            ("http://", "the URL has no host"),
+            ("http:///path", "the URL has no host"),
             ("http://a:99999/", "expected a valid host"),
             ("http://a:0/", "expected a port from 1"),
-            ("http://me:secret@a/", "a URL with a password"),
+            ("http://me:secret@a/", "credentials in a URL"),
             ("http://[::1/", "expected a valid host"),
-            ("http://a/b c", 'a URL has no blank in it; write "%20" instead'),
-            ("http://a/b%20ü?c=ü", 'a URL has no "ü" in it; write "%C3%BC" instead'),
-            ("http://bücher.example:80/", 'a URL has no "ü" in it; write the host as "xn--bcher'),
-            ("http://a/\n", 'a URL has no "\\n" in it; remove it'),
+            ("http://a/b c", 'a URL must not contain a space; write "%20" instead'),
+            ("http://a/b%20ü?c=ü", 'a URL must not contain "ü"; write "%C3%BC" instead'),
+            (
+                "http://bücher.example:80/",
+                'a URL must not contain "ü"; write the host as "xn--bcher',
+            ),
+            ("http://a/\n", 'a URL must not contain "\\n"; remove it'),
         ):
             self.check(http=bad)
             (problem,) = self.problems()
@@ -131,11 +134,11 @@ class CheckTests(ConfigurationCase):
     def test_unknown(self) -> None:
         """A setting in the wrong place is told where it belongs."""
         self.check(tcp="a:1", intervall=3)
-        hint = 'there is no such setting; did you mean "interval"?'
+        hint = 'unknown setting; did you mean "interval"?'
         assert_that(self.problems(), equal_to([f"{PLACE}.intervall: {hint}"]))
         del self.systems["ip"]["check"]
         self.systems["ip"]["fall"] = 3
-        hint = "there is no such setting; it belongs to cluster.system.NAME.check"
+        hint = "unknown setting; it belongs in cluster.system.NAME.check"
         assert_that(self.problems(), equal_to([f"cluster.system.ip.fall: {hint}"]))
 
     @given(st.ip_addresses(v=6), st.integers(1, 65535))
@@ -167,7 +170,7 @@ class FailbackTests(ConfigurationCase):
             (
                 {"afer": 1},
                 [
-                    f'{place}.afer: there is no such setting; did you mean "after"?',
+                    f'{place}.afer: unknown setting; did you mean "after"?',
                     f"{place}.after: missing; expected {time}",
                 ],
             ),
@@ -201,5 +204,8 @@ class VerifyTests(ConfigurationCase):
     def test_interval_of_nothing(self) -> None:
         """To look often with nothing is a mistake."""
         self.systems["ip"]["check_interval"] = 1000
-        expected = "cluster.system.ip.check_interval: there is no `verify` to run that often"
+        expected = (
+            "cluster.system.ip.check_interval: has no effect without `verify`; set `verify` or"
+            " remove this setting"
+        )
         assert_that(self.problems(), contains_inanyorder(expected))

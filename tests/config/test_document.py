@@ -41,14 +41,16 @@ class ReadTests(SynchronousTestCase):
 
     def test_missing(self) -> None:
         """There is no such file."""
-        expected = "no such file; name the configuration with -c FILE"
+        expected = "no such file; specify the configuration file with -c FILE"
         assert_that(self.problem(self.mktemp()), equal_to(expected))
 
     def test_directory(self) -> None:
         """A directory is not a file."""
         path = self.mktemp()
         os.mkdir(path)
-        assert_that(self.problem(path), equal_to("a directory; name the file in it"))
+        assert_that(
+            self.problem(path), equal_to("is a directory; specify the configuration file in it")
+        )
 
     def test_not_a_directory(self) -> None:
         """Other reasons are told in the system's words."""
@@ -69,12 +71,14 @@ class ReadTests(SynchronousTestCase):
             raise PermissionError(13, "Permission denied", path)
 
         self.patch(builtins, "open", refuse)  # root may read everything
-        expected = f"user {os.geteuid()} may not read it; change its owner or mode, or the user"
+        expected = f"permission denied for user {os.geteuid()}; change the file's owner or mode"
         assert_that(self.problem("flip.json"), equal_to(expected))
 
     def test_endless(self) -> None:
         """Of what never ends, no more is read than a configuration can have."""
-        expected = f"larger than {MAX_SIZE // 1024 // 1024} MiB: is it the right file?"
+        expected = (
+            f"larger than the limit of {MAX_SIZE // 1024 // 1024} MiB; is this the right file?"
+        )
         path = self.mktemp()
         with open(path, "wb") as file:
             file.truncate(MAX_SIZE + 2)
@@ -95,12 +99,12 @@ class ParseTests(SynchronousTestCase):
     def test_empty(self) -> None:
         """Nothing is no JSON."""
         for content in ("", "  \n\t\n"):
-            assert_that(problem_in(content), equal_to("empty; expected a JSON object"))
+            assert_that(problem_in(content), equal_to("the file is empty; expected a JSON object"))
         assert_that(problem_in("// all of it is a comment"), contains_string("the file ends here"))
 
     def test_no_text(self) -> None:
         """Bytes that are no text are refused for what they are."""
-        assert_that(problem_in(b"\x1f\x8b\x08"), equal_to("packed with gzip; unpack it"))
+        assert_that(problem_in(b"\x1f\x8b\x08"), equal_to("compressed with gzip; decompress it"))
 
     def test_comments(self) -> None:
         """A file may say what it means."""
@@ -111,14 +115,14 @@ class ParseTests(SynchronousTestCase):
 
     def test_line_after_comments(self) -> None:
         """Places are those of the file, which is shown as it is."""
-        expected = 'line 4, column 4: expecting value (put texts in double quotes: "...")\n'
+        expected = 'line 4, column 4: expecting value (enclose strings in double quotes: "...")\n'
         text = "/* two\n lines */ [ # and\r\n 1, // more\r\n 2,x /* here */]"
         problem = problem_in(text)
         assert_that(problem, equal_to(f"{expected}     2,x /* here */]\n       ^"))
 
     def test_deep(self) -> None:
         """Deeper than anybody nests by hand is refused, not recursed into."""
-        expected = "lists and objects are nested more than 64 deep"
+        expected = "lists and objects are nested more than 64 levels deep"
         for depth in (70, 1000, 200_000):
             for opening, closing in (("[", "]"), ('{"a":', "}"), ("/**/[", ",]")):
                 text = opening * depth + "1" + closing * depth
@@ -133,28 +137,28 @@ class InnerTests(SynchronousTestCase):
         """A name twice in an object: one of the values would be lost without a word."""
         text = '{"a": {"b": 1, "c": 2, "b": 3}, "d": [{"e": 1, "e": 2}]}'
         expected = [
-            "d[0].e: there more than once; keep one of them",
-            "a.b: there more than once; keep one of them",
+            "d[0].e: duplicate key; remove all but one",
+            "a.b: duplicate key; remove all but one",
         ]
         assert_that(faults_in(text), equal_to(expected))
 
     def test_constants(self) -> None:
         """What Python calls JSON and nobody else."""
         expected = [
-            f"[{at}]: {name} is no number in JSON"
+            f"[{at}]: {name} is not a valid JSON number"
             for at, name in enumerate(("NaN", "Infinity", "-Infinity"))
         ]
         assert_that(faults_in("[NaN, Infinity, -Infinity]"), equal_to(expected))
 
     def test_huge_numbers(self) -> None:
         """Numbers that no computer has are neither converted nor printed."""
-        expected = [f"[{at}]: too large a number" for at in range(2)]
+        expected = [f"[{at}]: the number is too large" for at in range(2)]
         assert_that(faults_in(f"[1e999, {'9' * 5000}]"), equal_to(expected))
 
     def test_half_characters(self) -> None:
         """Texts must be such that they can be sent and stored."""
         text = '{"a": "\\ud800", "b\\udfff": 1, "c": "\\ud83d\\ude00", "d": ["\\udc80"]}'
-        half = "holds half of a surrogate pair, which is no text"
+        half = "contains an unpaired surrogate, which is not valid Unicode"
         expected = [f"a: {half}", f'"b\\udfff": the name {half}', f"d[0]: {half}"]
         assert_that(faults_in(text), equal_to(expected))
 

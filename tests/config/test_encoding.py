@@ -41,18 +41,20 @@ class DecodeTests(SynchronousTestCase):
 
     def test_other_encoding(self) -> None:
         """The first byte that is not UTF-8 is named."""
-        expected = "not UTF-8: line 2, byte 5 is 0xf6; save it as UTF-8"
+        expected = "invalid UTF-8: line 2, byte 5 is 0xf6; save it as UTF-8"
         assert_that(self.reason(TEXT[:9].encode("latin-1")), equal_to(expected))
 
     def test_cut_off(self) -> None:
         """Half a character at the end."""
-        expected = "UTF-16 with an error at byte 37; save it as UTF-8"
+        expected = "invalid UTF-16 at byte 37; save it as UTF-8"
         assert_that(self.reason(TEXT.encode("utf-16")[:-1]), equal_to(expected))
 
     def test_zeros(self) -> None:
         """What a crash leaves is no UTF-16."""
-        assert_that(self.reason(bytes(4096)), starts_with("holds nothing but zeros"))
-        assert_that(self.reason(bytes(4) + b'{"a": 1}'), starts_with("no text: it has a zero"))
+        assert_that(self.reason(bytes(4096)), starts_with("contains only NUL bytes"))
+        assert_that(
+            self.reason(bytes(4) + b'{"a": 1}'), starts_with("not a text file: byte 1 is NUL")
+        )
 
     def test_packed(self) -> None:
         """A file of another kind is called by its name."""

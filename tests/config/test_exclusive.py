@@ -78,8 +78,8 @@ class RuleTests(ExclusiveCase):
             self.problems(),
             equal_to(
                 [
-                    "cluster.system.ip.type: an exclusive system has one owner for each data point:"
-                    ' expected shard, sharded or failover, not "replicated"'
+                    "cluster.system.ip.type: an exclusive system requires one owner per data"
+                    ' point; expected shard, sharded or failover, not "replicated"'
                 ]
             ),
         )
@@ -91,8 +91,8 @@ class RuleTests(ExclusiveCase):
             self.problems(),
             equal_to(
                 [
-                    "cluster.system.ip.on_isolation: an exclusive system cannot hold without its"
-                    " voters: expected release, not hold"
+                    "cluster.system.ip.on_isolation: an exclusive system must release when"
+                    " isolated; expected release, not hold"
                 ]
             ),
         )
@@ -102,7 +102,8 @@ class RuleTests(ExclusiveCase):
         self.add_servers(4)
         self.description["quorum"] = 2
         expected = (
-            "quorum: 2 of 4 is no majority, which exclusive systems (ip) need: expected at least 3"
+            "quorum: 2 of 4 is not a majority, which exclusive systems (ip) require; expected at"
+            " least 3"
         )
         assert_that(self.problems(), equal_to([expected]))
         self.ip["exclusive"] = False
@@ -153,7 +154,7 @@ class RuleTests(ExclusiveCase):
         """More servers than can vote: somebody has to say who does."""
         self.add_servers(MAX_VOTERS + 1)
         expected = (
-            "cluster.system.ip.voters: missing; with 16 servers, name those that vote, at most 15"
+            "cluster.system.ip.voters: required with 16 servers; list at most 15 of them as voters"
         )
         assert_that(self.problems(), equal_to([expected]))
         self.ip["voters"] = ["flip", "flip1", "flip2"]
@@ -163,8 +164,8 @@ class RuleTests(ExclusiveCase):
             self.problems(),
             equal_to(
                 [
-                    "cluster.system.ip.voters: expected a list of 1 to 15 ids of servers, each"
-                    " once, not a list"
+                    "cluster.system.ip.voters: expected a list of 1 to 15 unique server IDs, not"
+                    " a list"
                 ]
             ),
         )
@@ -180,10 +181,9 @@ class RuleTests(ExclusiveCase):
         assert_that(
             self.problems(),
             contains_inanyorder(
-                "cluster.system.ip.voters[1]: there is no such server:"
-                ' "flipp2"; did you mean "flip2"?',
-                "cluster.system.ip.voters[2]: there is no such server:"
-                ' "arbiter"; there are flip, flip1, flip2',
+                'cluster.system.ip.voters[1]: unknown server "flipp2"; did you mean "flip2"?',
+                'cluster.system.ip.voters[2]: unknown server "arbiter"; available: flip, flip1,'
+                " flip2",
             ),
         )
 
@@ -196,7 +196,7 @@ class RuleTests(ExclusiveCase):
     def test_only_in_exclusive_systems(self) -> None:
         """In another system a lease, and voters, would be a misunderstanding."""
         self.ip |= {"exclusive": False, "lease": 5000, "voters": ["flip"]}
-        rest = 'only exclusive systems have it: set "exclusive": true, or remove it'
+        rest = 'requires an exclusive system; set "exclusive": true or remove it'
         expected = [
             f"cluster.system.ip.lease: {rest}",
             f"cluster.system.ip.voters: {rest}",
@@ -215,8 +215,8 @@ class RuleTests(ExclusiveCase):
         """A data point has to fit a question about it, by its bytes."""
         self.ip["data"] = ["x" * MAX_DATUM, "ü" * (MAX_DATUM // 2 + 1)]
         expected = (
-            "cluster.system.ip.data[1]: takes 258 bytes; in an exclusive system at most 256 fit a"
-            " packet"
+            "cluster.system.ip.data[1]: is 258 bytes long; an exclusive system allows at most"
+            " 256, so that it fits in a packet"
         )
         assert_that(self.problems(), equal_to([expected]))
 
@@ -257,8 +257,7 @@ class DoubtTests(ExclusiveCase):
         assert_that(
             self.warnings(),
             has_item(
-                "cluster.system.ip.voters: an even number of voters, 2, bears the loss of none:"
-                " make it 3"
+                "cluster.system.ip.voters: an even number of voters (2) tolerates no failure; use 3"
             ),
         )
         self.add_servers(4)
@@ -266,8 +265,8 @@ class DoubtTests(ExclusiveCase):
         assert_that(
             self.warnings(),
             has_item(
-                "cluster.system.ip.voters: an even number of voters, 4, bears no more losses than"
-                " 3: make it 5"
+                "cluster.system.ip.voters: an even number of voters (4) tolerates no more"
+                " failures than 3 voters; use 5"
             ),
         )
 

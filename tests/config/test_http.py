@@ -44,7 +44,7 @@ class HttpTests(ConfigurationCase):
     def test_not_safe(self) -> None:
         """Nobody believes that clients need a certificate where they do not."""
         self.description["http"] = {"clients": "all.pem"}
-        problem = "http.clients: it needs a `certificate` of this server, too"
+        problem = "http.clients: requires `certificate` to be set as well"
         assert_that(self.problems(), equal_to([problem]))
 
     def test_wrong(self) -> None:
@@ -52,10 +52,10 @@ class HttpTests(ConfigurationCase):
         for listen, problem in (
             ("127.0.0.1:0", 'expected a port from 1 to 65535, not "127.0.0.1:0"'),
             ("127.0.0.1:70000", 'expected a port from 1 to 65535, not "127.0.0.1:70000"'),
-            ("127.0.0:2280", '"127.0.0" is no address'),
+            ("127.0.0:2280", '"127.0.0" is not a valid IP address'),
             (
                 "localhost:2280",
-                'expected "address:port", an IPv6 address in brackets, not "localhost:2280"',
+                'expected "address:port" (an IPv6 address in brackets), not "localhost:2280"',
             ),
         ):
             self.description["http"] = {"listen": listen}

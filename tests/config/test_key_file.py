@@ -55,9 +55,9 @@ class KeyFileTests(SynchronousTestCase):
         """Each cause is one problem that names the file."""
         for prepare, cause in (
             (lambda: None, "No such file"),
-            (lambda: self.key.write_text("\n"), "empty"),
+            (lambda: self.key.write_text("\n"), "the file is empty"),
             (lambda: self.key.write_text("k" * 70_000), "larger than 64 KiB"),
-            (lambda: self.key.write_bytes(b"\xe4\xf6\xfc\xe4"), "not UTF-8"),
+            (lambda: self.key.write_bytes(b"\xe4\xf6\xfc\xe4"), "invalid UTF-8"),
             (lambda: os.mkfifo(self.key), "not a regular file"),
         ):
             self.key.unlink(missing_ok=True)

@@ -38,9 +38,8 @@ class ReportTests(ConfigurationCase):
         self.description["quorum"] = 4
         self.servers["flip1"]["port"] = 0
         expected = (
-            f"{self.path}: 2 problems\n"
-            "  quorum: expected at most 3, the number of servers, not 4\n"
-            "  servers.flip1.port: expected a whole number from 1 to 65535, not 0"
+            f"{self.path}: 2 problems\n  quorum: expected at most 3, the number of servers, not"
+            " 4\n  servers.flip1.port: expected an integer from 1 to 65535, not 0"
         )
         assert_that(self.report(), equal_to(expected))
 
@@ -61,7 +60,7 @@ class ReportTests(ConfigurationCase):
         """What is wrong with the file as such is told in one line."""
         with self.assertRaises(ConfigError) as caught:
             load("nosuch.json", environ={})
-        expected = "nosuch.json: no such file; name the configuration with -c FILE"
+        expected = "nosuch.json: no such file; specify the configuration file with -c FILE"
         assert_that(str(caught.exception), equal_to(expected))
 
     def test_no_object(self) -> None:
@@ -79,7 +78,9 @@ class ReportTests(ConfigurationCase):
         with self.assertRaises(ConfigError) as caught:
             load(self.path, environ={})
         told = str(caught.exception)
-        assert_that(told, contains_string("not an object in a text; take away its quotes"))
+        assert_that(
+            told, contains_string("not a string that contains one; remove the outer quotes")
+        )
         assert_that(told, is_not(contains_string("horse")))
 
     def test_repeated_name(self) -> None:
@@ -134,22 +135,20 @@ class IdTests(ConfigurationCase):
         """The file need not say it."""
         del self.description["id"]
         assert_that(self.load("flip2").me.id, equal_to("flip2"))
-        expected = "id: missing; expected one of the servers, here, with --id or in FLIP_ID"
+        expected = "id: missing; specify this node's server ID here, with --id or in FLIP_ID"
         assert_that(self.problems(), equal_to([expected]))
 
     def test_unknown(self) -> None:
         """A node that is no server is told where its name came from."""
-        no_such = "and there is no such server; did you mean"
         for problems, source in (
-            (self.problems("flip3"), "--id says"),
-            (self.problems(FLIP_ID="flip3"), "the variable FLIP_ID says"),
+            (self.problems("flip3"), "--id"),
+            (self.problems(FLIP_ID="flip3"), "FLIP_ID"),
         ):
             (problem,) = problems
-            assert_that(problem, contains_string(f'id: {source} "flip3", {no_such} "flip'))
+            expected = f'id: unknown server "flip3" (from {source}); did you mean "flip'
+            assert_that(problem, contains_string(expected))
         self.description["id"] = "other"
-        expected = (
-            'id: the file says "other", and there is no such server; there are flip, flip1, flip2'
-        )
+        expected = 'id: unknown server "other" (from the file); available: flip, flip1, flip2'
         assert_that(self.problems(), equal_to([expected]))
 
     def test_overridden(self) -> None:

@@ -56,10 +56,10 @@ class MeantTests(SynchronousTestCase):
 
     def test_not_close(self) -> None:
         """All names, or the first of many."""
-        assert_that(meant("zzz", ["ip", "port"]), equal_to("; there are ip, port"))
-        assert_that(meant("zzz", []), equal_to("; there are none"))
+        assert_that(meant("zzz", ["ip", "port"]), equal_to("; available: ip, port"))
+        assert_that(meant("zzz", []), equal_to("; available: none"))
         many = [f"node{number}" for number in range(100)]
-        expected = f"; there are {', '.join(many[:20])} and 80 more"
+        expected = f"; available: {', '.join(many[:20])} and 80 more"
         assert_that(meant("zzz", many), equal_to(expected))
 
     def test_look_alike(self) -> None:
@@ -71,8 +71,8 @@ class MeantTests(SynchronousTestCase):
             ("\uff49\uff50", "ip"),
         ):
             here, there = json.dumps(name), json.dumps(close)
-            expected = f'; did you mean "{close}"? It looks the same, but has other accents, dashes'
-            expected += f" or letters: {there}, not {here}"
+            expected = f'; did you mean "{close}"? It looks the same but uses different Unicode'
+            expected += f" characters: {there}, not {here}"
             assert_that(meant(name, [close]), equal_to(expected))
         longer = meant("gr\u00f6\u00dfen", ["gr\u00f6\u00dfe"])
         assert_that(longer, is_not(contains_string("the same")))

@@ -75,7 +75,7 @@ class DefaultTests(SynchronousTestCase):
             raise KeyError(user)
 
         self.patch(pwd, "getpwuid", unknown)
-        expected = ["state_dir: user 1000 has no home directory: give an absolute path"]
+        expected = ["state_dir: user 1000 has no home directory; specify an absolute path"]
         assert_that([str(fault.problem) for fault in make({}, {}).faults], equal_to(expected))
         self.check(make({"state_dir": "/s/{id}"}, {}), "/s/flip1", "/s/flip1/control.sock")
 
@@ -111,8 +111,8 @@ class ExplicitTests(SynchronousTestCase):
         """Nothing else in braces stands for anything."""
         found = make({"state_dir": "/s/{ID}/{id}", "control": "/{}"})
         expected = [
-            'state_dir: "{ID}" stands for nothing; only {id} does',
-            'control: "{}" stands for nothing; only {id} does',
+            'state_dir: unknown placeholder "{ID}"; only {id} is supported',
+            'control: unknown placeholder "{}"; only {id} is supported',
         ]
         assert_that([str(fault.problem) for fault in found.faults], equal_to(expected))
 
@@ -132,8 +132,8 @@ class SocketTests(SynchronousTestCase):
         assert_that(self.problems(make({"control": "/" + "x" * 99})), empty())
         long = "/" + "ö" * 50
         expected = (
-            f'control: "{long}" has 101 bytes, and a UNIX socket\'s path has at most 100: give a'
-            " shorter one"
+            f'control: "{long}" is 101 bytes long, but a UNIX socket path is limited to 100;'
+            " shorten it"
         )
         assert_that(self.problems(make({"control": long})), equal_to([expected]))
 
@@ -145,5 +145,5 @@ class SocketTests(SynchronousTestCase):
         """So is a default that is too long: then the file has to say it."""
         found = make({}, {"HOME": "/h", "XDG_RUNTIME_DIR": "/" + "x" * 200})
         (problem,) = self.problems(found)
-        expected = "has 217 bytes, and a UNIX socket's path has at most 100: set a shorter one"
+        expected = "is 217 bytes long, but a UNIX socket path is limited to 100; set a shorter path"
         assert_that(problem.partition('..." ')[2], equal_to(expected))

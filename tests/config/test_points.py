@@ -96,14 +96,14 @@ class ShapeTests(PointsCase):
 
     def test_groups(self) -> None:
         """A group is a list of texts, each once, and not empty."""
-        text = "expected a text of at most 4096 characters, without NUL"
-        group = "expected a list of one or more texts without NUL, each once"
+        text = "expected a string of at most 4096 characters, without NUL"
+        group = "expected a non-empty list of unique strings without NUL"
         assert_that(
             self.wrong([], ["a", 7], ["b", "b"], [["c"]]),
             contains_inanyorder(
                 f"{DATA}[0]: {group}, not a list",
                 f"{DATA}[1][1]: {text}, not 7",
-                f'{DATA}[2][1]: "b" is in {DATA}[2][0] already',
+                f'{DATA}[2][1]: "b" is already listed at {DATA}[2][0]',
                 f"{DATA}[3][0]: {text}, not a list",
             ),
         )
@@ -113,8 +113,8 @@ class ShapeTests(PointsCase):
         assert_that(
             self.wrong({"members": ["a"]}, {"id": "b", "member": ["c"]}, {"id": "d", "config": 1}),
             contains_inanyorder(
-                f"{DATA}[0].id: missing; expected a text of at most 4096 characters, without NUL",
-                f'{DATA}[1].member: there is no such setting; did you mean "members"?',
+                f"{DATA}[0].id: missing; expected a string of at most 4096 characters, without NUL",
+                f'{DATA}[1].member: unknown setting; did you mean "members"?',
                 f"{DATA}[2].config: expected an object, not 1",
             ),
         )
@@ -122,16 +122,16 @@ class ShapeTests(PointsCase):
     def test_setting_of_the_system(self) -> None:
         """A setting that belongs elsewhere is sent there."""
         (problem,) = self.wrong({"id": "a", "hook_timeout": 5})
-        there = "there is no such setting; it belongs to cluster.system.NAME"
+        there = "unknown setting; it belongs in cluster.system.NAME"
         assert_that(problem, equal_to(f"{DATA}[0].hook_timeout: {there}"))
 
     def test_others(self) -> None:
         """What has no form at all is told of all three."""
         (problem,) = self.wrong(True)
         expected = (
-            "a text of at most 4096 characters, without NUL, a list of such texts, or an object"
+            "a string of at most 4096 characters without NUL, a list of such strings, or an object"
         )
-        assert_that(problem, equal_to(f"{DATA}[0]: expected {expected} with an id, not true"))
+        assert_that(problem, equal_to(f'{DATA}[0]: expected {expected} with "id", not true'))
 
 
 class UniqueTests(PointsCase):
@@ -142,9 +142,9 @@ class UniqueTests(PointsCase):
         assert_that(
             self.wrong("a", ["b", "a"], {"id": "x", "members": ["c", "b"]}, {"id": "c"}),
             contains_inanyorder(
-                f'{DATA}[1][1]: "a" is in {DATA}[0] already',
-                f'{DATA}[2].members[1]: "b" is in {DATA}[1][0] already',
-                f'{DATA}[3].id: "c" is in {DATA}[2].members[0] already',
+                f'{DATA}[1][1]: "a" is already listed at {DATA}[0]',
+                f'{DATA}[2].members[1]: "b" is already listed at {DATA}[1][0]',
+                f'{DATA}[3].id: "c" is already listed at {DATA}[2].members[0]',
             ),
         )
 
@@ -158,8 +158,8 @@ class UniqueTests(PointsCase):
                 {"id": "web", "members": ["e"]},
             ),
             contains_inanyorder(
-                f'{DATA}[0].id: "b" is in {DATA}[1] too: take another name',
-                f'{DATA}[3].id: "web" is in {DATA}[2] too: take another name',
+                f'{DATA}[0].id: "b" is also used by {DATA}[1]; choose a different ID',
+                f'{DATA}[3].id: "web" is also used by {DATA}[2]; choose a different ID',
             ),
         )
 
@@ -169,7 +169,7 @@ class UniqueTests(PointsCase):
         self.servers["flip"]["systems"].append("job")
         self.servers["flip1"]["systems"].append("job")
         (warning,) = self.warnings()
-        place = "cluster.system.job.data[0]: 192.168.0.1 is in cluster.system.ip too"
+        place = "cluster.system.job.data[0]: 192.168.0.1 is also in cluster.system.ip"
         assert_that(warning.startswith(place), equal_to(True))
 
 
@@ -180,14 +180,14 @@ class PreferenceTests(PointsCase):
         """A server that is none is perhaps another one."""
         assert_that(
             self.wrong({"id": "a", "prefer": "flip3"}),
-            equal_to([f'{DATA}[0].prefer: there is no such server: "flip3"; did you mean "flip"?']),
+            equal_to([f'{DATA}[0].prefer: unknown server "flip3"; did you mean "flip"?']),
         )
 
     def test_not_listed(self) -> None:
         """A server that does not list the system never has its data."""
         (problem,) = self.wrong({"id": "a", "prefer": "flip2"})
-        cure = "add it to its systems, or prefer a server that does"
-        expected = f'{DATA}[0].prefer: "flip2" does not list the system "ip": {cure}'
+        cure = "add it to that server's systems, or prefer a different server"
+        expected = f'{DATA}[0].prefer: server "flip2" does not list the system "ip"; {cure}'
         assert_that(problem, equal_to(expected))
 
     def test_not_divided(self) -> None:
@@ -195,13 +195,15 @@ class PreferenceTests(PointsCase):
         for type in ("replicated", "failover"):
             self.ip["type"] = type
             (problem,) = self.wrong({"id": "a", "prefer": "flip"})
-            expected = f"only data that is divided has it: the system's type is {type}"
+            expected = f"requires type shard, but the system's type is {type}"
             assert_that(problem, equal_to(f"{DATA}[0].prefer: {expected}"))
 
     def test_too_many(self) -> None:
         """More than a fair share unbalance the division: a warning."""
         self.ip["data"] = ["a", *({"id": id, "prefer": "flip"} for id in "bcde")]
-        message = "4 data points prefer flip, whose fair share of 5 is 3: it has 4 of them"
+        message = (
+            "4 of 5 data points prefer flip, whose fair share is 3, so placement will be uneven"
+        )
         assert_that(self.warnings(), equal_to([f"{DATA}: {message}"]))
         self.servers["flip"]["weight"] = 2
         assert_that(self.warnings(), empty())
@@ -220,8 +222,8 @@ class WeightTests(PointsCase):
         """Whoever shall hold nothing lists no system."""
         for weight in (0, 1.5, 10_001):
             self.servers["flip"]["weight"] = weight
-            expected = "expected a whole number from 1 to 10000 (to hold nothing of a system, a"
-            expected += f" server does not list it), not {weight}"
+            expected = "expected an integer from 1 to 10000 (to give a server no share of a system,"
+            expected += f" remove the system from its list), not {weight}"
             assert_that(self.problems(), equal_to([f"servers.flip.weight: {expected}"]))
 
 
@@ -231,20 +233,20 @@ class LimitTests(PointsCase):
     def test_config(self) -> None:
         """The config of one data point has to fit an argument, too."""
         (problem,) = self.wrong({"id": "a", "config": {"x": "y" * 100_000}})
-        assert_that(problem.startswith(f"{DATA}[0].config: takes 1000"), equal_to(True))
+        assert_that(problem.startswith(f"{DATA}[0].config: is 1000"), equal_to(True))
 
     def test_exclusive(self) -> None:
         """An id has to fit a question to the voters; members do not travel."""
         self.ip["exclusive"] = True
         assert_that(self.wrong(["a", "b" * 300]), empty())
         (problem,) = self.wrong(["b" * 300, "a"])
-        assert_that(problem.startswith(f"{DATA}[0]: takes 300 bytes"), equal_to(True))
+        assert_that(problem.startswith(f"{DATA}[0]: is 300 bytes"), equal_to(True))
 
     def test_time(self) -> None:
         """A large group with a short timeout leaves little for each hook: a warning."""
         self.ip["hook_timeout"] = 500
         self.ip["data"] = ["z", [f"10.0.0.{n}" for n in range(6)]]
-        message = "each of the 6 hooks of 10.0.0.0 has 83 ms of hook_timeout: raise that"
+        message = "each of the 6 hooks of group 10.0.0.0 gets only 83 ms; increase hook_timeout"
         assert_that(self.warnings(), equal_to([f"{DATA}[1]: {message}"]))
 
 

@@ -33,8 +33,9 @@ class ReferenceTests(SynchronousTestCase):
 
     def test_tables(self) -> None:
         """No text breaks its table."""
-        rows = [line for line in reference().splitlines() if line.startswith("|")]
-        assert_that({row.count("|") for row in rows}, only_contains(5))
+        for text, bars in (reference().replace(RULES, ""), 5), (RULES, 3):
+            rows = [line for line in text.splitlines() if line.startswith("|")]
+            assert_that({row.count("|") for row in rows}, only_contains(bars))
 
     def test_warnings(self) -> None:
         """There is one line per kind of warning."""

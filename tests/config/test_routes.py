@@ -118,26 +118,29 @@ class CompanionFaultTests(CompanionCase):
         for text, complaint in (
             (
                 "default gateway 10.0.0.1",
-                '"gateway" is unknown; there are to, via, dev, src, table, metric, onlink',
+                'unknown keyword "gateway"; available: to, via, dev, src, table, metric, onlink',
             ),
-            ("default 10.0.0.0/8", "to is there twice"),
-            ("default via", "nothing follows via"),
-            ("default dev a dev b", "dev is there twice"),
-            ("via 10.0.0.1", "its destination is missing: begin with a network, or default"),
+            ("default 10.0.0.0/8", "to is specified twice"),
+            ("default via", "via requires a value"),
+            ("default dev a dev b", "dev is specified twice"),
+            ("via 10.0.0.1", "the destination is missing; begin with a network or default"),
             ("default via router", 'expected an address after via, not "router"'),
             (
                 "10.1.0.5/16",
-                "10.1.0.5/16 is in the network 10.1.0.0/16: write that, or the address alone",
+                "10.1.0.5/16 has host bits set; write 10.1.0.0/16, or omit the prefix length",
             ),
-            ("10.0.0.0/8 via fe80::1", "it has addresses of IPv4 and of IPv6"),
-            ("default dev enterprise-eth01", "no interface has a name as long as enterprise-eth01"),
+            ("10.0.0.0/8 via fe80::1", "IPv4 and IPv6 addresses cannot be mixed"),
+            (
+                "default dev enterprise-eth01",
+                "the interface name enterprise-eth01 is longer than 15 bytes",
+            ),
             (
                 "default table mine",
                 'expected a number from 1 to 4294967295 after table, not "mine"',
             ),
             (
                 "default src 192.0.2.12",
-                "192.0.2.12 is no address of this system: take one of its data, or leave src out",
+                "192.0.2.12 is not an address of this system; use one that is, or omit src",
             ),
         ):
             assert_that(self.complaint("routes", text), equal_to(complaint))
@@ -147,29 +150,28 @@ class CompanionFaultTests(CompanionCase):
         del self.config["interface"]
         self.system["data"] = [{"id": "192.0.2.10", "config": {"interface": "eth1"}}]
         for text, complaint in (
-            ("from 192.0.2.10", "its table is missing: add table and a number"),
+            ("from 192.0.2.10", "the table is missing; add table NUMBER"),
             (
                 "from 192.168.100./24 table 2",
                 'expected an address or a network after from, not "192.168.100./24"',
             ),
             (
                 "from all table 2",
-                "it is for every packet: add from or to, and an address or a network",
+                "the rule matches every packet; add from or to with an address or network",
             ),
         ):
             assert_that(self.complaint("rules", text), equal_to(complaint))
         del self.config["rules"]
-        missing = "its interface is missing: add dev and a name"
+        missing = "the interface is missing; add dev NAME"
         assert_that(self.complaint("routes", "10.0.0.0/8"), equal_to(missing))
 
     def test_same_metric(self) -> None:
         """Of two routes of IPv6 the kernel would refuse the second one; IPv4 can have both."""
         default = ["default via 192.0.2.1 src 192.0.2.10", "default via 192.0.2.1 src 192.0.2.11"]
         self.config["routes"] = [*default, "::/0 dev a", "::/0 dev b metric 1", "::/0 metric 2"]
-        message = f"IPv6 has one route of a metric, and {PLACE}.config.routes[2] is it"
+        message = f"{PLACE}.config.routes[2] has the same IPv6 destination, table and metric"
         self.expect(
-            f'{PLACE}.config.routes[3]: "::/0 dev b metric 1": {message}: add metric and another'
-            " number"
+            f'{PLACE}.config.routes[3]: "::/0 dev b metric 1": {message}; set a different metric'
         )
 
     def test_no_list(self) -> None:
@@ -177,6 +179,6 @@ class CompanionFaultTests(CompanionCase):
         values: dict[str, Any] = {"routes": "default", "rules": [3]}
         self.config |= values
         self.expect(
-            f'{PLACE}.config.routes: expected a list of texts, not "default"',
-            f"{PLACE}.config.rules: expected a list of texts, not a list",
+            f'{PLACE}.config.routes: expected a list of strings, not "default"',
+            f"{PLACE}.config.rules: expected a list of strings, not a list",
         )

@@ -21,7 +21,7 @@ class QuorumTests(ConfigurationCase):
     def test_too_few(self) -> None:
         """Nobody alone agrees."""
         self.description["quorum"] = 0
-        expected = "quorum: expected a whole number from 1 to 65535, not 0"
+        expected = "quorum: expected an integer from 1 to 65535, not 0"
         assert_that(self.problems(), equal_to([expected]))
 
     def test_default(self) -> None:
@@ -44,9 +44,9 @@ class SystemsTests(ConfigurationCase):
         assert_that(
             self.problems(),
             contains_inanyorder(
-                'servers.flip2.systems[0]: there is no system "ipp"; did you mean "ip"?',
-                'servers.flip2.systems[1]: there is no system "jobs"; there are ip',
-                'servers.flip.systems[1]: there is no system "IP"; did you mean "ip"?',
+                'servers.flip2.systems[0]: unknown system "ipp"; did you mean "ip"?',
+                'servers.flip2.systems[1]: unknown system "jobs"; available: ip',
+                'servers.flip.systems[1]: unknown system "IP"; did you mean "ip"?',
             ),
         )
 
@@ -54,8 +54,8 @@ class SystemsTests(ConfigurationCase):
         """A system that nobody can hold is a mistake."""
         self.systems["job"] = self.systems["ip"] | {"data": ["a"]}
         expected = (
-            'cluster.system.job: no server lists it: name it in the "systems" of the servers that'
-            " can hold it"
+            'cluster.system.job: no server lists this system; add it to the "systems" of at'
+            " least one server"
         )
         assert_that(self.problems(), equal_to([expected]))
 
@@ -68,15 +68,14 @@ class SystemsTests(ConfigurationCase):
         """But not both."""
         self.servers["flip"]["system"] = ["ip"]
         expected = (
-            'servers.flip.system: another spelling of "systems", which is there too; keep one of'
-            " them"
+            'servers.flip.system: an alias of "systems", which is also set; remove one of them'
         )
         assert_that(self.problems(), equal_to([expected]))
 
     def test_twice(self) -> None:
         """A system twice in a list is a slip."""
         self.servers["flip"]["systems"] = ["ip", "ip"]
-        expected = 'servers.flip.systems[1]: "ip" is in servers.flip.systems[0] already'
+        expected = 'servers.flip.systems[1]: "ip" is already listed at servers.flip.systems[0]'
         assert_that(self.problems(), equal_to([expected]))
 
 
@@ -96,7 +95,7 @@ class ConsequencesTests(ConfigurationCase):
             self.problems(),
             equal_to(
                 [
-                    'cluster.systm: there is no such setting; did you mean "system"?',
+                    'cluster.systm: unknown setting; did you mean "system"?',
                     "cluster.system: missing; expected an object with the systems, by name",
                 ]
             ),
@@ -125,7 +124,7 @@ class ConsequencesTests(ConfigurationCase):
     def test_no_servers(self) -> None:
         """Nor is anything else compared with servers that are not there."""
         self.description["servers"] = []
-        expected = "servers: expected an object with at least one server, by id, not a list"
+        expected = "servers: expected an object with at least one server, by ID, not a list"
         assert_that(self.problems(), equal_to([expected]))
         self.description["servers"] = {}
         assert_that(self.problems()[0], equal_to(expected.replace("a list", "an object")))
@@ -146,7 +145,7 @@ class SizeTests(ConfigurationCase):
     def test_names(self) -> None:
         """Names travel in packets, in UTF-8."""
         self.servers["ö" * 33] = {"ip": "127.0.0.1", "port": 2300}
-        expected = "the name takes 66 bytes in UTF-8; at most 64 fit a packet"
+        expected = "the name is 66 bytes long in UTF-8; the limit is 64"
         assert_that(self.problems(), equal_to([f"servers.{'ö' * 33}: {expected}"]))
 
     def test_config(self) -> None:
@@ -155,8 +154,9 @@ class SizeTests(ConfigurationCase):
         assert_that(self.problems(), empty())
         self.description["cluster"]["config"]["more"] = "x" * 60_000
         expected = (
-            "cluster.system.ip.config: takes 120038 bytes as JSON, with cluster.config; at most"
-            " 100000 can be handed to a hook: put the rest into a file and its path here"
+            "cluster.system.ip.config: is 120038 bytes of JSON when merged with cluster.config,"
+            " but at most 100000 can be passed to a hook; move large values to a file and pass"
+            " its path"
         )
         assert_that(self.problems(), equal_to([expected]))
 

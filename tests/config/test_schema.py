@@ -13,7 +13,7 @@ from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import DATA, SYSTEM
 from tests.config.case import ConfigurationCase
 
-KEYS = "a text that is not empty, or a list of such texts, each once"
+KEYS = "a non-empty string or a list of unique non-empty strings"
 
 
 class ValueTests(ConfigurationCase):
@@ -35,7 +35,7 @@ class ValueTests(ConfigurationCase):
 
     def test_whole_numbers(self) -> None:
         """A port is a whole number in its range: no text, no fraction, no truth value."""
-        place = "servers.flip1.port: expected a whole number from 1 to 65535, not"
+        place = "servers.flip1.port: expected an integer from 1 to 65535, not"
         for value, shown in (
             (0, "0"), (65536, "65536"), (-1, "-1"), (2200.5, "2200.5"), ("2200", '"2200"'),
             (True, "true"), (None, "null"), ([2200], "a list"), ({}, "an object"),
@@ -80,8 +80,8 @@ class ValueTests(ConfigurationCase):
     def test_other_types(self) -> None:
         """Texts, lists, objects and truth values."""
         wrong: tuple[tuple[dict[str, Any], str, object, str], ...] = (
-            (self.systems["ip"], "cluster.system.ip.alive", "", "a program's name or path"),
-            (self.systems["ip"], "cluster.system.ip.down", "a\0b", "a program's name or path"),
+            (self.systems["ip"], "cluster.system.ip.alive", "", "a program name or path"),
+            (self.systems["ip"], "cluster.system.ip.down", "a\0b", "a program name or path"),
             (self.systems["ip"], "cluster.system.ip.config", [], "an object"),
             (self.systems["ip"], "cluster.system.ip.remove_on_start", 1, "true or false"),
             (self.description, "state_dir", 5, "a path"),
@@ -109,12 +109,13 @@ class ValueTests(ConfigurationCase):
         data = self.systems["ip"]["data"]
         data += [7, "192.168.0.2", "a\0", "x" * 5000]
         place = "cluster.system.ip.data"
-        expected = "expected a text of at most 4096 characters, without NUL"
+        expected = "expected a string of at most 4096 characters, without NUL"
         assert_that(
             self.problems(),
             contains_inanyorder(
-                f"{place}[2]: {expected}, a list of such texts, or an object with an id, not 7",
-                f'{place}[3]: "192.168.0.2" is in {place}[0] already',
+                f"{place}[2]: expected a string of at most 4096 characters without NUL, a list of"
+                ' such strings, or an object with "id", not 7',
+                f'{place}[3]: "192.168.0.2" is already listed at {place}[0]',
                 f'{place}[4]: {expected}, not "a\\u0000"',
                 f'{place}[5]: {expected}, not "{"x" * 60}..."',
             ),
@@ -139,8 +140,8 @@ class ValueTests(ConfigurationCase):
             assert_that(
                 problem.partition(": ")[2],
                 equal_to(
-                    'a bad name; expected 1 to 64 characters, no "/", "," or control characters, no'
-                    ' blanks around them, and not "." or ".."'
+                    'invalid name; expected 1 to 64 characters, without "/", ",", control'
+                    ' characters or surrounding whitespace, and not "." or ".."'
                 ),
             )
             del self.servers[id]
@@ -162,7 +163,8 @@ class KeyTests(ConfigurationCase):
     def test_wrong(self) -> None:
         """No number, no empty text, no empty list."""
         for value, shown in (
-            ("", '""'), (271828, "this"), ([], "this"), (["a" * 20, 271828], "this"),
+            ("", '""'), (271828, "this value"), ([], "this value"),
+            (["a" * 20, 271828], "this value"),
             (None, "null"),
         ):  # fmt: skip
             self.description["key"] = value
@@ -184,7 +186,7 @@ class NameTests(ConfigurationCase):
         self.servers["flip"]["prio"] = 1
         self.systems["ip"]["hooktimeout"] = 100
         self.description["cluster"]["systems"] = {}
-        there_is = "there is no such setting; did you mean"
+        there_is = "unknown setting; did you mean"
         assert_that(
             self.problems(),
             contains_inanyorder(
@@ -201,12 +203,12 @@ class NameTests(ConfigurationCase):
         self.description["hook_timeout"] = 100
         self.systems["ip"]["key"] = "secret"
         self.description["cluster"]["port"] = 1
-        belongs = "there is no such setting; it belongs to"
+        belongs = "unknown setting; it belongs in"
         assert_that(
             self.problems(),
             contains_inanyorder(
                 f"hook_timeout: {belongs} cluster.system.NAME",
-                f"cluster.system.ip.key: {belongs} the top of the file",
+                f"cluster.system.ip.key: {belongs} the top level",
                 f"cluster.port: {belongs} servers.ID",
             ),
         )
@@ -214,7 +216,7 @@ class NameTests(ConfigurationCase):
     def test_nothing_like_it(self) -> None:
         """Else all that there are."""
         self.description["cluster"]["zzz"] = 1
-        expected = "cluster.zzz: there is no such setting; there are config, system"
+        expected = "cluster.zzz: unknown setting; available: config, system"
         assert_that(self.problems(), equal_to([expected]))
 
     def test_missing(self) -> None:
@@ -225,12 +227,12 @@ class NameTests(ConfigurationCase):
         assert_that(
             self.problems(),
             contains_inanyorder(
-                f"{place}.alive: missing; expected a program's name or path, or {provider}",
-                f"{place}.down: missing; expected a program's name or path, or {provider}",
+                f"{place}.alive: missing; expected a program name or path, or {provider}",
+                f"{place}.down: missing; expected a program name or path, or {provider}",
                 f"{place}.type: missing; expected one of {', '.join(TYPES)}",
-                f"{place}.data: missing; expected a list of data points, each once",
+                f"{place}.data: missing; expected a list of unique data points",
                 "servers.flip1.ip: missing; expected an IPv4 or IPv6 address",
-                "servers.flip1.port: missing; expected a whole number from 1 to 65535",
+                "servers.flip1.port: missing; expected an integer from 1 to 65535",
             ),
         )
 

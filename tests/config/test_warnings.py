@@ -41,7 +41,9 @@ class MemoryTests(ConfigurationCase):
         self.patch(loading, "MOUNTS", str(mounts))
         self.description["state_dir"] = "/run/here/flip"
         (warning,) = self.warnings()
-        assert_that(warning, starts_with("state_dir: /run/here/flip is in memory"))
+        assert_that(
+            warning, starts_with("state_dir: /run/here/flip is on an in-memory file system")
+        )
         self.description["state_dir"] = "/run/hereafter"
         assert_that(self.warnings(), empty())
 
@@ -65,8 +67,14 @@ class LeaseTests(ConfigurationCase):
     def test_many(self) -> None:
         """Of ten thousand the last ones would end again and again."""
         (warning,) = self.provide(10_000, 3000)
-        assert_that(warning, starts_with("cluster.system.ip.config.kernel_lease: to renew 10000"))
-        assert_that(warning, contains_string("take 15000 or more"))
+        assert_that(
+            warning,
+            starts_with(
+                "cluster.system.ip.config.kernel_lease: the kernel needs 0.5 s for each renewal of"
+                " 10000"
+            ),
+        )
+        assert_that(warning, contains_string("use at least 15000"))
         assert_that(self.provide(10_000, 15_000), empty())
 
     def share(self, promotes: int, **settings: object) -> str:
@@ -88,7 +96,7 @@ class LeaseTests(ConfigurationCase):
 
     def test_removal(self) -> None:
         """Exclusive ones have to be gone, all of them, when their grants end."""
-        assert_that(self.share(0, exclusive=True), contains_string("take 10000 or more"))
+        assert_that(self.share(0, exclusive=True), contains_string("use at least 10000"))
 
 
 class QuorumTests(ConfigurationCase):
@@ -102,8 +110,8 @@ class QuorumTests(ConfigurationCase):
         """Two servers can never outvote one another: they need a third voice."""
         del self.servers["flip2"]
         expected = (
-            "quorum: 2 of 2 can never be reached when one server is down, so nothing would be taken"
-            " over: add an arbiter, a third server without systems, or a witness that both can ping"
+            "quorum: 2 of 2 cannot be reached when one node is down, so no failover is possible;"
+            " add an arbiter (a third server without systems) or a witness that both can ping"
         )
         assert_that(self.warnings(), equal_to([expected]))
         self.description["witness"] = {"ping": ["10.0.0.254"]}
@@ -113,14 +121,16 @@ class QuorumTests(ConfigurationCase):
         """More than two do better without one: both sides of a cut could win."""
         self.description["witness"] = {"ping": ["10.0.0.254"]}
         expected = (
-            "witness: with it {} are enough: if the cluster is cut in two, and both sides reach it,"
-            " both take everything over (split brain); {}"
+            "witness: with the witness, {} nodes form a quorum, so both sides of a partition can"
+            " take over all resources if both reach it (split brain); {}"
         )
-        odd = expected.format("1 of 3", "remove it: an odd number needs none")
+        odd = expected.format(
+            "1 of 3", "remove it, because an odd number of servers needs no tiebreaker"
+        )
         assert_that(self.warnings(), equal_to([odd]))
         self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
         self.description["quorum"] = 3
-        cure = "an arbiter, one more server without systems, does better"
+        cure = "use an arbiter (one more server without systems) instead"
         assert_that(self.warnings(), equal_to([expected.format("2 of 4", cure)]))
         self.description["quorum"] = 4
         assert_that(self.warnings(), empty())
@@ -129,15 +139,15 @@ class QuorumTests(ConfigurationCase):
         """A server alone needs no witness."""
         self.description |= {"servers": {"flip": self.servers["flip"]}, "quorum": 1}
         self.description["witness"] = {"ping": ["10.0.0.254"]}
-        expected = "witness: a single server agrees with itself: it needs no witness"
+        expected = "witness: a single-node cluster needs no witness; remove it"
         assert_that(expected in self.warnings(), equal_to(True))
 
     def test_all_servers(self) -> None:
         """Nor can more, when all of them must agree."""
         self.description["quorum"] = 3
         expected = (
-            "quorum: 3 of 3 can never be reached when one server is down, so nothing would be taken"
-            " over: lower the quorum to 2, a majority"
+            "quorum: 3 of 3 cannot be reached when one node is down, so no failover is possible;"
+            " lower the quorum to 2, a majority"
         )
         assert_that(self.warnings(), equal_to([expected]))
 
@@ -145,8 +155,8 @@ class QuorumTests(ConfigurationCase):
         """Half of the servers are no majority."""
         self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
         expected = (
-            "quorum: 2 of 4 is no majority: the two halves of a partition would both take"
-            " everything over (split brain); use 3"
+            "quorum: 2 of 4 is not a majority, so both sides of a partition could take over all"
+            " resources (split brain); use 3"
         )
         assert_that(self.warnings(), equal_to([expected]))
         self.description["quorum"] = 1
@@ -158,14 +168,14 @@ class QuorumTests(ConfigurationCase):
         """A server alone needs no advice about quorums."""
         self.description["servers"] = {"flip": self.servers["flip"]}
         self.description["quorum"] = 1
-        expected = "servers: there is one server only: when it is down, so is everything"
+        expected = "servers: there is only one server, so no failover is possible"
         assert_that(self.warnings(), equal_to([expected]))
 
 
 class KeyTests(ConfigurationCase):
     """Keys that others know or can find out."""
 
-    short = "a short key can be guessed: take one of 16 characters or more, best from flip keygen"
+    short = "a short key can be guessed; use at least 16 characters, preferably from 'flip keygen'"
 
     def test_short(self) -> None:
         """A word can be guessed."""
@@ -190,7 +200,7 @@ class KeyTests(ConfigurationCase):
     def test_readable(self) -> None:
         """A key that every user can read is no secret."""
         self.mode = 0o644
-        expected = f"key: every user of this host can read it: chmod o-r {self.path.absolute()}"
+        expected = f"key: readable by every user of this host; run chmod o-r {self.path.absolute()}"
         assert_that(self.warnings(), equal_to([expected]))
         self.mode = 0o640
         assert_that(self.warnings(), empty())
@@ -206,18 +216,18 @@ class KeyTests(ConfigurationCase):
         self.description["key"] = key
         for warning in self.warnings():
             assert_that(warning, is_not(contains_string(key)))
-            if "everybody knows" in warning:
+            if "is insecure" in warning:
                 return warning.split(": ")[2].partition(";")[0]
         return None
 
     def test_published(self) -> None:
         """Every key that flip's own pages and samples show."""
         root = Path(flip.__file__).parent.parent
-        pages = [root / "README.md", *root.glob("docs/*.md"), *root.glob("etc/*.json")]
+        pages = [root / "README.md", *root.glob("docs/**/*.md"), *root.glob("etc/*.json")]
         keys = {key for page in pages for key in re.findall(r'"key": "([^"]+)"', page.read_text())}
         assert_that(len(keys), greater_than(3))
         for key in keys:
-            assert_that(self.known(key), equal_to("it stands in flip's documents"), key)
+            assert_that(self.known(key), equal_to("it appears in flip's documentation"), key)
 
     def test_not_filled_in(self) -> None:
         """What a template, a shell or a person was to replace."""
@@ -231,11 +241,14 @@ class KeyTests(ConfigurationCase):
         ):
             assert_that(self.known(key), is_not(none()), key)
         for key in ("changeme", "CHANGE_ME_PLEASE", "your-secret-key-here", "Replace this key!"):
-            assert_that(self.known(key), equal_to("it says what is to stand there"), key)
+            assert_that(self.known(key), equal_to("it is a placeholder phrase"), key)
         for key in ("A" * 43 + "=", "0000000000000000"):
-            assert_that(self.known(key), equal_to("it repeats a few characters"), key)
+            assert_that(self.known(key), equal_to("it has too few distinct characters"), key)
         for key in ("/etc/flip/cluster.key", "file:///run/secrets/flip"):
-            assert_that(self.known(key), equal_to("it is a path, and flip reads no file for it"))
+            assert_that(
+                self.known(key),
+                equal_to("it looks like a path, but is used literally (see key_file)"),
+            )
 
     @given(st.binary(min_size=32, max_size=32).filter(lambda key: len(set(key)) > 20))
     def test_generated(self, key: bytes) -> None:
@@ -262,7 +275,7 @@ class InterfaceTests(ConfigurationCase):
 
     def test_lacking(self) -> None:
         """An interface that this host does not have, from wherever the config has it."""
-        expected = 'this host has no interface "lo0"; it has lo, eth0'
+        expected = 'this host has no interface "lo0"; available: lo, eth0'
         place = "cluster.system.ip.config.interface"
         self.description["cluster"]["config"]["interface"] = "lo0"
         assert_that(self.warnings(), equal_to([f"{place}: {expected}"]))
@@ -277,7 +290,7 @@ class InterfaceTests(ConfigurationCase):
             "provider": "address",
             "config": {"interface": "eth0", "routes": routes},
         }
-        expected = 'this host has no interface "eth1"; it has lo, eth0'
+        expected = 'this host has no interface "eth1"; available: lo, eth0'
         assert_that(self.warnings(), equal_to([f"cluster.system.ip.config.routes[1]: {expected}"]))
 
     def test_not_ours(self) -> None:
@@ -299,14 +312,17 @@ class ReachTests(ConfigurationCase):
         """An address of the host itself among others."""
         self.servers["flip1"]["ip"] = self.servers["flip2"]["ip"] = "10.0.0.1"
         expected = (
-            "servers.flip.ip: 127.0.0.1 is this host itself: servers elsewhere cannot reach it"
+            "servers.flip.ip: 127.0.0.1 is a loopback address, which nodes on other hosts cannot"
+            " reach"
         )
         assert_that(self.warnings(), equal_to([expected]))
 
     def test_lone_holder(self) -> None:
         """A system on one server does not fail over, unless it is meant for every one."""
         del self.servers["flip1"]["systems"]
-        expected = "cluster.system.ip: only flip lists it: nobody takes over when that is down"
+        expected = (
+            "cluster.system.ip: only server flip lists this system, so no failover is possible"
+        )
         assert_that(self.warnings(), equal_to([expected]))
         self.systems["ip"]["type"] = "replicate"
         assert_that(self.warnings(), empty())
@@ -315,7 +331,7 @@ class ReachTests(ConfigurationCase):
         """A cluster may hold nothing yet."""
         self.systems.clear()
         self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = []
-        expected = "cluster.system: there is no system: this cluster holds nothing"
+        expected = "cluster.system: no systems are defined, so this cluster manages no resources"
         assert_that(self.warnings(), equal_to([expected]))
 
 
@@ -327,7 +343,7 @@ class DataTests(ConfigurationCase):
     def test_blanks(self) -> None:
         """Blanks around a text are hard to see."""
         self.systems["ip"]["data"] = ["", " a", "b\n", "c d"]
-        doubtful = "is empty, or begins or ends with a blank"
+        doubtful = "is empty or has leading or trailing whitespace"
         expected = [
             f"{self.place}[{at}]: {text} {doubtful}"
             for at, text in enumerate(('""', '" a"', '"b\\n"'))
@@ -339,12 +355,12 @@ class DataTests(ConfigurationCase):
         self.servers["flip1"]["ip"] = "127.0.0.9"
         self.systems["ip"]["data"] = ["127.0.0.9/8", "127.0.0.90", "::ffff:127.0.0.9"]
         expected = (
-            f"{self.place}[0]: 127.0.0.9/8 is servers.flip1.ip too: another server that gets it no"
-            " longer reaches that one, and the cluster falls apart; take another address"
+            f"{self.place}[0]: 127.0.0.9/8 is also servers.flip1.ip: a peer that acquires it can"
+            " no longer reach that node, which partitions the cluster; use a different address"
         )
         assert_that(self.warnings()[0], equal_to(expected))
         assert_that(
-            self.warnings()[1], starts_with(f"{self.place}[2]: ::ffff:127.0.0.9 is servers")
+            self.warnings()[1], starts_with(f"{self.place}[2]: ::ffff:127.0.0.9 is also servers")
         )
 
     def test_same_address(self) -> None:
@@ -357,8 +373,8 @@ class DataTests(ConfigurationCase):
             ("192.0.2.10", "::ffff:192.0.2.10"),
         ):
             expected = (
-                f"{self.place}[1]: {second} is the same address as {first} in {self.place}[0]: two"
-                " servers could have it; keep one"
+                f"{self.place}[1]: {second} is the same address as {first} at {self.place}[0], so"
+                " two nodes could hold it; remove one entry"
             )
             self.systems["ip"]["data"] = [first, second]
             assert_that(self.warnings(), equal_to([expected]))
@@ -377,20 +393,20 @@ class DataTests(ConfigurationCase):
         """Addresses that no single host can have."""
         self.servers["flip1"]["ip"] = self.servers["flip2"]["ip"] = "10.0.0.1"
         for text, reason in (
-            ("192.0.2.0/24", "is a network (of 24 bits), not the address of a host in it"),
-            ("2001:db8::/64", "is a network (of 64 bits), not the address of a host in it"),
-            ("192.0.2.255/24", "is the broadcast address of its network (of 24 bits)"),
-            ("255.255.255.255", "is a broadcast address, of all hosts"),
-            ("224.0.0.18", "is a multicast address, of many hosts"),
-            ("ff02::1", "is a multicast address, of many hosts"),
-            ("0.0.0.0", "stands for every address"),
-            ("::", "stands for every address"),
-            ("127.0.0.5", "is a loopback address, which no other host reaches"),
-            ("::1", "is a loopback address, which no other host reaches"),
-            ("192.0.2.300", "looks like an address, and is none"),
-            ("192.0.2.1-192.0.2.9", "looks like an address, and is none"),
-            ("${VIP}", 'nothing has filled in "${VIP}"'),
-            ("XXX.XXX.XXX.XXX", 'nothing has filled in "XXX.XXX.XXX.XXX"'),
+            ("192.0.2.0/24", "is the network address of a /24 subnet, not a host address"),
+            ("2001:db8::/64", "is the network address of a /64 subnet, not a host address"),
+            ("192.0.2.255/24", "is the broadcast address of a /24 subnet, not a host address"),
+            ("255.255.255.255", "is the broadcast address, which cannot be assigned to a host"),
+            ("224.0.0.18", "is a multicast address, which cannot be assigned to a host"),
+            ("ff02::1", "is a multicast address, which cannot be assigned to a host"),
+            ("0.0.0.0", "is the wildcard address, which cannot be assigned to a host"),
+            ("::", "is the wildcard address, which cannot be assigned to a host"),
+            ("127.0.0.5", "is a loopback address, which other hosts cannot reach"),
+            ("::1", "is a loopback address, which other hosts cannot reach"),
+            ("192.0.2.300", "looks like an IP address but is not a valid one"),
+            ("192.0.2.1-192.0.2.9", "looks like an IP address but is not a valid one"),
+            ("${VIP}", '"${VIP}" is an unexpanded placeholder'),
+            ("XXX.XXX.XXX.XXX", '"XXX.XXX.XXX.XXX" is an unexpanded placeholder'),
         ):
             self.systems["ip"]["data"] = [text]
             told = [warning for warning in self.warnings() if warning.startswith(self.place)]
@@ -414,7 +430,7 @@ class DataTests(ConfigurationCase):
         """Names that nobody can tell apart."""
         composed, apart = "gr\u00f6\u00dfe", "gro\u0308\u00dfe"
         self.systems["ip"]["data"] = [composed, apart]
-        expected = "looks the same as {}, and is another one: "
+        expected = "looks identical to {} but uses different Unicode code points: "
         expected += '"gro\\u0308\\u00dfe", not "gr\\u00f6\\u00dfe"'
         told = f"{self.place}[1]: {expected.format(self.place + '[0]')}"
         assert_that(self.warnings(), equal_to([told]))
@@ -432,9 +448,10 @@ class DataTests(ConfigurationCase):
         self.description["witness"] = {"ping": ["192.0.2.11"]}
         self.description["quorum"] = 3
         expected = [
-            "cluster.system.ip.check.http: 192.0.2.10 is in the data of ip: whoever has it answers,"
-            " not this server; check an address that it always has",
-            "witness.ping: 192.0.2.11 is in the data of ip: whoever has it always reaches it",
+            "cluster.system.ip.check.http: 192.0.2.10 is a VIP of system ip, so the check tests"
+            " its current owner instead of this node; use an address that does not move",
+            "witness.ping: 192.0.2.11 is a VIP of system ip, so its owner always reaches it; use"
+            " a host outside the cluster",
         ]
         assert_that(self.warnings(), equal_to(expected))
 
@@ -444,8 +461,8 @@ class DataTests(ConfigurationCase):
         self.systems["more"] = self.systems["ip"] | {"data": ["a", "fd00:0::1/64"]}
         self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = ["ip", "more"]
         expected = (
-            "cluster.system.more.data[1]: fd00:0::1/64 is in cluster.system.ip too: two servers"
-            " could have the same address"
+            "cluster.system.more.data[1]: fd00:0::1/64 is also in cluster.system.ip, so two"
+            " nodes could hold it at once"
         )
         assert_that(self.warnings(), equal_to([expected]))
 
@@ -457,8 +474,8 @@ class ResultTests(ConfigurationCase):
         """No answer ends with a status of 1xx."""
         self.systems["ip"]["check"] = {"http": "http://127.0.0.1/", "expect": 101}
         expected = (
-            "cluster.system.ip.check.expect: no GET ends with the status 101, so this check always"
-            " fails; 200 says that all is well"
+            "cluster.system.ip.check.expect: a plain GET never has the final status 101, so this"
+            " check always fails; the usual status is 200"
         )
         assert_that(self.warnings(), equal_to([expected]))
         self.systems["ip"]["check"]["expect"] = 304
@@ -467,16 +484,16 @@ class ResultTests(ConfigurationCase):
     def test_seconds(self) -> None:
         """Who thinks of seconds gives a hook no time at all."""
         self.systems["ip"]["hook_timeout"] = 30
-        expected = "30 ms are over before most hooks have begun: raise that"
+        expected = "30 ms is too short for most hooks to start; increase it"
         assert_that(self.warnings(), equal_to([f"cluster.system.ip.hook_timeout: {expected}"]))
 
     def test_hanging(self) -> None:
         """A connection alone says nothing of who is to answer it."""
         self.systems["ip"]["check"] = {"tcp": "127.0.0.1:5432"}
         expected = (
-            "cluster.system.ip.check.tcp: a service that hangs passes, since the kernel accepts"
-            ' connections for it: add "expect": "" (any answer will do) or what it says, or ask it'
-            " by http"
+            "cluster.system.ip.check.tcp: a hung service passes this check, because the kernel"
+            ' still accepts connections; set "expect" to part of the response ("" accepts any),'
+            " or use an http check"
         )
         assert_that(self.warnings(), equal_to([expected]))
         for said in ({"expect": ""}, {"expect": "220"}, {"send": "PING\r\n"}, {"send": "\0"}):
@@ -486,7 +503,7 @@ class ResultTests(ConfigurationCase):
     def test_half_a_line(self) -> None:
         """Who waits for the end of a line never answers."""
         self.systems["ip"]["check"] = {"tcp": "127.0.0.1:6379", "send": "PING"}
-        expected = r"most services answer only when a line has ended: does it lack \r\n?"
+        expected = r"most services respond only to a complete line; is \r\n missing?"
         assert_that(self.warnings(), equal_to([f"cluster.system.ip.check.send: {expected}"]))
 
     def test_paths(self) -> None:
@@ -499,14 +516,14 @@ class ResultTests(ConfigurationCase):
         ):
             self.description["state_dir"] = path
             (warning,) = self.warnings()
-            expected = f'state_dir: "{what}" is taken as it stands; write the whole path'
+            expected = f'state_dir: "{what}" is not expanded; write the full path'
             assert_that(warning, starts_with(expected))
         for path in ("~/flip", "/srv/{id}/a$", "100%/~a~/b~"):
             self.description["state_dir"] = path
             told = [warning for warning in self.warnings() if "~a~" not in warning]
             assert_that(told, empty())
         self.systems["ip"] |= {"alive": "~/up", "down": "$HOME/down", "check": {"run": "a/b"}}
-        places = [warning.partition(":")[0] for warning in self.warnings() if "stands" in warning]
+        places = [warning.partition(":")[0] for warning in self.warnings() if "expanded" in warning]
         expected = ["state_dir", "cluster.system.ip.alive", "cluster.system.ip.down"]
         assert_that(places, equal_to(expected))
 
@@ -523,8 +540,8 @@ class LocaleTests(ConfigurationCase):
         assert_that(self.warnings(), empty())
         self.patch(sys, "getfilesystemencoding", lambda: "iso8859-1")
         expected = (
-            'cluster.system.ip.data[1]: hooks get "größe" in iso8859-1 from this process, in'
-            " UTF-8 from others: set LC_ALL=C.UTF-8, or PYTHONUTF8=1"
+            'cluster.system.ip.data[1]: hooks receive "größe" in iso8859-1 on this node, but in'
+            " UTF-8 on others; set LC_ALL=C.UTF-8 or PYTHONUTF8=1"
         )
         assert_that(self.warnings(), equal_to([expected]))
 
@@ -539,7 +556,7 @@ class LocaleTests(ConfigurationCase):
         command = [sys.executable, "-c", code, str(self.path)]
         told = subprocess.run(command, env=environ, capture_output=True, text=True).stderr
         assert_that(told, contains_string("state_dir: "))
-        assert_that(told, contains_string("cannot be written in ascii"))
+        assert_that(told, contains_string("cannot be encoded in ascii"))
 
 
 class SizeTests(ConfigurationCase):
@@ -549,7 +566,8 @@ class SizeTests(ConfigurationCase):
         """Six pings in a few milliseconds fail for no reason."""
         self.description["ping_timeout"] = 30
         expected = (
-            "ping_timeout: each of the six pings of a probe has 5.0 ms: a busy host is easily late"
+            "ping_timeout: each of the six pings of a probe gets only 5.0 ms, which a busy host"
+            " can easily exceed; increase it"
         )
         assert_that(self.warnings(), equal_to([expected]))
         self.description["ping_timeout"] = 60
@@ -564,8 +582,8 @@ class SizeTests(ConfigurationCase):
         assert_that(self.warnings(), empty())
         self.description["max_packet"] = 600
         expected = (
-            "max_packet: the names of a server's systems need up to 729 bytes of a packet; set it"
-            " so high, or news of failed hooks comes late"
+            "max_packet: a server's system names require packets of up to 729 bytes; increase it"
+            " to that size, or peers learn of hook failures late"
         )
         assert_that(self.warnings(), equal_to([expected]))
 
@@ -574,7 +592,7 @@ class SizeTests(ConfigurationCase):
         self.systems["ip"]["data"] = [f" {number}" for number in range(1000)]
         told = self.warnings()
         assert_that(told, has_length(51))
-        assert_that(told[-1], equal_to("cluster.system.ip.data: 950 more like these"))
+        assert_that(told[-1], equal_to("cluster.system.ip.data: 950 similar warnings omitted"))
 
     def test_several(self) -> None:
         """Warnings come together, too."""

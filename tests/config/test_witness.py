@@ -47,32 +47,35 @@ class WitnessTests(ConfigurationCase):
     def test_short_timeout(self) -> None:
         """One lost packet must not be all."""
         self.witness |= {"interval": 1000, "timeout": 1999}
-        expected = "witness.timeout: expected at least 2 times the interval, 1000, not 1999"
+        expected = "witness.timeout: expected at least 2 times the interval (1000), not 1999"
         assert_that(self.problems(), equal_to([expected]))
 
     def test_exclusive(self) -> None:
         """Both sides of a cut can reach it, which exclusive systems must not bear."""
         self.systems["ip"]["exclusive"] = True
         (problem,) = self.problems()
-        expected = "witness: not with exclusive systems (ip): both sides of a cut can reach it"
+        expected = (
+            "witness: not allowed with exclusive systems (ip), because both sides of a partition"
+            " can reach it"
+        )
         assert_that(problem.partition(";")[0], equal_to(expected))
 
     def test_member(self) -> None:
         """A member is no witness."""
         self.servers["flip"]["ip"] = self.servers["flip1"]["ip"] = "10.0.0.1"
         self.witness["ping"] = ["10.0.0.1"]
-        expected = "is servers.flip.ip: a member is asked anyway, and is no witness"
+        expected = "is also servers.flip.ip; a witness must be outside the cluster"
         assert_that(self.problems(), has_item(f"witness.ping[0]: 10.0.0.1 {expected}"))
 
     def test_addresses(self) -> None:
         """It has to be the address of one other host."""
         for address, message in (
-            ("224.0.0.1", "is no address of one host"),
-            ("0.0.0.0", "is no address of one host"),
-            ("255.255.255.255", "is no address of one host"),
-            ("::1", "is this host itself, which always answers"),
-            ("::ffff:10.0.0.1", 'is IPv4 inside IPv6; write "10.0.0.1"'),
-            ("fe80::1", 'needs its link: write "fe80::1%eth0"'),
+            ("224.0.0.1", "is not a unicast address"),
+            ("0.0.0.0", "is not a unicast address"),
+            ("255.255.255.255", "is not a unicast address"),
+            ("::1", "is a loopback address, which always answers"),
+            ("::ffff:10.0.0.1", 'is an IPv4-mapped IPv6 address; write "10.0.0.1"'),
+            ("fe80::1", 'is link-local and needs an interface; write "fe80::1%eth0"'),
         ):
             self.witness["ping"] = [GATEWAY, address]
             expected = f'witness.ping[1]: "{address}" {message}'
@@ -89,7 +92,7 @@ class WitnessTests(ConfigurationCase):
         self.description["witness"] = {}
         (problem,) = self.problems()
         assert_that(problem, equal_to(
-            "witness.ping: missing; expected a list of 1 to 8 addresses, each once"
+            'witness.ping: missing; expected a list of 1 to 8 unique IP addresses'
         ))  # fmt: skip
 
     def test_no_digest(self) -> None:
