@@ -1,7 +1,7 @@
-"""The safety rules of flip, checked on what machines really serve, and not on what nodes say.
+"""Safety invariants, checked against what machines actually serve, not what nodes report.
 
-docs/internals/testing.md lists them with their bounds. Invariant 3, which holds only some
-time after the last fault, is `flip.simulation.invariants.convergence`.
+docs/internals/testing.md lists the invariants and their bounds. Invariant 3, which holds only some
+time after the last fault, is in `flip.simulation.invariants.convergence`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from flip.simulation.world import World
 
 
 class Invariants:
-    """All of them, watching one world from its beginning."""
+    """The full set of invariants, observing one world from its start."""
 
     def __init__(self, world: World) -> None:
         self.truth = truth = GroundTruth(world)
@@ -38,7 +38,7 @@ class Invariants:
         self.exclusive = Exclusive(world, truth)
         self.neighbours = Neighbours()
         for observer in (
-            truth,  # before those that ask it
+            truth,  # first, because the invariants query it
             Minority(world, truth),
             BreakBeforeMake(world, truth),
             ClaimsPersisted(world, truth),

@@ -1,4 +1,4 @@
-"""What becomes of the addresses that flip itself sets, when flip is gone and when they are."""
+"""Invariants for addresses that flip manages itself: lease expiry and restoration."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 
-SLACK = 0.1  # seconds in which the calls of several moments are made
-PUT_BACK = 2.5  # seconds within which what somebody took away is there again
+SLACK = 0.1  # seconds allowed for scheduling delays
+PUT_BACK = 2.5  # seconds within which an externally removed address must be restored
 
 
 def lease_of(system: System) -> float:
-    """Seconds after which the kernel removes what flip does not renew; infinite: it never does."""
+    """Return the seconds until the kernel removes an unrenewed address; infinite if never."""
     if system.addressing is None:
         return math.inf
     if system.exclusive:
@@ -29,47 +29,47 @@ def lease_of(system: System) -> float:
 
 
 class LeaseExpiry(Invariant):
-    """Without flip no address stays for longer than its lease, and with flip it stays.
+    """An address expires within its lease without flip, and does not expire while flip runs.
 
-    A machine whose daemon is dead or frozen for longer than that (`kernel_lease`, or the lease
-    of an exclusive system), by its own clock, and the time by which its kernel may be late, has
-    no address of that system. Nor does the kernel end the lifetime of what a node of an
-    ordinary system holds that has run for longer than the lease, if it refused nothing.
+    A machine has no address of a system once its daemon has been dead or frozen for the lease
+    (`kernel_lease`, or the lease of an exclusive system) plus the kernel's maximum delay, measured
+    by the machine's own clock. Conversely, an address held in a non-exclusive system never expires
+    if the node has run for longer than the lease and the kernel has rejected no request.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._leases: dict[str, float] = {}
-        self._go_by(world.base)
-        self._stopped: dict[str, float] = {}  # since when, by the machine's clock
-        self._changed: dict[str, float] = {}  # when each last began, or ceased, to run
-        self._refused = 0.0  # when a kernel last refused something
+        self._apply_config(world.base)
+        self._stopped: dict[str, float] = {}  # when each daemon stopped, by its machine's clock
+        self._changed: dict[str, float] = {}  # when each process or its configuration last changed
+        self._refused = 0.0  # the last time a kernel may have rejected a request
 
-    def _go_by(self, config: Config) -> None:
+    def _apply_config(self, config: Config) -> None:
         for name, system in config.systems.items():
             self._leases[name] = max(lease_of(system), self._leases.get(name, 0.0))
 
     def reconfigured(self, machine: Machine) -> None:
-        """What was put with a longer lease may stay for that."""
-        self._go_by(machine.config)
+        """Keep the longest lease, because an address added with it may remain that long."""
+        self._apply_config(machine.config)
         self._changed[machine.id] = self.world.now
 
     def fault(self, text: str, began: bool) -> None:
-        """Keep when a kernel may have refused to renew."""
-        if "fail-hook" in text or text == "no fault lasts":
+        """Record when a kernel may have rejected a renewal."""
+        if "fail-hook" in text or text == "all faults":
             self._refused = self.world.now
 
     def lapsed(self, machine: Machine, point: Point) -> None:
-        """Judge what ends while its daemon runs."""
+        """Check that a running daemon did not let a held address expire."""
         if machine.running and not machine.exclusive(point[0]) and not machine.failing:
             since = max(self._changed.get(machine.id, 0.0), self._refused)
             claims = machine.running_node.parts.membership.own.claims.get(point[0], {})
             held = claims.get(point[1]) is Phase.HELD
             if held and self.world.now - since > self._leases[point[0]]:
-                raise self.violated(f"{machine.id} does not renew {point[1]}, which it holds")
+                raise self.violated(f"{machine.id} holds {point[1]} but did not renew it")
 
     def process_changed(self, machine: Machine) -> None:
-        """Look at what is left when a daemon has not acted for that long."""
+        """Schedule a check for remaining addresses one lease after a daemon stops."""
         self._changed[machine.id] = self.world.now
         if machine.running:
             self._stopped.pop(machine.id, None)
@@ -80,40 +80,43 @@ class LeaseExpiry(Invariant):
                     self._await(machine, name, since, since + lease + LATEST + SLACK)
 
     def _await(self, machine: Machine, name: str, since: float, due: float) -> None:
-        look = partial(self._look, machine, name, since, due)
-        self.world.agenda.at(machine.clock.when(due), look)
+        verify = partial(self._verify, machine, name, since, due)
+        self.world.agenda.at(machine.clock.when(due), verify)
 
-    def _look(self, machine: Machine, name: str, since: float, due: float) -> bool:
+    def _verify(self, machine: Machine, name: str, since: float, due: float) -> bool:
         if self._stopped.get(machine.id) != since:
             return False
-        if machine.clock.seconds() < due - SLACK / 2:  # its speed has changed meanwhile
+        # the clock's rate has changed in the meantime
+        if machine.clock.seconds() < due - SLACK / 2:
             self._await(machine, name, since, due)
         elif machine.held(name):
             stopped = machine.clock.seconds() - since
             raise self.violated(
-                f"{machine.id} has {sorted(machine.held(name))} {stopped:.3f} s after its daemon"
-                " stopped"
+                f"{machine.id} still has {sorted(machine.held(name))} {stopped:.3f} s after its"
+                " daemon stopped"
             )
         return False
 
 
 class WaitForLease(Invariant):
-    """`wait_for_lease`: nobody takes the address of a dead one before the kernel has removed it.
+    """With `wait_for_lease`, a failed node's address is not acquired until it has expired.
 
-    Where the system asks for that, a machine that begins to have an address finds no other
-    one that has it and whose daemon is dead or frozen. Excused: one that the taker already
-    counted as down before that happened (it was cut off, and waited for while it still ran),
-    one that took the address while it was cut off, so that nobody has heard of that,
-    and those that stopped while clocks went at different speeds, or before they did.
+    When a machine adds an address of such a system, no other machine whose daemon is dead or frozen
+    still has it. The other machine is exempt if:
+
+    - the new owner saw it as down before it stopped (it was partitioned, so the wait elapsed while
+      it was still running);
+    - it acquired the address while partitioned, so that no peer knows of its claim;
+    - clocks have drifted at any time since it stopped.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._systems: set[str] = set()
-        self._go_by()
-        self._stopped: dict[str, set[str]] = {}  # who does not act, and at whom it was down before
+        self._apply_config()
+        self._stopped: dict[str, set[str]] = {}  # by stopped machine: the nodes exempt from waiting
 
-    def _go_by(self) -> None:
+    def _apply_config(self) -> None:
         configs = self.truth.configs
         self._systems = {
             name
@@ -123,11 +126,11 @@ class WaitForLease(Invariant):
         }
 
     def reconfigured(self, machine: Machine) -> None:
-        """For how long to wait is known only where that has always been the same."""
-        self._go_by()
+        """Check only systems whose settings never changed; otherwise the wait is unknown."""
+        self._apply_config()
 
     def process_changed(self, machine: Machine) -> None:
-        """Keep how each stopped to act."""
+        """Record a stopped machine, and the peers that already saw it as down."""
         if machine.running:
             self._stopped.pop(machine.id, None)
         elif self._systems and machine.id not in self._stopped:
@@ -140,7 +143,7 @@ class WaitForLease(Invariant):
             )
 
     def fault(self, text: str, began: bool) -> None:
-        """Clocks may go at another speed from now on."""
+        """Exempt all stopped machines if clocks are drifting."""
         if self._stopped and self._drifts():
             self._stopped = {id: set(self.world.machines) for id in self._stopped}
 
@@ -148,15 +151,15 @@ class WaitForLease(Invariant):
         return any(machine.drift for machine in self.world.machines.values())
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Judge who begins to have an address."""
+        """Check that no stopped machine still has a newly added address."""
         if serves and point[0] in self._systems:
-            for id, excused in self._stopped.items():
-                others = id != machine.id and machine.id not in excused
+            for id, exempt in self._stopped.items():
+                others = id != machine.id and machine.id not in exempt
                 if others and point in self.world[id].served and self._known(id, point):
-                    raise self.violated(f"{machine.id} takes {point[1]}, which {id} has")
+                    raise self.violated(f"{machine.id} acquires {point[1]} while {id} still has it")
 
     def _known(self, id: str, point: Point) -> bool:
-        """Whether anybody who runs has heard that a machine took something."""
+        """Return whether any running node knows of a machine's claim on a data point."""
         system, datum = point
         rosters = [one.running_node.parts.membership.roster for one in self.truth.running()]
         claims = [roster[id].claims or {} for roster in rosters if id in roster]
@@ -164,10 +167,10 @@ class WaitForLease(Invariant):
 
 
 class RegainAfterStall(Invariant):
-    """What ran out at a node that stood still may be somebody else's by now (R2).
+    """An address that expired during a stall must be reacquired: it may have a new owner (R2).
 
-    An address of an ordinary system whose lifetime the kernel has ended comes back to its
-    machine by an `alive` only, before which claims are looked at; it is not simply put back.
+    In a non-exclusive system, an address that the kernel has expired returns to its machine only
+    through `alive`, which is preceded by a check of the claims. It is never simply restored.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -175,65 +178,65 @@ class RegainAfterStall(Invariant):
         self._lapsed: set[tuple[str, Point]] = set()
 
     def lapsed(self, machine: Machine, point: Point) -> None:
-        """From now on it needs an `alive`."""
+        """Record that the address may return only through `alive`."""
         if not machine.exclusive(point[0]):
             self._lapsed.add((machine.id, point))
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Judge how it comes back."""
+        """Check that an expired address returns through `alive`."""
         if serves and (machine.id, point) in self._lapsed:
             self._lapsed.discard((machine.id, point))
             node = machine.node
             reconciler = node.parts.reconciler.systems.get(point[0]) if node is not None else None
             holding = reconciler.holdings.get(point[1]) if reconciler is not None else None
             if holding is None or holding.running != "alive":
-                raise self.violated(f"{machine.id} puts {point[1]} back, which had run out")
+                raise self.violated(f"{machine.id} restores expired {point[1]} without alive")
 
 
 class AddressRestored(Invariant):
-    """What somebody takes away by hand is put back.
+    """An address that is removed externally is restored.
 
-    An address that is gone from a machine whose running node says, before and `PUT_BACK`
-    later, that it holds it, is there again by then. What the kernel refuses, or has no link
-    for, no node can put back: while hooks of the machine fail or a link is down the time does
-    not run, and it begins anew when that ends, or a process stops or goes on.
+    If a running node claims to hold an address both when it disappears and `PUT_BACK` seconds
+    later, the address must be back by then. A node cannot restore an address that the kernel
+    rejects or that has no link, so the timer is suspended while the machine's hooks fail or a link
+    is down. It restarts when that ends, and when a process stops or resumes.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._disturbed: dict[str, float] = {}  # when a machine's link or process last changed
-        self._refused: dict[str, float] = {}  # when a machine's kernel last refused something
-        self._gone: dict[tuple[str, Point], float] = {}  # since when what was held is gone
+        self._disturbed: dict[str, float] = {}  # each machine's last link, process or config change
+        self._refused: dict[str, float] = {}  # when each machine's kernel last rejected requests
+        self._gone: dict[tuple[str, Point], float] = {}  # since when each held address is missing
 
     def fault(self, text: str, began: bool) -> None:
-        """Keep until when kernels refuse: this is told before a fault begins or ends."""
+        """Record which kernels have rejected requests up to this fault's start or end."""
         for id, machine in self.world.machines.items():
             if machine.failing:
                 self._refused[id] = self.world.now
 
     def process_changed(self, machine: Machine) -> None:
-        """A node that starts has to find out first."""
+        """Restart the timer, because a new process must first notice the missing address."""
         self._disturbed[machine.id] = self.world.now
 
     def reconfigured(self, machine: Machine) -> None:
-        """It may have to be somewhere else."""
+        """Restart the timer, because the address may have to move."""
         self._disturbed[machine.id] = self.world.now
 
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
-        """Without a link nothing is put back."""
+        """Restart the timer, because no address can be restored without a link."""
         self._disturbed[machine.id] = self.world.now
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Look again later."""
+        """Schedule a check if a held address has disappeared."""
         if serves:
             self._gone.pop((machine.id, point), None)
         elif machine.placement.addresses_of(point) and self._holds(machine, point):
             gone = self._gone[machine.id, point] = self.world.now
-            self._look_later(machine, point, gone, since=gone)
+            self._verify_later(machine, point, gone, since=gone)
 
-    def _look_later(self, machine: Machine, point: Point, gone: float, since: float) -> None:
-        look = partial(self._look, machine, point, gone, since)
-        self.world.schedule(since + PUT_BACK - self.world.now, look)
+    def _verify_later(self, machine: Machine, point: Point, gone: float, since: float) -> None:
+        verify = partial(self._verify, machine, point, gone, since)
+        self.world.schedule(since + PUT_BACK - self.world.now, verify)
 
     def _holds(self, machine: Machine, point: Point) -> bool:
         if not machine.running:
@@ -244,15 +247,15 @@ class AddressRestored(Invariant):
         holding = reconciler.holdings.get(point[1]) if reconciler is not None else None
         return phase is Phase.HELD and holding is not None and holding.running is None
 
-    def _look(self, machine: Machine, point: Point, gone: float, since: float) -> bool:
+    def _verify(self, machine: Machine, point: Point, gone: float, since: float) -> bool:
         if self._gone.get((machine.id, point)) != gone:
-            return False  # it was there meanwhile
+            return False  # the address came back in the meantime
         if not self._holds(machine, point):
             return False
         refused = max(self._refused.get(machine.id, 0.0), self._disturbed.get(machine.id, 0.0))
         if machine.failing or not machine.placement.connected(point[0]):
             refused = self.world.now
         if refused > since:
-            self._look_later(machine, point, gone, since=refused)
+            self._verify_later(machine, point, gone, since=refused)
             return False
-        raise self.violated(f"{machine.id} says that it holds {point[1]}, and does not")
+        raise self.violated(f"{machine.id} claims to hold {point[1]}, but the address is missing")

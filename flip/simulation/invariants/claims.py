@@ -1,4 +1,4 @@
-"""Who may begin to hold something, and that claims and journals tell the truth about it."""
+"""Invariants for acquiring data points, and for the accuracy of claims and journals."""
 
 from __future__ import annotations
 
@@ -14,43 +14,43 @@ from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 
-LATE = 0.1  # seconds after it stood still in which a guard starts what it was told before
-CALM = 4.0  # seconds together after which members know of each other's claims
+LATE = 0.1  # seconds after a stall in which a guard may still start hooks requested earlier
+CALM = 4.0  # seconds of connectivity after which two nodes know each other's claims
 
 
 class Minority(Invariant):
-    """Invariant 4, R1: a minority never starts to hold anything.
+    """Invariant 4, R1: a node in a minority never acquires a data point.
 
-    A node whose `alive` hook starts for what it does not serve already is in touch
-    and settled, unless the hook is a retry, or it claims that it holds the data point, and
-    has served it in this life: it has told the others so since, and begins nothing. What
-    it holds may have gone away without its doing, and R6 has `alive` run for what is kept:
-    an interface was unplugged, or the node stood still, and the kernel, which counts whole
-    seconds, has ended an exclusive address up to one before its grants. An ordinary address
-    that ran out is no longer held.
+    A node that starts `alive` for a data point it does not already serve must have quorum and be
+    ready. There are two exceptions: the hook is a retry, or the node claims to hold the data point
+    and has served it in this run, so that its peers know the claim and nothing new is acquired. A
+    held resource can disappear through no action of the node, and R6 then runs `alive` again: an
+    interface was unplugged, or the node stalled and the kernel, which counts whole seconds, expired
+    an exclusive address up to a second before its grants. An expired address of a non-exclusive
+    system is no longer held.
 
-    And the node is right about being in touch: it has not
-    reached the same few, less than a quorum, itself included, directly or through
-    one helper, for more than `rotation + 4 * ping_timeout` seconds (a rotation finds
-    out that members are gone, a probe of the sickest node takes four timeouts).
+    The node must also be right about having quorum. It must not have reached the same minority
+    (itself included, directly or by indirect probe) for more than `rotation + 4 * ping_timeout`
+    seconds: one rotation finds the missing peers, and a probe takes four timeouts at the worst
+    local health score.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._served: dict[tuple[str, Point], Node | None] = {}  # the process that did, at last
+        self._served: dict[tuple[str, Point], Node | None] = {}  # the process that served it last
 
     def lapsed(self, machine: Machine, point: Point) -> None:
-        """Without grants nobody can say that it may come back."""
+        """Treat an expired address as no longer held, unless grants still protect it."""
         if not machine.exclusive(point[0]):
             self._served.pop((machine.id, point), None)
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Keep in whose life it came."""
+        """Record the process that started serving the data point."""
         if serves:
             self._served[machine.id, point] = machine.node
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Judge what begins to be held."""
+        """Check that a node acquires a data point only when it is ready and has quorum."""
         point = call.system, call.datum
         if call.event != "alive":
             return
@@ -58,83 +58,85 @@ class Minority(Invariant):
         holding = parts.reconciler.systems[call.system].holdings[call.datum]
         served = self._served.get((machine.id, point)) is machine.node
         held = served and (point in machine.served or holding.phase is Phase.HELD)
-        self._served[machine.id, point] = machine.node  # what an earlier life left is there already
+        self._served[machine.id, point] = machine.node  # an earlier run may have left it active
         if held or holding.error is not None:
             return
         if self.world.now - machine.guards_thawed < LATE:
-            return  # it was ordered before; the grants that it has still count
+            return  # the hook was requested before the stall, and its grants are still valid
         if not parts.membership.settled:
-            raise self.violated(f"{machine.id} takes {call.datum} although it has not settled")
+            raise self.violated(f"{machine.id} acquires {call.datum} although it is not ready")
         config = self.truth.configs.slowest
         alone = self.truth.alone(machine.id)
         if alone > rotation(config) + STRETCH * config.ping_timeout:
             raise self.violated(
-                f"{machine.id} takes {call.datum} although it has reached no quorum"
+                f"{machine.id} acquires {call.datum} although it has had no quorum"
                 f" for {alone:.3f} s"
             )
 
 
 class BreakBeforeMake(Invariant):
-    """R2: nobody takes what another one has.
+    """R2: a node never acquires a data point that another node has.
 
-    A node whose `alive` hook starts claims the data point. It knows of no member, neither
-    down nor left, that claims what it begins to take, other than by taking it as well
-    (exclusive systems ask voters in place of that). And no other running node serves a
-    shard's data point that it begins to take, if the two have reached each other for `CALM`
-    seconds without a break (`GroundTruth.together`): whatever became of others meanwhile, whoever
-    was drained, fell ill or left, and whoever else began at the same moment.
+    A node that starts `alive` must claim the data point. It must not know of a claim on it by a
+    peer that is neither down nor left, unless that peer is also still acquiring it (exclusive
+    systems ask the lease voters instead). For a single-owner data point, no other running node may
+    serve it if the two nodes have been connected for `CALM` seconds without interruption
+    (`GroundTruth.together`). This holds even if other nodes failed, were drained, became unhealthy,
+    left, or started to acquire it at the same moment.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._lives: dict[tuple[str, Point], Node | None] = {}  # in which each began it last
+        self._processes: dict[
+            tuple[str, Point], Node | None
+        ] = {}  # the process that last ran `alive`
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Judge what begins to be held."""
+        """Check that an acquisition is claimed and conflicts with no other owner."""
         point = call.system, call.datum
         if call.event != "alive":
             return
         claims = machine.running_node.parts.membership.own.claims
         if call.datum not in claims.get(call.system, {}):
             raise self.violated(f"{machine.id} runs alive for {call.datum} without a claim")
-        begun = self._lives.get((machine.id, point)) is machine.node
-        self._lives[machine.id, point] = machine.node
+        begun = self._processes.get((machine.id, point)) is machine.node
+        self._processes[machine.id, point] = machine.node
         fresh = not (begun and point in machine.served) and self.truth.single(point)
         if fresh and not machine.exclusive(call.system):
-            self._judge_knowledge(machine, point)
+            self._check_known_claims(machine, point)
         if fresh:
-            self._judge(machine, point)
+            self._check(machine, point)
 
-    def _judge_knowledge(self, taker: Machine, point: Point) -> None:
+    def _check_known_claims(self, taker: Machine, point: Point) -> None:
         reconciler = taker.running_node.parts.reconciler
         if reconciler.systems[point[0]].holdings[point[1]].error is not None:
-            return  # it began to take it before
+            return  # a retry: the acquisition started earlier
         for id, phase in reconciler.cluster_view.claims(*point).items():
             if phase is not Phase.TAKING:
-                name = phase.name if phase is not None else "perhaps"
-                raise self.violated(f"{taker.id} takes {point[1]} that {id} claims ({name})")
+                name = phase.name if phase is not None else "unknown"
+                raise self.violated(f"{taker.id} acquires {point[1]}, which {id} claims ({name})")
 
-    def _judge(self, taker: Machine, point: Point) -> None:
+    def _check(self, taker: Machine, point: Point) -> None:
         for machine in self.truth.running():
             if (
                 machine is not taker
                 and point in machine.served
                 and self.truth.together(taker.id, machine.id) > CALM
             ):
-                raise self.violated(f"{taker.id} takes {point[1]} although {machine.id} has it")
+                raise self.violated(f"{taker.id} acquires {point[1]} while {machine.id} serves it")
 
 
 class ClaimsPersisted(Invariant):
-    """R3 and invariant 7: what a machine serves, its node claims and its journal names.
+    """R3 and invariant 7: every data point that a machine serves is claimed and journaled.
 
-    After every step, and at the moment at which an `alive` hook starts: every data
-    point that a machine serves while its process runs is claimed in that node's
-    own record, and is in the journal on disk, or the journal on disk is known to
-    be incomplete (then the next life counts everything as its own). So a crash
-    between any two steps, or between the journal's write and the hook's start,
-    makes no node forget what it may still hold. A node that says that it left
-    serves nothing (R5). Not counted: what no file names any more, after the journal that did
-    was lost.
+    This is checked after every step and whenever an `alive` hook starts. Each data point that a
+    machine serves while its process runs must be claimed in the node's own record. It must also be
+    in the journal on disk, unless that journal is known to be incomplete (the next run then assumes
+    that it may hold anything). A crash between any two steps, or between the journal write and the
+    start of the hook, therefore never makes a node forget what it may still hold.
+
+    A node that announces that it has left must serve nothing (R5). A data point that is no longer
+    configured is exempt if the journal that recorded it was lost.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -143,7 +145,7 @@ class ClaimsPersisted(Invariant):
         self._followed: dict[str, object] = {}
 
     def process_changed(self, machine: Machine) -> None:
-        """Follow the claims of a new process."""
+        """Subscribe to the claims of a new process."""
         node = machine.node
         if node is not None and self._followed.get(machine.id) is not node:
             self._followed[machine.id] = node
@@ -151,52 +153,52 @@ class ClaimsPersisted(Invariant):
             def changed(change: Change) -> None:
                 if change.member == machine.id:
                     self._dirty[machine.id] = machine
-                    self._judge_farewell(machine)
+                    self._check_leave(machine)
 
             node.parts.membership.roster.subscribe(changed)
         self._dirty[machine.id] = machine
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Killed now, the node would have to know."""
+        """Check that the data point is journaled, in case the node is killed at this moment."""
         if call.event == "alive":
-            self._judge_journal(machine, [(call.system, call.datum)])
+            self._check_journal(machine, [(call.system, call.datum)])
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Look again after this step."""
+        """Mark the machine for a check after this step."""
         self._dirty[machine.id] = machine
 
     def stepped(self, now: float) -> None:
-        """Judge the machines about which something changed."""
+        """Check the machines that changed in this step."""
         if self._dirty:
             machines, self._dirty = self._dirty, {}
             for machine in machines.values():
                 if machine.node is not None:
                     known = [one for one in sorted(machine.served) if not _forgotten(machine, one)]
-                    self._judge_claims(machine, known)
-                    self._judge_journal(machine, known)
+                    self._check_claims(machine, known)
+                    self._check_journal(machine, known)
 
-    def _judge_farewell(self, machine: Machine) -> None:
-        # Not after the step: the process ends with it.
+    def _check_leave(self, machine: Machine) -> None:
+        # This check cannot wait for the end of the step, because the process has exited by then.
         node = machine.node
         left = node is not None and node.parts.membership.own.record.status == Status.LEFT
         if left and machine.served:
-            raise self.violated(f"{machine.id} leaves, and serves {sorted(machine.served)}")
+            raise self.violated(f"{machine.id} has left but still serves {sorted(machine.served)}")
 
-    def _judge_claims(self, machine: Machine, points: list[Point]) -> None:
+    def _check_claims(self, machine: Machine, points: list[Point]) -> None:
         claims = machine.running_node.parts.membership.own.claims
         for system, datum in points:
             if datum not in claims.get(system, {}):
-                raise self.violated(f"{machine.id} serves {datum} and does not claim it")
+                raise self.violated(f"{machine.id} serves {datum} without a claim")
 
-    def _judge_journal(self, machine: Machine, points: list[Point]) -> None:
+    def _check_journal(self, machine: Machine, points: list[Point]) -> None:
         recorded = machine.disk.recorded()
         missing = [] if recorded is None else [point for point in points if point not in recorded]
         if missing:
-            raise self.violated(f"the journal of {machine.id} does not name {missing[0][1]}")
+            raise self.violated(f"{missing[0][1]} is missing from {machine.id}'s state database")
 
 
 def _forgotten(machine: Machine, point: Point) -> bool:
-    """Whether nothing is left that could tell this process of a data point."""
+    """Return whether a data point is unconfigured and any journal entry for it may be lost."""
     system = machine.config.systems.get(point[0])
     named = system is not None and point[1] in system.data
     return not (named or machine.running_node.journal.clean)

@@ -1,4 +1,4 @@
-"""Which configurations a world goes by: one, or several while it changes from one to the next."""
+"""The active configurations of a world: one, or several during a change."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from flip.simulation.world import World
 
 
 class Configurations:
-    """What rules go by that are about more than one machine.
+    """Combined settings for the invariants that involve more than one machine.
 
-    A rule about what a single machine does goes by that machine's own configuration.
+    An invariant about a single machine uses that machine's own configuration.
 
-    :ivar slowest: the newest one, with the longest times of all that were ever in force: who has
-        just changed over may still wait as it did before.
-    :ivar patience: seconds, the shortest `ping_timeout` of them all.
-    :ivar delay: seconds, the longest `delay`.
-    :ivar systems: all that there ever were, each as it was last.
-    :ivar altered: the names of those of which more than the data has ever changed.
-    :ivar single: the systems whose data points belong to one node each, wherever one may have them.
-    :ivar exclusive: those that are exclusive wherever one may have them.
-    :ivar alike: whether all machines go by the newest one, or by one that divides alike.
-    :ivar apart: by machine, those with which it has nothing to do: one does not list the other.
+    :ivar slowest: the newest configuration, with the longest timings that were ever active, because
+        a node that has just switched may still be waiting on an old timer.
+    :ivar patience: the shortest `ping_timeout` ever active, in seconds.
+    :ivar delay: the longest `delay` ever active, in seconds.
+    :ivar systems: every system that was ever configured, in its latest version.
+    :ivar altered: the names of the systems in which a setting other than `data` has ever changed.
+    :ivar single: the systems that are single-owner in every active configuration that has them.
+    :ivar exclusive: the systems that are exclusive in every active configuration that has them.
+    :ivar alike: whether all machines run the newest configuration, or one with the same digest.
+    :ivar apart: by machine, the machines it cannot talk to because either does not list the other.
     """
 
     def __init__(self, world: World) -> None:
@@ -36,18 +36,18 @@ class Configurations:
         self.altered: frozenset[str] = frozenset()
         self.apart: Mapping[str, frozenset[str]] = {}
         self.alike = True
-        self._judge((base,))
+        self._classify((base,))
 
     def update(self) -> None:
-        """A machine goes by another one."""
+        """Recompute the settings after a machine has switched configuration."""
         base, machines = self._world.base, self._world.machines
         configs = [*(machine.config for machine in machines.values()), base]
         for config in configs:
-            self._take_in(config)
+            self._merge(config)
         self.systems = {**self.systems, **base.systems}
-        in_force = [machine.config for id, machine in machines.items() if id in base.servers]
-        self.alike = all(config.digest == base.digest for config in in_force)
-        self._judge(in_force)
+        active = [machine.config for id, machine in machines.items() if id in base.servers]
+        self.alike = all(config.digest == base.digest for config in active)
+        self._classify(active)
         self.apart = {}
         if any(config.servers.keys() != machines.keys() for config in configs):
             self.apart = {
@@ -59,7 +59,7 @@ class Configurations:
                 for id, machine in machines.items()
             }
 
-    def _take_in(self, config: Config) -> None:
+    def _merge(self, config: Config) -> None:
         before = self.slowest
         self.slowest = replace(
             self._world.base,
@@ -77,8 +77,8 @@ class Configurations:
         }
         self.systems = {**config.systems, **self.systems}
 
-    def _judge(self, in_force: Iterable[Config]) -> None:
-        found = [system for config in in_force for system in config.systems.items()]
+    def _classify(self, active: Iterable[Config]) -> None:
+        found = [system for config in active for system in config.systems.items()]
         shared = {name for name, system in found if not TOPOLOGIES[system.type].single_owner}
         ordinary = {name for name, system in found if not system.exclusive}
         self.single = frozenset(name for name, _ in found) - shared

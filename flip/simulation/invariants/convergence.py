@@ -1,4 +1,4 @@
-"""Invariant 3: what is so when faults have stopped for long enough."""
+"""Invariant 3: the state that a cluster must reach after all faults have ended."""
 
 from __future__ import annotations
 
@@ -21,15 +21,16 @@ from flip.wire.eligibility import EligibilityState
 
 
 class Convergence:
-    """Whether all is as it must be when all processes run and no fault lasts.
+    """The conditions that must hold once all processes run and no fault is active.
 
-    Every data point is served, whole, by the machines that the topology names and by no
-    other, by what the servers say of themselves: that they are fit, or wait for an operator
-    (`failback` "manual", or they could not hold what they were given). The neighbours of a
-    single owner send to it (R6); what a node claims it holds, and that is what its machine
-    serves; the digests of all nodes agree; every member is alive to every other. And nobody
-    will act by itself yet: no hook runs or, having failed, waits for another try, nobody keeps
-    out of something for a time, and every voter may speak.
+    - Every data point is fully served by exactly the machines that the topology selects, given the
+      eligibility states that the nodes advertise. A node is either eligible or waiting for an
+      operator (`failback` is "manual", or it could not hold what was assigned to it).
+    - The neighbours send a single-owner data point's traffic to its owner (R6).
+    - Every claim is in the held phase and matches what the machine serves.
+    - All membership digests agree, and every node sees every peer as alive.
+    - No automatic action is pending: no hook is running or waiting for a retry, no node is
+      temporarily ineligible, and no lease voter is in hold-down.
     """
 
     def __init__(self, world: World, neighbours: Neighbours) -> None:
@@ -38,38 +39,38 @@ class Convergence:
         self._plans: dict[object, Plan] = {}
 
     def reached(self) -> bool:
-        """Whether nothing is left to say; asked after every step, so it gives up early."""
+        """Return whether all conditions hold; stop early, because this runs after every step."""
         return next(self.missing(), None) is None
 
     def missing(self) -> Iterator[str]:
-        """What is not yet as it must be, in words; the cheapest questions come first."""
+        """Describe each unmet condition, checking the cheapest first."""
         machines, base = self._world.machines, self._world.base
         nodes = {id: machines[id].node for id in base.servers}
         digests = {node.parts.membership.roster.digest for node in nodes.values() if node}
         if len(digests) > 1:
-            yield "the digests differ"
+            yield "the membership digests differ"
         if self._world.changing:
-            yield "not all go by the last change"
-        yield from (f"{id} does not run" for id, node in nodes.items() if node is None)
-        division = self._division()
-        for system, shares in division.items():
+            yield "the last configuration change is not active on all nodes"
+        yield from (f"{id} is not running" for id, node in nodes.items() if node is None)
+        placement = self._placement()
+        for system, shares in placement.items():
             for id, due in shares.items():
                 served = machines[id].held(system)
                 if served != set(due):
-                    yield f"{id} serves {sorted(served)} of {system} in place of {sorted(due)}"
+                    yield f"{id} serves {sorted(served)} of {system} instead of {sorted(due)}"
                 for datum in served:
                     if not machines[id].whole((system, datum)):
-                        yield f"{id} serves a part of {datum} of {system}"
-        yield from self._astray(division)
+                        yield f"{id} serves only part of {datum} of {system}"
+        yield from self._misdirected(placement)
         for machine in machines.values():
             if machine.node is not None:
-                yield from _untrue(machine)
-                yield from _doubts(machine)
+                yield from _false_claims(machine)
+                yield from _suspicions(machine)
                 yield from _pending(machine)
         yield from state_hook_mismatches(self._world)
 
-    def _division(self) -> Plan:
-        """What the topologies name, by what each node says of how well it can serve."""
+    def _placement(self) -> Plan:
+        """Return the expected placement, given the eligibility states that nodes advertise."""
         base, machines = self._world.base, self._world.machines
         unavailable = []
         for name, system in base.systems.items():
@@ -82,45 +83,45 @@ class Convergence:
             self._plans[key] = plan(base, dict(unavailable))
         return self._plans[key]
 
-    def _astray(self, division: Plan) -> Iterator[str]:
-        for system, shares in division.items():
+    def _misdirected(self, placement: Plan) -> Iterator[str]:
+        for system, shares in placement.items():
             if TOPOLOGIES[self._world.base.systems[system].type].single_owner:
                 for id, due in shares.items():
                     for datum in due:
                         there = self._neighbours.pointing.get((system, datum))
                         if there != id:
-                            looked = f"the neighbours look for {datum} of {system} at {there}"
-                            yield f"{looked}, not at {id}"
+                            route = f"traffic for {datum} of {system} goes to {there}"
+                            yield f"{route} instead of {id}"
 
     def violated(self, cause: AssertionError | None) -> Violation:
-        """The error when it was not reached in time, or (`cause` None) did not last.
+        """Return the violation for not converging in time, or not staying so if `cause` is None.
 
-        What broke another rule meanwhile stays that.
+        If `cause` is a violation of a different invariant, it is returned unchanged.
         """
         if isinstance(cause, Violation) and cause.invariant != "awaited":
             return cause
-        when = "it did not stay well" if cause is None else "all is not well in time"
+        when = "the cluster diverged again" if cause is None else "no convergence in time"
         return self._world.violation(f"{when}: {'; '.join(self.missing())}", "Convergence")
 
 
 class ConvergenceLimit:
-    """For how long rest may be waited for, once nobody waits for anything by itself.
+    """The time limit for convergence, counted from when no node has a pending action.
 
-    `GroundTruth.settling`, and a lease where systems are exclusive: nobody releases the grants of a
-    node that lost its disk.
+    The limit is `GroundTruth.settling`, plus one lease if any system is exclusive, because the
+    grants of a node that lost its disk are never released and must expire.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         self._world = world
         self._truth = truth
-        self._waited = self._looked = world.now
+        self._waited = self._checked = world.now
 
     def over(self) -> bool:
-        """Whether that has passed; to be asked after every step, it looks now and then."""
+        """Return whether the limit has passed; call after every step, it checks periodically."""
         world = self._world
-        if world.now < self._looked + PACE:
+        if world.now < self._checked + PACE:
             return False
-        self._looked = world.now
+        self._checked = world.now
         pending = (next(_pending(one), None) for one in world.machines.values() if one.node)
         if world.administered or any(pending):
             self._waited = world.now
@@ -129,18 +130,18 @@ class ConvergenceLimit:
         return world.now - self._waited > self._truth.settling + lease
 
 
-def _untrue(machine: Machine) -> Iterator[str]:
+def _false_claims(machine: Machine) -> Iterator[str]:
     for system, claims in machine.running_node.parts.membership.own.claims.items():
         for datum, phase in claims.items():
             if phase is not Phase.HELD or (system, datum) not in machine.served:
                 yield f"{machine.id} claims {datum} of {system} ({phase.name})"
 
 
-def _doubts(machine: Machine) -> Iterator[str]:
+def _suspicions(machine: Machine) -> Iterator[str]:
     roster = machine.running_node.parts.membership.roster
     for id in roster.others:
         if roster.state(id) is not State.ALIVE:
-            yield f"{id} is {roster.state(id).value} at {machine.id}"
+            yield f"{machine.id} sees {id} as {roster.state(id).value}"
 
 
 def _pending(machine: Machine) -> Iterator[str]:
@@ -149,24 +150,24 @@ def _pending(machine: Machine) -> Iterator[str]:
     out = {name for name, one in parts.reconciler.systems.items() if one.quarantine.lasts}
     for system in eligibility.ineligible:
         known = machine.config.systems.get(system)
-        waits_for_good = known is not None and known.failback == math.inf
-        if waits_for_good and machine.standing(system) is EligibilityState.RETURNED:
+        manual_failback = known is not None and known.failback == math.inf
+        if manual_failback and machine.standing(system) is EligibilityState.RETURNED:
             continue
         if system in out and machine.standing(system) is EligibilityState.FAILING:
             continue
         yield f"{machine.id} is ineligible for {system}: {eligibility.reasons(system)}"
     for system in machine.config.me.systems:
         if machine.standing(system) is not eligibility.standing(system):
-            yield f"{machine.id} has yet to say how well it can serve {system}"
+            yield f"{machine.id} has not yet advertised its eligibility state for {system}"
     for reconciler in parts.reconciler.systems.values():
         for datum, error in reconciler.failures().items():
             if reconciler.system.name not in out or datum in reconciler.holdings:
                 yield f"{machine.id}: {datum}: {error}"
         for datum, holding in reconciler.holdings.items():
             if holding.running is not None:
-                yield f"{machine.id} runs {holding.running} for {datum}"
+                yield f"{machine.id} is running {holding.running} for {datum}"
     if parts.reconciler.orphaned.busy:
-        yield f"{machine.id} lets go of what an older configuration left"
+        yield f"{machine.id} is releasing resources of an earlier configuration"
     if not parts.state_hooks.idle:
         yield f"{machine.id} has state hooks to run"
     if parts.silence.alarm:

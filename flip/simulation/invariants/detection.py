@@ -1,4 +1,4 @@
-"""What members think of one another, against what is so."""
+"""Failure detector invariants, which compare the nodes' views with the ground truth."""
 
 from __future__ import annotations
 
@@ -12,79 +12,78 @@ from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 
-SLACK = 0.1  # seconds in which the calls of several moments are made
+SLACK = 0.1  # seconds allowed for scheduling delays
 
 
 def refutation_bound(config: Config, round_trip: float) -> float:
-    """Seconds after which nobody who can be reached is down any more (invariant 1).
+    """Return the seconds after which a reachable node is no longer down (invariant 1).
 
-    `rotation + round trip`: within a rotation the two exchange a ping, which
-    carries the votes to the suspect, and the answer carries its refutation back.
+    The bound is `rotation + round trip`. Within a rotation the two nodes exchange a ping, which
+    carries the failure votes to the suspect, and the ack carries its refutation back.
     """
     return rotation(config) + round_trip + SLACK
 
 
 def detection_bound(config: Config, stretch: int = 1) -> float:
-    """Seconds after which a dead member is down at all members of the quorum side (invariant 2).
+    """Return the seconds until the whole quorum side sees a dead node as down (invariant 2).
 
-    `rotation + ping_timeout * stretch` until the first probe that began after the
-    death has failed, and `ping_timeout * stretch` for those that hear of the vote
-    then and probe for themselves.
+    It takes `rotation + ping_timeout * stretch` for the first probe started after the failure to
+    time out, and another `ping_timeout * stretch` for the peers that then receive the vote to run
+    their own probes.
 
-    :param stretch: how many times as long probes take, by the voters' health.
+    :param stretch: the factor by which the voters' local health lengthens their probes.
     """
     return rotation(config) + 2 * config.ping_timeout * stretch + SLACK
 
 
 def missed_bound(config: Config, stretch: int) -> float:
-    """The same for members that may have been cut off themselves: first they are in touch again."""
+    """Return `detection_bound` plus the time that partitioned nodes need to regain quorum."""
     return rotation(config) + detection_bound(config, stretch) + config.gossip_interval
 
 
 class FalseDown(Invariant):
-    """Invariant 1: a live member that can be reached does not stay down.
+    """Invariant 1: a live, reachable node does not stay down.
 
-    No running member has another one down, for longer than `refutation_bound`
-    after nothing was broken or mended any more, if the two run and reach each
-    other directly and the one that is down reaches a quorum, itself included.
-    Random loss of packets has no bound in seconds and is left out here;
-    `flip.simulation.bounds` measures that no member is ever down under it.
+    Once no fault has started or ended for `refutation_bound`, no running node sees a peer as down
+    if that peer is running, the two reach each other directly, and the peer reaches a quorum
+    (itself included). Random packet loss has no time bound and is excluded here;
+    `flip.simulation.bounds` verifies statistically that it never causes a node to be declared down.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._down: dict[tuple[str, str], float] = {}  # (by whom, who), since when
+        self._down: dict[tuple[str, str], float] = {}  # (observer, member): down since when
         self._due = math.inf
         self._epoch = -1
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
-        """Keep who is down at whom."""
+        """Track which nodes see which peers as down."""
         if after is State.DOWN and machine.id != member:
-            self._judge_peace(machine, member)
+            self._check_unprovoked(machine, member)
             self._down[machine.id, member] = self.world.now
             self._epoch = -1
         elif before is State.DOWN:
             self._down.pop((machine.id, member), None)
 
     def process_changed(self, machine: Machine) -> None:
-        """What an ended process thought is gone with it."""
+        """Discard the view of a process that has exited."""
         if machine.node is None:
             for pair in [pair for pair in self._down if pair[0] == machine.id]:
                 del self._down[pair]
 
     def reconfigured(self, machine: Machine) -> None:
-        """It thinks nothing of a member that it does not list any more."""
+        """Discard the node's view of peers that it no longer lists."""
         for by, member in list(self._down):
             if by == machine.id and member not in machine.config.servers:
                 del self._down[by, member]
 
     def stepped(self, now: float) -> None:
-        """Look when the first of them is overdue."""
+        """Check again after a change, or when the earliest deadline has passed."""
         if self._down and (self._epoch != self.truth.epoch or now > self._due):
             self._epoch = self.truth.epoch
-            self._look()
+            self._check_all()
 
-    def _look(self) -> None:
+    def _check_all(self) -> None:
         world, truth = self.world, self.truth
         bound, lossy = refutation_bound(truth.configs.slowest, truth.round_trip), truth.lossy
         self._due = math.inf
@@ -95,17 +94,18 @@ class FalseDown(Invariant):
             elif self._must_know(by, member):
                 if world.now > due:
                     raise self.violated(
-                        f"{member} runs and is down at {by}, which it has reached for {bound:.3f} s"
+                        f"{by} sees {member} as down although it has been running and reachable"
+                        f" for {bound:.3f} s"
                     )
                 self._due = min(self._due, due)
 
-    def _judge_peace(self, machine: Machine, member: str) -> None:
-        truth, told = self.truth, machine.running_node.parts.membership.roster.confirmed
+    def _check_unprovoked(self, machine: Machine, member: str) -> None:
+        truth, confirmed = self.truth, machine.running_node.parts.membership.roster.confirmed
         calm = self.world.now - max(truth.changed, truth.arrived)
-        peace = calm > missed_bound(truth.configs.slowest, truth.stretch) and not truth.lossy
-        if peace and member not in told and self._must_know(machine.id, member):
+        stable = calm > missed_bound(truth.configs.slowest, truth.stretch) and not truth.lossy
+        if stable and member not in confirmed and self._must_know(machine.id, member):
             raise self.violated(
-                f"{member} goes down at {machine.id}, and nothing has happened for"
+                f"{machine.id} declares {member} down although nothing has changed for"
                 f" {truth.calm:.3f} s"
             )
 
@@ -120,18 +120,18 @@ class FalseDown(Invariant):
 
 
 class MissedDown(Invariant):
-    """Invariant 2: a member that is gone is down at every member of the quorum side.
+    """Invariant 2: every node on the quorum side sees a failed node as down.
 
-    The quorum side: running members, at least a quorum of them, that all reach
-    one another and nobody else. Gone: its process has ended or is frozen, or no
-    packet gets from it to them or from them to it. When nothing was broken or
-    mended for `rotation + detection_bound` (the first rotation is for members
-    that were cut off themselves to be in touch again), with the largest stretch of
-    their healths, it is down (or left) at all of them. Not counted: while packets
-    are lost at random, and until the last late one has arrived, which may bring it back (M6).
+    The quorum side is a quorum of running nodes that all reach each other and no other node. A node
+    has failed if its process has exited or is frozen, or if no packets pass in either direction
+    between it and that side. It must be down (or left) on all of those nodes once no fault has
+    started or ended for `rotation + detection_bound`, using their largest probe stretch. The first
+    rotation lets nodes that were partitioned themselves regain quorum. The check is suspended
+    during random packet loss, and until the last delayed packet has arrived, because that packet
+    may revive the node (M6).
 
-    This is what always holds; `flip.simulation.bounds` measures by which time a
-    killed member is down in 99 of 100 runs.
+    This bound always holds. `flip.simulation.bounds` measures the time within which a killed node
+    is declared down in 99 of 100 runs.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -141,16 +141,16 @@ class MissedDown(Invariant):
         self._stretch = 1
 
     def stepped(self, now: float) -> None:
-        """Look once after every change."""
+        """Check once after every change, when the bound has passed."""
         if self._epoch != self.truth.epoch:
             self._epoch = self.truth.epoch
             self._stretch = self.truth.stretch
             begun = max(self.truth.changed, self.truth.arrived)
             self._due = begun + missed_bound(self.truth.configs.slowest, self._stretch)
         elif now > self._due:
-            self._look()
+            self._check_all()
 
-    def _look(self) -> None:
+    def _check_all(self) -> None:
         stretch = max(self._stretch, self.truth.stretch)
         if stretch > self._stretch or self.truth.lossy:
             self._stretch = stretch
@@ -160,17 +160,18 @@ class MissedDown(Invariant):
         side = self.truth.quorum_side()
         for member in self.world.machines:
             if member not in side and all(self._gone(member, id) for id in side):
-                self._judge(member, side)
+                self._check(member, side)
 
     def _gone(self, member: str, id: str) -> bool:
         truth = self.truth
         runs = self.world.machines[member].running
         return not (runs and (truth.passes(member, id) or truth.passes(id, member)))
 
-    def _judge(self, member: str, side: list[str]) -> None:
+    def _check(self, member: str, side: list[str]) -> None:
         for id in side:
             state = self.world.machines[id].state(member)
             if state.present:
                 raise self.violated(
-                    f"{member} is gone for {self.truth.calm:.3f} s and {state.value} at {id}"
+                    f"{id} sees {member} as {state.value} although it has been unreachable for"
+                    f" {self.truth.calm:.3f} s"
                 )

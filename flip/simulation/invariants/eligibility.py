@@ -1,4 +1,4 @@
-"""What follows when a node cannot serve a system, or says that it should not."""
+"""Invariants for eligibility: health checks, drains, failback and failing hooks."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
-SLACK = 1.0  # seconds in which the calls of several moments are made
-LOOK = 0.25  # seconds from one look at what operators said to the next
-CHANCES = 3  # times that others let go of something for a server that cannot hold it
-PACE = 1.1  # times as long as it should, that a check takes at most to end once more
+SLACK = 1.0  # seconds allowed for scheduling delays
+LOOK = 0.25  # seconds between checks of the drain state
+CHANCES = 3  # handovers allowed to a node that cannot hold the data point
+PACE = 1.1  # maximum ratio of the actual to the nominal time between health check results
 
 
 def diagnosis_bound(check: Check) -> float:
-    """Seconds after which a node knows that its check fails, or does not any more."""
-    ends = max(check.rise, check.fall) + 1  # the first one had begun before
+    """Return the seconds within which a node notices that its check has failed or recovered."""
+    ends = max(check.rise, check.fall) + 1  # the first run may have started before the change
     return ends * PACE * max(check.interval, check.timeout) + SLACK
 
 
@@ -37,43 +37,43 @@ def _bounds(config: Config) -> dict[str, float]:
 
 
 class FailureDetected(Invariant):
-    """A check that fails for long, or a link that is down, makes a node unfit, and nothing else.
+    """A node is unhealthy exactly when its health check keeps failing or a link is down.
 
-    A running node whose check has failed, or hung, every time for `diagnosis_bound`, or one of
-    whose addresses' links has been down for `SLACK`, says that it is not fit; one whose check
-    has ended well every time, and whose links have been up, for as long does not. Where its
-    configuration has no check, what one would find counts for nothing.
+    A running node must advertise that it is unhealthy once every run of its check has failed or
+    hung for `diagnosis_bound`, or a link of its addresses has been down for `SLACK`. It must not do
+    so once every run has succeeded and its links have been up for the same time. Check faults are
+    ignored for a system that has no check in the node's configuration.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._bounds = dict.fromkeys(world.machines, _bounds(world.base))
-        self._changes: dict[str, int] = {}  # how many there were on each machine
-        self._went: dict[str, object] = {}  # how checks and clocks went there
+        self._changes: dict[str, int] = {}  # number of changes so far, by machine
+        self._conditions: dict[str, object] = {}  # last seen check faults, drift and slowness
 
     def reconfigured(self, machine: Machine) -> None:
-        """Other checks take another time."""
+        """Recompute the bounds for the new health checks."""
         self._bounds[machine.id] = _bounds(machine.config)
         self._changed(machine)
 
     def process_changed(self, machine: Machine) -> None:
-        """Look again when it has run for long enough."""
+        """Restart the machine's timers after a process change."""
         self._changed(machine)
 
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
-        """The kernel tells it at once."""
+        """Restart the machine's timers; the kernel reports a link change immediately."""
         self._changed(machine)
 
     def fault(self, text: str, began: bool) -> None:
-        """Checks may go otherwise, or their machine's clock, as soon as it is imposed."""
+        """Look for changed check faults or clock rates as soon as the fault has been applied."""
         if any(self._bounds.values()):
             self.world.schedule(0.0, self._compare)
 
     def _compare(self) -> bool:
         for machine in self.world.machines.values():
-            goes = repr(machine.ailing), machine.drift, machine.slowness
-            if self._went.get(machine.id) != goes:
-                self._went[machine.id] = goes
+            current = repr(machine.ailing), machine.drift, machine.slowness
+            if self._conditions.get(machine.id) != current:
+                self._conditions[machine.id] = current
                 self._changed(machine)
         return False
 
@@ -82,27 +82,29 @@ class FailureDetected(Invariant):
         for name, bound in self._bounds[machine.id].items():
             if name in machine.config.me.systems:
                 after = bound / (1 + min(machine.drift, 0.0)) + CALLS * machine.slowness
-                self.world.schedule(after, partial(self._look, machine, name, change))
+                self.world.schedule(after, partial(self._verify, machine, name, change))
 
-    def _look(self, machine: Machine, name: str, change: int) -> bool:
+    def _verify(self, machine: Machine, name: str, change: int) -> bool:
         if self._changes[machine.id] == change and machine.running and not machine.leaving:
-            ailing, says = machine.ailing, machine.standing(name)
+            ailing, state = machine.ailing, machine.standing(name)
             connected = machine.placement.connected(name)
             checked = machine.config.systems[name].check is not None
             fails = checked and (name in ailing.fails or name in ailing.hangs)
             flaps = checked and name in ailing.flaps
-            if (fails or not connected) and says < EligibilityState.UNFIT:
-                raise self.violated(f"{machine.id} says that it can serve {name}: {says.name}")
+            if (fails or not connected) and state < EligibilityState.UNFIT:
+                raise self.violated(
+                    f"{machine.id} is unhealthy for {name} but reports {state.name}"
+                )
             well = connected and not fails and not flaps
-            if well and says >= EligibilityState.UNFIT:
-                raise self.violated(f"{machine.id} says that it cannot serve {name}: {says.name}")
+            if well and state >= EligibilityState.UNFIT:
+                raise self.violated(f"{machine.id} is healthy for {name} but reports {state.name}")
         return False
 
 
 class DrainHonoured(Invariant):
-    """`flip drain`: a node that was told to serve nothing says so, over restarts too.
+    """`flip drain`: a drained node advertises that it is drained, even after a restart.
 
-    And one that was told to serve again does not. Of a lost disk nothing is known.
+    An undrained node does not. Nothing is required of a node that has lost its disk.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -110,36 +112,38 @@ class DrainHonoured(Invariant):
         self._next = 0.0
 
     def stepped(self, now: float) -> None:
-        """Look now and then."""
+        """Periodically compare the advertised states with the operator's commands."""
         if now < self._next:
             return
         self._next = now + LOOK
         for machine in self.world.machines.values():
             for name, drained in machine.told.items():
-                says = machine.standing(name)
+                state = machine.standing(name)
                 if name not in machine.config.me.systems:
                     continue
                 if machine.running and (
-                    says < EligibilityState.DRAINED if drained else says is EligibilityState.DRAINED
+                    state < EligibilityState.DRAINED
+                    if drained
+                    else state is EligibilityState.DRAINED
                 ):
-                    told = "serve nothing" if drained else "serve again"
+                    command = "drained" if drained else "undrained"
                     raise self.violated(
-                        f"{machine.id} was told to {told} of {name}, and says {says.name}"
+                        f"{machine.id} was {command} for {name} but reports {state.name}"
                     )
 
 
 class NoNeedlessMove(Invariant):
-    """While nobody is fit, data stays where it is; who waits takes nothing.
+    """Resources stay in place while no node is healthy, and a waiting node acquires nothing.
 
-    By what a node itself knows: where all present servers of a system have said that they are
-    unfit (and `all_unfit` is "stay"), it does not start `down` for what it holds alone; and
-    one that is drained, or waits after it was away, begins to take nothing while another one
-    is fit. Not counted: the `delay` in which several changes become one plan, and `alive` of an
-    exclusive system, which its guard may start some time after it was told to.
+    The node's own view is used. If all present servers of a system advertise that they are
+    unhealthy and `all_unfit` is "stay", the node does not start `down` for a data point that only
+    it holds. A node that is drained or waiting for failback acquires nothing while another node is
+    eligible. Exempt are the `delay` during which changes are batched into one placement, and
+    `alive` in an exclusive system, which the guard may start some time after the request.
     """
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Judge what moves."""
+        """Check that the eligibility states justify a release or an acquisition."""
         name, point = call.system, (call.system, call.datum)
         settings = machine.config.systems.get(name)
         node = machine.node
@@ -152,52 +156,56 @@ class NoNeedlessMove(Invariant):
             return
         reconciler = node.parts.reconciler.systems.get(name)
         if reconciler is None or reconciler.division.waiting:
-            return  # of a newer plan, for `delay`
+            return  # a newer placement is waiting for `delay`
         if not begins(machine, call):
             return
-        words = set(node.parts.reconciler.cluster_view.standings(name).values())
+        states = set(node.parts.reconciler.cluster_view.standings(name).values())
         if call.event == "down" and settings.all_unfit == "stay":
-            if words == {EligibilityState.UNFIT} and releases_alone(machine, point):
-                raise self.violated(f"{machine.id} lets go of {call.datum}, and nobody is fit")
+            if states == {EligibilityState.UNFIT} and releases_alone(machine, point):
+                raise self.violated(f"{machine.id} releases {call.datum} while no node is healthy")
         elif call.event == "alive" and point not in machine.served and not settings.exclusive:
             waits = machine.standing(name) in (EligibilityState.RETURNED, EligibilityState.DRAINED)
-            if waits and EligibilityState.FIT in words:
-                raise self.violated(f"{machine.id} takes {call.datum} although it is drained")
+            if waits and EligibilityState.FIT in states:
+                raise self.violated(
+                    f"{machine.id} acquires {call.datum} while drained or waiting for failback"
+                )
 
 
 class FailbackRespected(Invariant):
-    """`failback`: nothing moves back by itself, or not before its time.
+    """`failback`: a data point does not fail back automatically, or not before the delay.
 
-    A node that has held a data point, and acted, and been fit, since before another one
-    started or became fit again, or thawed and heard that it was voted down, does not start
-    `down` for it in favour of that one within `failback` of that, unless an operator's command
-    was taken by one of the two meanwhile, or packets were lost before the one that came back had
-    the time to hear of the other (`GroundTruth.settling`), or before it was let in; nor before the
-    one that lets go has heard of the other's new life at all.
+    A peer returns when it starts, becomes healthy again, or resumes and learns that it was voted
+    down. An owner that has held the data point, been active and been eligible since before that
+    must not start `down` in favour of the peer within `failback` of its return. The exceptions are:
 
-    What counts is when a process takes the command, not when it is typed: who is dead or
-    frozen then comes back first, and is told to serve at once only afterwards.
+    - either node has processed an operator's command in the meantime;
+    - packets were lost before the peer had time to learn of the owner (`GroundTruth.settling`), or
+      before its failback wait ended;
+    - the owner has not yet learned of the peer's current incarnation.
 
-    Who has not acted yet in this life, because it waits for others, is unsure of what an
-    earlier one held: whoever comes then starts with it. A node that thaws may refute the first
-    vote that it finds, and never hear that there was a quorum of them; for all that it knows
-    it was not away.
+    A command counts from when a process handles it, not from when it is typed: a dead or frozen
+    node returns first, and only then receives the command to serve immediately.
+
+    A node that has not acted yet in this run, because it is waiting for its peers, is unsure what
+    its previous run held, so a peer that arrives then counts as starting with it. A node that
+    resumes may refute the first failure vote it sees and never learn that there was a quorum of
+    votes; in its own view it was never down.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._waits: dict[str, float] = {}
-        self._go_by()
-        self._back: dict[tuple[str, str], float] = {}  # since when a node can serve a system
-        self._lives: dict[str, Node] = {}
-        self._acts: dict[str, float] = {}  # since when it has acted in this life
-        self._thawed: dict[str, tuple[float, int]] = {}  # when, and what it knew of its downs
-        self._since: dict[tuple[str, Point], float] = {}  # what is held, since when
-        self._said: dict[tuple[str, str], EligibilityState] = {}
-        self._let_in: dict[tuple[str, str], float] = {}  # when each had waited for long enough
-        self._rough = 0.0  # when packets may have been lost last
+        self._apply_config()
+        self._back: dict[tuple[str, str], float] = {}  # (node, system): when the node returned
+        self._processes: dict[str, Node] = {}
+        self._acts: dict[str, float] = {}  # since when each node has been active in this run
+        self._thawed: dict[str, tuple[float, int]] = {}  # when, and its known down count then
+        self._since: dict[tuple[str, Point], float] = {}  # (node, point): held since when
+        self._advertised: dict[tuple[str, str], EligibilityState] = {}
+        self._wait_ended: dict[tuple[str, str], float] = {}  # when each node's failback wait ended
+        self._last_loss = 0.0  # the last time packets may have been lost
 
-    def _go_by(self) -> None:
+    def _apply_config(self) -> None:
         configs = self.truth.configs
         self._waits = {
             name: configs.systems[name].failback
@@ -206,27 +214,27 @@ class FailbackRespected(Invariant):
         }
 
     def reconfigured(self, machine: Machine) -> None:
-        """Who comes back is judged only where the rules for it have always been the same."""
-        self._go_by()
+        """Check only systems whose settings have never changed."""
+        self._apply_config()
 
     def process_changed(self, machine: Machine) -> None:
-        """Who starts comes back; who thaws may have been away."""
+        """Record a start as a return, and a resume as a possible return."""
         node = machine.node
         if not self._waits or node is None or not machine.running:
             return
-        if self._lives.get(machine.id) is not node:
-            self._lives[machine.id] = node
+        if self._processes.get(machine.id) is not node:
+            self._processes[machine.id] = node
             self._acts.pop(machine.id, None)
             self._thawed.pop(machine.id, None)
             for name in self._waits:
                 self._back[machine.id, name] = self.world.now
-                self._said.pop((machine.id, name), None)
+                self._advertised.pop((machine.id, name), None)
         else:
             known = node.parts.membership.roster.buried
             self._thawed[machine.id] = self.world.now, known
 
     def stepped(self, now: float) -> None:
-        """Keep since when each acts."""
+        """Record when each node becomes active."""
         if self._waits and len(self._acts) < len(self.world.machines):
             for machine in self.world.machines.values():
                 node = machine.node
@@ -238,16 +246,16 @@ class FailbackRespected(Invariant):
                     self._acts[machine.id] = now
 
     def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
-        """Who can serve again comes back; who waited, and need not any more, was back before."""
-        before = self._said.get((machine.id, system), EligibilityState.FIT)
-        self._said[machine.id, system] = standing
+        """Record a recovery as a return; the end of a failback wait is not a new return."""
+        before = self._advertised.get((machine.id, system), EligibilityState.FIT)
+        self._advertised[machine.id, system] = standing
         if before is EligibilityState.RETURNED and standing is EligibilityState.FIT:
-            self._let_in[machine.id, system] = self.world.now
+            self._wait_ended[machine.id, system] = self.world.now
         if system in self._waits and before >= EligibilityState.UNFIT > standing:
             self._back[machine.id, system] = self.world.now
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Keep since when each holds what it holds."""
+        """Record since when each machine has held each data point."""
         if point[0] in self._waits:
             if serves:
                 self._since[machine.id, point] = self.world.now
@@ -255,117 +263,142 @@ class FailbackRespected(Invariant):
                 self._since.pop((machine.id, point), None)
 
     def fault(self, text: str, began: bool) -> None:
-        """Keep when packets may have been lost."""
+        """Record when packets may have been lost."""
         if self._waits and (self.truth.lossy or not self.world.network.whole):
-            self._rough = self.world.now
+            self._last_loss = self.world.now
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Judge for whom something is let go of."""
+        """Check that a release is not a premature failback."""
         point, failback = (call.system, call.datum), self._waits.get(call.system)
         held = self._since.get((machine.id, point))
         if failback is None or held is None or call.event != "down" or not begins(machine, call):
             return
         if not releases_alone(machine, point):
             return
-        heir = machine.running_node.parts.reconciler.systems[call.system].owners.get(call.datum)
-        if heir is None or heir == machine.id:
+        next_owner = machine.running_node.parts.reconciler.systems[call.system].owners.get(
+            call.datum
+        )
+        if next_owner is None or next_owner == machine.id:
             return
-        if not _knows_life(machine, self.world.machines[heir]):
+        if not _knows_incarnation(machine, self.world.machines[next_owner]):
             return
         if machine.standing(call.system) is not EligibilityState.FIT:
             return
         acts = self._acts.get(machine.id, self.world.now)
         thawed, _ = self._thawed.get(machine.id, (0.0, 0))
         came = self._back[machine.id, call.system]
-        told = max(one.obeyed.get(call.system, 0.0) for one in (machine, self.world.machines[heir]))
-        back = self._came_back(heir, call.system)
-        here = max(held, acts, thawed, came, told, self._unheard(heir, call.system, back)) + SLACK
+        nodes = machine, self.world.machines[next_owner]
+        commanded = max(one.obeyed.get(call.system, 0.0) for one in nodes)
+        back = self._came_back(next_owner, call.system)
+        here = (
+            max(
+                held,
+                acts,
+                thawed,
+                came,
+                commanded,
+                self._masking_loss(next_owner, call.system, back),
+            )
+            + SLACK
+        )
         if here < back and self.world.now < back + failback - SLACK:
             raise self.violated(
-                f"{machine.id} lets go of {call.datum} for {heir}, which came back"
+                f"{machine.id} releases {call.datum} to {next_owner}, which returned only"
                 f" {self.world.now - back:.3f} s ago"
             )
 
-    def _unheard(self, heir: str, system: str, back: float) -> float:
-        """When packets were lost last, if that kept the heir from hearing who serves.
+    def _masking_loss(self, next_owner: str, system: str, back: float) -> float:
+        """Return the time of the last packet loss if it may have hidden the owner, otherwise 0.
 
-        Later it has heard of them, and is kept out, unless it was let in since.
+        Later loss is irrelevant: by then the next owner knows the current one and is waiting for
+        failback, unless that wait has ended since.
         """
-        knew = self._rough > back + self.truth.settling
-        return 0.0 if knew and self._let_in.get((heir, system), 0.0) < back else self._rough
+        knew = self._last_loss > back + self.truth.settling
+        return (
+            0.0
+            if knew and self._wait_ended.get((next_owner, system), 0.0) < back
+            else self._last_loss
+        )
 
-    def _came_back(self, heir: str, system: str) -> float:
-        back = self._back.get((heir, system), 0.0)
-        thawed, known = self._thawed.get(heir, (0.0, 0))
-        node = self.world.machines[heir].node
+    def _came_back(self, next_owner: str, system: str) -> float:
+        back = self._back.get((next_owner, system), 0.0)
+        thawed, known = self._thawed.get(next_owner, (0.0, 0))
+        node = self.world.machines[next_owner].node
         if node is not None and node.parts.membership.roster.buried > known:
             return max(back, thawed)
         return back
 
 
 class HealthyOwnerKept(Invariant):
-    """Who serves well is not silenced for one that cannot.
+    """A working owner does not keep handing over to a node that cannot serve.
 
-    A fit node whose `alive` ended well does not start `down` for what it holds alone in favour of
-    one whose `alive` has failed for it `CHANCES` times since it last ended well there, and would
-    fail now, while nothing else was broken or mended. To find that out takes one try, that it
-    held it before is worth another one, and so is a new start.
+    An eligible node whose `alive` succeeded must not start `down` for a data point that only it
+    holds in favour of a peer whose `alive` for it has failed `CHANCES` times since its last success
+    and would fail again, if no fault started or ended in between. One attempt discovers the
+    problem; a second is allowed if the peer held the data point before, and a third after a
+    restart.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._in_vain: dict[tuple[str, Point], int] = {}
-        self._given: set[tuple[str, Point]] = set()  # what was let go of in favour of whom
-        self._well: set[tuple[str, Point]] = set()  # where `alive` ended well last
+        self._failures_after_handover: dict[tuple[str, Point], int] = {}
+        self._given: set[tuple[str, Point]] = set()  # (next owner, point) of each pending handover
+        self._well: set[tuple[str, Point]] = set()  # (node, point) whose last `alive` succeeded
 
     def fault(self, text: str, began: bool) -> None:
-        """What was broken or mended may have to do with it."""
-        self._in_vain.clear()
+        """Reset the failure counts, because the fault may affect the outcome."""
+        self._failures_after_handover.clear()
 
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
-        """So may a link."""
-        self._in_vain.clear()
+        """Reset the failure counts, because the link may affect the outcome."""
+        self._failures_after_handover.clear()
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
-        """Keep what failed after somebody had let go of it."""
+        """Count the `alive` failures that follow a handover."""
         tried = machine.id, (call.system, call.datum)
         if call.event != "alive":
             return
         if good:
-            self._in_vain.pop(tried, None)
+            self._failures_after_handover.pop(tried, None)
             self._well.add(tried)
         else:
             self._well.discard(tried)
             if tried in self._given:
-                self._in_vain[tried] = self._in_vain.get(tried, 0) + 1
+                self._failures_after_handover[tried] = (
+                    self._failures_after_handover.get(tried, 0) + 1
+                )
         self._given.discard(tried)
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Judge for whom something is let go of."""
+        """Check that the next owner of a released data point has not failed too often."""
         point = call.system, call.datum
         if call.event != "down" or not self.truth.single(point) or not begins(machine, call):
             return
         if machine.node is None:
-            return  # the guard lets go by itself
+            return  # the guard is releasing on its own
         if (
             not releases_alone(machine, point)
             or machine.standing(call.system) is not EligibilityState.FIT
         ):
             return
-        heir = machine.running_node.parts.reconciler.systems[call.system].owners.get(call.datum)
-        if heir is None or heir == machine.id or (machine.id, point) not in self._well:
+        next_owner = machine.running_node.parts.reconciler.systems[call.system].owners.get(
+            call.datum
+        )
+        if next_owner is None or next_owner == machine.id or (machine.id, point) not in self._well:
             return
-        self._given.add((heir, point))
+        self._given.add((next_owner, point))
         fails = {("alive", member) for member in (call.datum, *call.members)}
-        other = self.world.machines[heir]
-        if self._in_vain.get((heir, point), 0) >= CHANCES and fails & (
+        other = self.world.machines[next_owner]
+        if self._failures_after_handover.get((next_owner, point), 0) >= CHANCES and fails & (
             other.failing | other.hanging
         ):
-            raise self.violated(f"{machine.id} lets go of {call.datum} for {heir}, which cannot")
+            raise self.violated(
+                f"{machine.id} releases {call.datum} to {next_owner}, whose alive keeps failing"
+            )
 
 
 def begins(machine: Machine, call: HookCall) -> bool:
-    """Whether this is the first program of a call: a group has more."""
+    """Return whether this is the first hook of a call; a group runs one hook per member."""
     system = machine.config.systems.get(call.system)
     known = system is not None and call.datum in system.points
     members = system.points[call.datum].members if system and known else call.members
@@ -374,17 +407,17 @@ def begins(machine: Machine, call: HookCall) -> bool:
 
 
 def releases_alone(machine: Machine, point: Point) -> bool:
-    """Whether a node that serves something lets go of it of its own accord.
+    """Return whether a node is voluntarily releasing a data point that only it claims.
 
-    Where its right to it has run out, or its configuration has another place for it or none, it
-    has no choice.
+    The release is not voluntary if the lease has expired, or if a configuration change has modified
+    or removed the data point.
     """
     parts = machine.running_node.parts
     reconciler = parts.reconciler.systems.get(point[0])
     if reconciler is None:
-        return False  # an earlier life left it, and this one's file has no such system
+        return False  # left by an earlier run; the system is no longer configured
     holding = reconciler.holdings.get(point[1])
-    right = parts.grants.rights.get(point[0])
+    permit = parts.grants.rights.get(point[0])
     return (
         point in machine.served
         and not reconciler.ending
@@ -395,12 +428,12 @@ def releases_alone(machine: Machine, point: Point) -> bool:
         and holding.outdated is None
         and point[1] in reconciler.points
         and not parts.reconciler.cluster_view.claims(*point)
-        and not (right is not None and right.lapsed(point[1]))
+        and not (permit is not None and permit.lapsed(point[1]))
     )
 
 
-def _knows_life(machine: Machine, other: Machine) -> bool:
-    """Whether a node has heard of the present incarnation of another one."""
+def _knows_incarnation(machine: Machine, other: Machine) -> bool:
+    """Return whether a node knows the current incarnation of another node."""
     if other.node is None:
         return True
     known = machine.running_node.parts.membership.roster[other.id].heard

@@ -1,4 +1,4 @@
-"""What all invariants share."""
+"""The base class of the invariants."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from flip.simulation.world import Violation, World
 
 
 class Invariant(WorldObserver):
-    """A rule that holds after every step; a broken one ends the run with a `Violation`.
+    """A property that must hold after every step; otherwise a `Violation` ends the run.
 
-    Each does work only when something happened that could break it.
+    An invariant does work only after an event that could violate it.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -18,7 +18,7 @@ class Invariant(WorldObserver):
         self.truth = truth
 
     def violated(self, text: str) -> Violation:
-        """The error to raise, with everything that tells how it came about."""
+        """Return the `Violation` to raise, and record it if it is the world's first."""
         violation = self.world.violation(text, type(self).__name__)
         self.world.broken = self.world.broken or violation
         return violation

@@ -1,4 +1,4 @@
-"""What a node that reaches no quorum does, and whom it hands things to."""
+"""Invariants for nodes without quorum and for the target of a handover."""
 
 from __future__ import annotations
 
@@ -17,19 +17,18 @@ from flip.wire.messages import Status
 
 
 class Isolated(Invariant):
-    """R1 and `on_isolation`: who reaches no quorum knows it, and lets go where that is asked.
+    """R1 and `on_isolation`: a node notices that it lost quorum, and releases if so configured.
 
-    A running node that has reached the same few, and no quorum, not even through a helper, for
-    `rotation + ping_timeout * stretch` and the time in which it may still be answered, by its
-    own clock, is not in touch; `ping_timeout` and two `down` hooks for every slot later its
-    machine serves nothing of a system that releases when isolated, unless `down` fails there.
-    Stretch, the health's, and clock: the greatest, and the slowest, since that began.
+    A running node must know that it has no quorum once it has reached the same minority, even with
+    indirect probes, for `rotation + ping_timeout * stretch` plus the time in which acks may still
+    arrive, by its own clock. After a further `ping_timeout` and two `down` hooks per concurrency
+    slot, its machine must serve nothing of a system that releases on isolation, unless `down` fails
+    there. The bounds use the largest probe stretch and the slowest clock since the isolation began.
 
-    It may still be answered because a probe that it began before may end well: what was sent
-    before a cut arrives, and nobody can tell from an answer what happened since. That lasts
-    for `2 * ping_timeout`, or where a question and its answer, even through a helper, took
-    longer at any time of the run, as long as that; but not after the probe is over
-    (`ping_timeout * stretch`), for then no answer counts any more.
+    Acks may still arrive because an earlier probe can succeed: packets sent before a partition are
+    delivered, and an ack does not show what has happened since. This lasts `2 * ping_timeout`, or
+    the longest round trip of the run (indirect probes included) if that is longer, but not past the
+    end of the probe (`ping_timeout * stretch`), after which acks are ignored.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -38,34 +37,34 @@ class Isolated(Invariant):
         self._due = 0.0
         self._since: dict[str, float] = {}
         self._stretch: dict[str, int] = {}
-        self._pace: dict[str, float] = {}  # seconds that pass in one second of its clock
-        self._answer = 0.0  # seconds until an answer, at most, in the run so far
+        self._pace: dict[str, float] = {}  # real seconds per second of each machine's clock
+        self._answer = 0.0  # longest possible wait for an ack so far in this run, in seconds
 
     def process_changed(self, machine: Machine) -> None:
-        """One that just started or thawed has all its time before it."""
+        """Restart the timer of a process that has just started or resumed."""
         self._since[machine.id] = self.world.now
 
     def stepped(self, now: float) -> None:
-        """Look when the first of them is due."""
+        """Check again after a change, or when the earliest deadline has passed."""
         if self._epoch != self.truth.epoch or now > self._due:
             self._epoch = self.truth.epoch
-            self._answer = max(self._answer, 2 * self.truth.answer_time)  # through a helper
-            self._look()
+            self._answer = max(self._answer, 2 * self.truth.answer_time)  # an indirect probe
+            self._check_all()
 
-    def _look(self) -> None:
+    def _check_all(self) -> None:
         self._due = math.inf
         for id, machine in self.world.machines.items():
             if machine.running and self.truth.isolated(id) and not machine.leaving:
-                self._judge(machine, min(self.truth.alone(id), self._lasting(machine)))
+                self._check(machine, min(self.truth.alone(id), self._lasting(machine)))
 
     def _lasting(self, machine: Machine) -> float:
         return self.world.now - self._since.get(machine.id, 0.0)
 
-    def _judge(self, machine: Machine, alone: float) -> None:
+    def _check(self, machine: Machine, alone: float) -> None:
         config = self.truth.configs.slowest
         membership = machine.running_node.parts.membership
         stretch, pace = membership.health.stretch, 1 / (1 + machine.drift)
-        if alone >= SLACK:  # a node that falls ill while it finds out takes longer
+        if alone >= SLACK:  # detection takes longer if local health worsens in the meantime
             stretch = max(stretch, self._stretch.get(machine.id, STRETCH))
             pace = max(pace, self._pace.get(machine.id, pace))
         self._stretch[machine.id], self._pace[machine.id] = stretch, pace
@@ -74,7 +73,7 @@ class Isolated(Invariant):
         knows = rotation(config) * pace + probe + answered + SLACK
         if alone > knows and membership.in_touch:
             raise self.violated(
-                f"{machine.id} is in touch, but reaches no quorum for {alone:.3f} s"
+                f"{machine.id} reports quorum although it has been isolated for {alone:.3f} s"
             )
         due = [knows]
         for system in machine.config.systems.values():
@@ -84,7 +83,7 @@ class Isolated(Invariant):
                 held = [datum for name, datum in machine.served if name == system.name]
                 if alone > empty and held:
                     raise self.violated(
-                        f"{machine.id} serves {held} although it is isolated for {alone:.3f} s"
+                        f"{machine.id} still serves {held} after {alone:.3f} s of isolation"
                     )
                 due.append(empty)
         later = [seconds for seconds in due if seconds >= alone]
@@ -93,12 +92,12 @@ class Isolated(Invariant):
 
 
 class LiveNextOwner(Invariant):
-    """K7, M6: nobody lets go of something in favour of a dead member.
+    """K7, M6: a node never hands a data point over to a dead peer.
 
-    A node that holds a shard's data point and reaches a quorum, is not leaving, and
-    starts its `down` hook because its plan names another member, does so for one that
-    serves it already, or whose process runs, or did until `detection_bound` ago. What
-    somebody claims who is dead for longer is no reason either.
+    If a node that has quorum and is not leaving starts `down` for a single-owner data point because
+    its placement selects a peer, that peer must already serve the data point, be running, or have
+    been running within the last `detection_bound`. A claim by a node that has been dead for longer
+    does not justify a release either.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -106,14 +105,14 @@ class LiveNextOwner(Invariant):
         self._ended: dict[str, float] = {}
 
     def process_changed(self, machine: Machine) -> None:
-        """Keep when each machine last ran."""
+        """Record when each machine stopped running."""
         if machine.running:
             self._ended.pop(machine.id, None)
         else:
             self._ended.setdefault(machine.id, self.world.now)
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Judge what is let go of."""
+        """Check that the next owner of a released data point is alive."""
         point = call.system, call.datum
         if call.event != "down" or point not in machine.served or not self.truth.single(point):
             return
@@ -122,27 +121,31 @@ class LiveNextOwner(Invariant):
         if node is None or reconciler is None or reconciler.ending or machine.leaving:
             return
         if not node.parts.membership.in_touch:
-            return  # what it lets go of now is for nobody's sake
-        heir = reconciler.owners.get(call.datum)
+            return  # a release without quorum is not a handover
+        next_owner = reconciler.owners.get(call.datum)
         holding = reconciler.holdings.get(call.datum)
-        if heir in (None, machine.id) or heir not in self.world.machines or holding is None:
+        if (
+            next_owner in (None, machine.id)
+            or next_owner not in self.world.machines
+            or holding is None
+        ):
             return
         if holding.phase is not Phase.RELEASING or holding.failures:
             return
         slowest = self.truth.configs.slowest
         bound = detection_bound(slowest, node.parts.membership.health.stretch) + rotation(slowest)
-        if self._dead(heir) > bound and not self._yields(machine, call, bound):
+        if self._dead(next_owner) > bound and not self._yields(machine, call, bound):
             raise self.violated(
-                f"{machine.id} lets go of {call.datum} for {heir}, which is dead for"
-                f" {self._dead(heir):.3f} s"
+                f"{machine.id} releases {call.datum} to {next_owner}, which has been dead for"
+                f" {self._dead(next_owner):.3f} s"
             )
 
     def _dead(self, id: str) -> float:
-        """For how many seconds a machine has not run."""
+        """Return the seconds since a machine stopped running; 0 if it is running."""
         return self.world.now - self._ended.get(id, self.world.now)
 
     def _yields(self, machine: Machine, call: HookCall, bound: float) -> bool:
-        """Whether somebody else may have it, by what the node knows."""
+        """Return whether the node is leaving, ineligible, or yielding to a live peer's claim."""
         claims = machine.running_node.parts.reconciler.cluster_view.claims(call.system, call.datum)
         record = machine.running_node.parts.membership.own.record
         served = (id for id, phase in claims.items() if phase is not Phase.UNSURE)

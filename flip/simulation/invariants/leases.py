@@ -1,4 +1,4 @@
-"""What the holder of an exclusive system's data point owes to its users: it stays."""
+"""The invariant that an undisturbed owner in an exclusive system keeps its lease."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from flip.simulation.world import World
 
 
 class LeaseStability(Invariant):
-    """Nobody lets go because a lease ends while nothing disturbs its renewal (E8).
+    """A lease does not expire while nothing disturbs its renewal (E8).
 
-    Undisturbed is a holder when for a whole lease nothing has been broken or made whole
-    anywhere, all have gone by one configuration (two lists of voters grant one another
-    nothing), no packet may be lost or late, and neither its machine nor a voter's is slow:
-    behind what waits there, an answer may come too late. What happened before that has had
-    its effect: who reaches no quorum of voters, or only voters that are silent (E4), lets go
-    within a lease. A safe system that takes and lets go in turn would be of no use. A
-    `down` that is tried again lets go of nothing new.
+    A system that kept acquiring and releasing would be safe but useless. An owner is undisturbed if
+    no fault has started or ended anywhere for a whole lease, all nodes run the same configuration
+    (nodes with different voter lists grant each other nothing), no packet can be lost or late, and
+    neither its machine nor a voter's is slow (queued calls could delay a response too long).
+
+    Earlier faults have taken effect by then: an owner that reaches no quorum of voters, or only
+    voters in hold-down (E4), releases within one lease. A retry of `down` is not a new release.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._failed: set[tuple[str, Point]] = set()  # whose last `down` did, by machine
+        self._failed: set[tuple[str, Point]] = set()  # (machine, point) whose last `down` failed
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
-        """Remember what is tried again."""
+        """Record whether the next `down` will be a retry."""
         key = machine.id, (call.system, call.datum)
         if call.event == "down" and not good:
             self._failed.add(key)
@@ -36,13 +36,13 @@ class LeaseStability(Invariant):
             self._failed.discard(key)
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Ask why it lets go."""
+        """Check that a release is not caused by an unexplained lease expiry."""
         if call.event != "down" or machine.node is None:
             return
         if (machine.id, (call.system, call.datum)) in self._failed:
             return
-        right = machine.node.parts.grants.rights.get(call.system)
-        if right is None or not right.lapsed(call.datum):
+        permit = machine.node.parts.grants.rights.get(call.system)
+        if permit is None or not permit.lapsed(call.datum):
             return
         if not (self.truth.configs.alike and machine.exclusive(call.system)):
             return
@@ -51,6 +51,6 @@ class LeaseStability(Invariant):
         quick = all(one.slowness <= WORK for one in involved)
         if calm > system.lease and not self.truth.lossy and quick:
             raise self.violated(
-                f"{machine.id} lets go of {call.datum} because it was not granted in time,"
-                f" and nothing has happened for {calm:.3f} s"
+                f"{machine.id} releases {call.datum} because its lease was not renewed in time,"
+                f" although nothing has changed for {calm:.3f} s"
             )

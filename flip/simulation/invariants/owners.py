@@ -1,4 +1,4 @@
-"""How many machines serve the same data point, and for how long."""
+"""Invariants on how many machines serve the same data point, and for how long."""
 
 from __future__ import annotations
 
@@ -18,34 +18,41 @@ from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point, provided
 from flip.simulation.world import World
 
-# One and two serve a point.
+# A data point and two machines that both serve it.
 _Pair = tuple[Point, str, str]
 
 
 class Overlaps(Invariant):
-    """Invariant 5: two that know of each other do not both serve a data point for long.
+    """Invariant 5: two nodes that know of each other share a data point only briefly.
 
-    Two running machines that reach each other both serve a shard's data point for at
-    most one round trip plus one `down` hook (the longest that a well-behaved hook
-    takes here, times the rounds that `hook_concurrency` makes of all hooks that
-    one machine may have to run), plus the system's `delay`, plus what a slow machine needs
-    for the calls that waited when it came to know, and a few more, counted from the
-    moment from which, without a break, both may act (R1: in touch and settled),
-    both count each other as present and reach each other by their own last probes (a
-    word that comes without an answer may be a late one of somebody who has died since,
-    M6: a cut that heals has been noticed with the next round of probes), and each knows
-    that the other claims it. In which phase does not matter: who says that it lets go, or
-    begins, serves. Not counted: while packets are lost at random or late, and until the
-    sickest node, whose last question got lost so, has asked again; while an `alive` hook,
-    which `down` must wait for, still runs; while a guard gets no processor, whose turn it is until
-    it is ended (`Exclusive` judges that); and where a `down` hook fails, or any hook takes
-    longer than a well-behaved one, for which others may wait.
+    Two running, connected machines may both serve a single-owner data point for at most the sum of:
 
-    :ivar longest: seconds for which any two that reach each other have served the
-        same point, whatever they knew.
+    - one round trip;
+    - one `down` hook (the longest well-behaved hook, times the number of rounds that
+      `hook_concurrency` needs for all hooks that one machine may have to run);
+    - the system's `delay`;
+    - the time that a slow machine needs for the calls queued when it noticed, and a few more.
+
+    The time runs while, without interruption, both nodes may act (R1: they have quorum and are
+    ready), each sees the other as present and reached it with its own last probe, and each knows
+    the other's claim. The probe is required because an unsolicited message may be a late one from a
+    node that has since died (M6); the next round of probes detects a healed partition. The claim's
+    phase is irrelevant: a node that is acquiring or releasing also serves.
+
+    The check is suspended:
+
+    - while packets are lost at random or late, and until the node with the worst local health has
+      resent a ping lost that way;
+    - while an `alive` hook that `down` must wait for is running;
+    - while a guard is starved of CPU, because it holds the guard lock until it is killed
+      (`Exclusive` checks that case);
+    - while a `down` hook fails, or any hook overruns and may delay others.
+
+    :ivar longest: the longest time, in seconds, that two connected machines served the same data
+        point, whether or not they knew.
     :ivar total: the sum of all such times.
-    :ivar limit: seconds that `longest` may not exceed, for tests that know more;
-        None for no limit.
+    :ivar limit: a maximum for `longest` in seconds, for tests that expect a tighter bound; None for
+        no limit.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -57,15 +64,15 @@ class Overlaps(Invariant):
         self._shared: set[Point] = set()
         self._epoch = -1
         self._changed = False
-        self._pairs: dict[_Pair, float] = {}  # since when
-        # Since when each runs, by machine.
+        self._pairs: dict[_Pair, float] = {}  # the start time of each overlap
+        # The start times of the running hooks, by machine.
         self._hooks: defaultdict[str, dict[Point, float]] = defaultdict(dict)
-        self._aware: dict[_Pair, tuple[float, float]] = {}  # since when, seconds of what waited
-        self._broken = self._lossy = False  # something was broken or mended in this step
-        self._asked_again = 0.0  # when every question that got lost has been repeated
+        self._aware: dict[_Pair, tuple[float, float]] = {}  # known since when; backlog in seconds
+        self._broken = self._lossy = False  # `_broken`: a fault started or ended in this step
+        self._resent_by = 0.0  # the time by which every lost ping has been resent
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Keep who serves what."""
+        """Track the owners of each data point."""
         owners = self._owners[point]
         (owners.add if serves else owners.discard)(machine.id)
         if len(owners) > 1 and self.truth.single(point):
@@ -75,7 +82,7 @@ class Overlaps(Invariant):
         self._changed = True
 
     def reconfigured(self, machine: Machine) -> None:
-        """What several may have by one configuration belongs to one by another."""
+        """Recompute the overlaps, because a replicated system may have become single-owner."""
         self._aware.clear()
         self._changed = True
         self._shared = {
@@ -85,24 +92,24 @@ class Overlaps(Invariant):
         }
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Keep since when it runs."""
+        """Record the hook's start time."""
         self._hooks[machine.id][call.system, call.datum] = self.world.now
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
-        """Nothing waits for it any more."""
+        """Forget the hook, which no longer delays others."""
         self._hooks[machine.id].pop((call.system, call.datum), None)
 
     def fault(self, text: str, began: bool) -> None:
-        """Look whether packets may be lost from now on, or are no longer."""
+        """Recheck for packet loss at the end of this step."""
         self._broken = True
 
     def stepped(self, now: float) -> None:
-        """Measure what two machines serve."""
+        """Update and measure the current overlaps."""
         if self._broken:
             self._broken = False
             was, self._lossy = self._lossy, self.truth.lossy
             if was and not self._lossy:
-                self._asked_again = now + STRETCH * self.truth.configs.slowest.ping_timeout / TRIES
+                self._resent_by = now + STRETCH * self.truth.configs.slowest.ping_timeout / TRIES
         if self._changed or self._epoch != self.truth.epoch:
             self._changed = False
             self._epoch = self.truth.epoch
@@ -132,8 +139,10 @@ class Overlaps(Invariant):
             (_, datum), one, two = pair
             self.longest = max(self.longest, now - since)
             if self.limit is not None and now - since > self.limit:
-                raise self.violated(f"{one} and {two} both serve {datum} for {now - since:.3f} s")
-            if self.truth.lossy or now < self._asked_again or not self._known(pair):
+                raise self.violated(
+                    f"{one} and {two} have both served {datum} for {now - since:.3f} s"
+                )
+            if self.truth.lossy or now < self._resent_by or not self._known(pair):
                 self._aware.pop(pair, None)
                 continue
             if pair not in self._aware:
@@ -142,7 +151,7 @@ class Overlaps(Invariant):
             known = now - since_known
             if known > self._bound(pair) + waits:
                 raise self.violated(
-                    f"{one} and {two} both serve {datum} and have known it for {known:.3f} s"
+                    f"{one} and {two} both serve {datum} {known:.3f} s after noticing the conflict"
                 )
 
     def _known(self, pair: _Pair) -> bool:
@@ -175,7 +184,7 @@ class Overlaps(Invariant):
             return True
         reconcilers = machine.running_node.parts.reconciler.systems.values()
         if any(datum in one.holdings and one.holdings[datum].retry for one in reconcilers):
-            return True  # it has failed, and is tried again soon
+            return True  # a hook has failed and a retry is pending
         latest = self.world.now - machine.hook_time.longest
         return (
             bool(machine.running_hooks)
@@ -195,71 +204,70 @@ class Overlaps(Invariant):
         return self.truth.round_trip + 2 * rounds * longest + system.delay + SCHEDULING
 
 
-SLACK = 1.0  # seconds in which a guard starts and hears of everything
-SCHEDULING = 0.01  # seconds in which the calls of one moment are made
+SLACK = 1.0  # seconds allowed for a guard to start and receive its state
+SCHEDULING = 0.01  # seconds allowed for calls scheduled at the same instant
 
 
 class Neighbours(WorldObserver):
-    """Where the neighbours' traffic for each data point goes (R6).
+    """The machine to which network neighbours send each data point's traffic (R6).
 
-    An `alive` hook announces an address to them, again whenever it is run again, and
-    flip does so itself for the addresses that it sets: they send to whichever machine
-    announced it last.
+    Every run of an `alive` hook announces the address, and flip announces the addresses that it
+    manages itself. Neighbours send to the machine that announced last.
     """
 
     def __init__(self) -> None:
         self.pointing: dict[Point, str] = {}
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """An `alive` hook may announce as soon as it runs."""
+        """Record an announcement, because an `alive` hook may announce as soon as it starts."""
         if call.event == "alive" and not call.hook.provided:
             self.announced(machine, (call.system, call.datum))
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
-        """It may do so at its very end as well."""
+        """Record an announcement, because an `alive` hook may also announce just before exit."""
         if call.event == "alive" and good and not call.hook.provided:
             self.announced(machine, (call.system, call.datum))
 
     def announced(self, machine: Machine, point: Point) -> None:
-        """Whoever speaks last is believed."""
+        """Direct the data point's traffic to this machine; the latest announcement wins."""
         self.pointing[point] = machine.id
 
 
 class Exclusive(Invariant):
-    """Invariant 6: at most one machine holds a data point of an exclusive system, ever.
+    """Invariant 6: at most one machine ever holds a data point of an exclusive system.
 
-    Counted from the start of `alive` to the end of `down`, or of the machine.
-    The promise is made for a holder whose machine runs flip or its guard: what
-    a machine went on serving while neither of them ran is excused until it serves
-    it no more, or until one of them has run for the time of every `down` hook in turn: a
-    restarted holder lets go first. The time for which it made two owners is `unguarded`.
-    Where flip sets the addresses the kernel is the guard, and nothing is excused.
+    A machine holds it from the start of `alive` until `down` ends or the machine goes down. The
+    guarantee requires that the owner's machine runs flip or its guard. A data point served while
+    neither was running is exempt until the machine stops serving it, or until one of them has run
+    long enough for every `down` hook (a restarted owner releases first). The time with two owners
+    under this exemption is `unguarded`. For addresses that flip manages itself, the kernel enforces
+    the lease and there is no exemption.
 
-    A system counts while it is exclusive by every configuration in force that has it, and what
-    was begun before that does not.
+    A system is checked while it is exclusive in every active configuration that has it. Data points
+    acquired before that are exempt.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._owners: defaultdict[Point, set[str]] = defaultdict(set)
-        self._excused: set[tuple[str, Point]] = set()
-        self._ungranted: set[tuple[str, Point]] = set()  # begun when the system was ordinary
-        self._guarded: dict[str, float] = {}  # since when each is again, while that counts
+        self._exempt: set[tuple[str, Point]] = set()
+        self._ungranted: set[tuple[str, Point]] = set()  # acquired before the system was exclusive
+        self._guarded: dict[str, float] = {}  # since when each exempt machine is guarded again
         self._unguarded_since: dict[Point, float] = {}
         self._unguarded = 0.0
         self._systems: frozenset[str] = frozenset()
         self._kernels: set[str] = set()
-        self._go_by()
+        self._apply_config()
 
-    def _go_by(self) -> None:
+    def _apply_config(self) -> None:
         configs = self.truth.configs
         self._systems = configs.exclusive
         self._kernels = {name for name in self._systems if provided(configs.systems[name])}
 
     def reconfigured(self, machine: Machine) -> None:
-        """What was begun without grants is let go of first."""
+        """Exempt the data points that were acquired without grants and await release."""
         before = self._systems
-        self._go_by()
+        self._apply_config()
         for one in self.world.machines.values():
             for point in one.served:
                 if point[0] in self._systems - before:
@@ -268,70 +276,71 @@ class Exclusive(Invariant):
         for point, owners in self._owners.items():
             if point[0] not in self._systems:
                 owners.clear()
-                self._judge(point)
+                self._check(point)
 
     @property
     def unguarded(self) -> float:
-        """Seconds with two owners, of which all but one had neither flip nor guard."""
+        """The seconds with several owners, of which all but one ran neither flip nor a guard."""
         open_ended = (self.world.now - since for since in self._unguarded_since.values())
         return self._unguarded + sum(open_ended)
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Count at once, not after the step."""
+        """Check the owners immediately, not at the end of the step."""
         if point[0] not in self._systems:
             return
         owners = self._owners[point]
         (owners.add if serves else owners.discard)(machine.id)
         if serves and not self._promised(machine, point):
-            self._excused.add((machine.id, point))
+            self._exempt.add((machine.id, point))
         if not serves:
-            self._excused.discard((machine.id, point))
+            self._exempt.discard((machine.id, point))
             self._ungranted.discard((machine.id, point))
-        self._judge(point)
+        self._check(point)
 
     def process_changed(self, machine: Machine) -> None:
-        """Excuse what neither flip nor its guard looks after, as long as that is so."""
+        """Exempt a machine's data points for as long as neither flip nor its guard runs."""
         if not self._systems:
             return
         if machine.guarded:
-            excused = {point for id, point in self._excused if id == machine.id}
-            if excused and machine.id not in self._guarded:
+            exempt = {point for id, point in self._exempt if id == machine.id}
+            if exempt and machine.id not in self._guarded:
                 self._guarded[machine.id] = since = self.world.now
-                for name in {name for name, _ in excused}:
-                    look = partial(self._excuse_no_more, machine, name, since)
-                    self.world.schedule(self._cleaned(machine, name), look)
+                for name in {name for name, _ in exempt}:
+                    look = partial(self._end_exemption, machine, name, since)
+                    self.world.schedule(self._cleanup_time(machine, name), look)
             return
         self._guarded.pop(machine.id, None)
         for point in sorted(machine.served):
             if point[0] in self._systems and not self._promised(machine, point):
-                self._excused.add((machine.id, point))
-                self._judge(point)
+                self._exempt.add((machine.id, point))
+                self._check(point)
 
-    def _cleaned(self, machine: Machine, name: str) -> float:
-        """Seconds within which a guard has run `down` for everything, by the slowest clock."""
+    def _cleanup_time(self, machine: Machine, name: str) -> float:
+        """Return the seconds that a guard needs to release everything, by the slowest clock."""
         system = self.truth.configs.systems[name]
         rounds = 1 + len(system.data) // system.hook_concurrency
-        hooks = 2 * rounds * system.hook_timeout  # one of an earlier life may run
-        evicted = system.hook_timeout + EVICTION  # a guard of that life which gets no processor
+        hooks = 2 * rounds * system.hook_timeout  # a hook of an earlier run may still be running
+        # to evict that run's guard if it is starved of CPU
+        evicted = system.hook_timeout + EVICTION
         return (evicted + hooks + SLACK) / (1 - DRIFT) + CALLS * machine.slowness
 
-    def _excuse_no_more(self, machine: Machine, name: str, since: float) -> bool:
+    def _end_exemption(self, machine: Machine, name: str, since: float) -> bool:
         fails = machine.failing or machine.hanging
         if self._guarded.get(machine.id) == since and not fails:
             for point in sorted(machine.served):
                 if point[0] == name:
-                    self._excused.discard((machine.id, point))
-                    self._judge(point)
+                    self._exempt.discard((machine.id, point))
+                    self._check(point)
         return False
 
     def _promised(self, machine: Machine, point: Point) -> bool:
         return machine.guarded or point[0] in self._kernels
 
-    def _judge(self, point: Point) -> None:
+    def _check(self, point: Point) -> None:
         owners = self._owners[point]
         bound = list(self._bound_by(point))
         if len(bound) > 1:
-            raise self.violated(f"{' and '.join(bound)} hold {point[1]} of {point[0]}")
+            raise self.violated(f"split brain: {' and '.join(bound)} hold {point[1]} of {point[0]}")
         if len(owners) > 1:
             self._unguarded_since.setdefault(point, self.world.now)
         else:
@@ -339,5 +348,5 @@ class Exclusive(Invariant):
             self._unguarded += self.world.now - since
 
     def _bound_by(self, point: Point) -> Iterator[str]:
-        excused = self._excused | self._ungranted
-        return (id for id in sorted(self._owners[point]) if (id, point) not in excused)
+        exempt = self._exempt | self._ungranted
+        return (id for id in sorted(self._owners[point]) if (id, point) not in exempt)

@@ -1,4 +1,4 @@
-"""How long well-behaved hooks may keep a node from being done."""
+"""Bounds on the queueing delay caused by well-behaved hooks."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from flip.simulation.machine import Machine
 
 
 def queueing(system: System, machines: Iterable[Machine]) -> float:
-    """Seconds, at most, that a data point waits for the hooks of its system on these machines.
+    """Return the maximum seconds that a data point waits for its system's hooks on `machines`.
 
-    `hook_concurrency` run at once, and every data point may have one before it: what still runs,
-    `down` at the owner before, `down` for what is not to be here, and then `alive`. Those of a
-    group run one after the other, and have `hook_timeout` together. Where flip sets the
-    addresses there are none.
+    `hook_concurrency` hooks run at once, and every other data point may have a hook queued ahead in
+    each stage: hooks still running, `down` on the previous owner, `down` for what the new owner
+    must release, and then `alive`. The hooks of a group run in sequence and share one
+    `hook_timeout`. A system whose addresses flip manages itself has no hooks.
     """
     if system.provider is not None:
         return 0.0
@@ -26,5 +26,5 @@ def queueing(system: System, machines: Iterable[Machine]) -> float:
 
 
 def _longest(machine: Machine, system: System) -> float:
-    """Seconds that one hook takes there, at most."""
+    """Return the maximum seconds that one hook takes on a machine."""
     return system.hook_timeout if machine.slow else machine.hook_time.longest

@@ -1,4 +1,4 @@
-"""That somebody serves what somebody could, and nobody what another one had better."""
+"""The availability invariant: every data point that can be served has an eligible owner."""
 
 from __future__ import annotations
 
@@ -19,95 +19,98 @@ from flip.wire.eligibility import EligibilityState
 
 
 class Served(Invariant):
-    """Nothing stays dark for long that somebody could serve, or with somebody who is not fit.
+    """A data point does not stay unserved, or on an ineligible node, if a node could serve it.
 
-    Where a quorum of running members reach one another and nobody else, and have all others
-    down, one of them serves every data point of every system for which any of them is fit,
-    none that is unfit, drained or kept out serves any, and no two the same (whatever they know
-    of each other: `Overlaps` is stricter where they do), but where all serve all,
-    `GroundTruth.settling` later at the latest, and the time for which the system's hooks wait for one
-    another (`queueing`), and a lease where the system is exclusive or waits for that, and the
-    time between two looks where a hook `verify` has to notice. How soon the others are down is
-    for `MissedDown` to say.
+    The invariant applies to a quorum of running nodes that reach each other and no other node, and
+    that see all other nodes as down (`MissedDown` bounds how long that takes). For every system for
+    which one of them is eligible, each data point must be served. Unless the system is replicated,
+    no node that is unhealthy, drained or waiting for failback may serve one, and no two nodes may
+    serve the same one, whatever they know of each other (`Overlaps` is stricter when they know).
 
-    The time begins anew after what nobody can help: packets are lost, or late ones still arrive
-    (those of a dead holder renew its grants); a hook of the system fails or hangs, or waits for
-    another try; a voter has to be silent, or cannot write, a guard stands still, or a member takes
-    all others for dead; a node runs a different configuration from the world's (R7); a
-    fence blocks the system.
+    The time allowed is `GroundTruth.settling`, plus the hooks' queueing delay (`queueing`), plus
+    one lease if the system is exclusive or uses `wait_for_lease`, plus one check interval if a
+    `verify` hook has to detect the loss.
+
+    The timer restarts after conditions beyond flip's control:
+
+    - packets are lost, or late ones are still arriving (those of a dead owner renew its grants);
+    - a hook of the system fails, hangs or is waiting for a retry;
+    - a lease voter is in hold-down or cannot write, or a guard is stalled;
+    - a node considers all its peers dead, or runs a different configuration from the world's (R7);
+    - a fence blocks the system.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._points: dict[str, frozenset[Point]] = {}
-        self._since: dict[tuple[Point, str], float] = {}  # what is wrong, see `_wrong`
-        self._hooks: dict[tuple[str, Point], float] = {}  # since when each runs
+        self._since: dict[tuple[Point, str], float] = {}  # start time of each of `_problems`
+        self._hooks: dict[tuple[str, Point], float] = {}  # start time of each running hook
         self._next = 0.0
-        self._go_by()
+        self._apply_config()
 
-    def _go_by(self) -> None:
+    def _apply_config(self) -> None:
         self._points = {
             name: frozenset((name, datum) for datum in system.points)
             for name, system in self.world.base.systems.items()
         }
 
     def reconfigured(self, machine: Machine) -> None:
-        """It has to be served by the new configuration, in the time that this takes."""
-        self._go_by()
+        """Restart the timers for the new configuration."""
+        self._apply_config()
         self._since.clear()
 
     def process_changed(self, machine: Machine) -> None:
-        """A restart between two looks interrupts the quorum as well."""
+        """Restart the timers on exit: a restart between two checks also interrupts the quorum."""
         if machine.node is None:
             self._since.clear()
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Keep since when it runs."""
+        """Record the hook's start time."""
         self._hooks[machine.id, (call.system, call.datum)] = self.world.now
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
-        """It was not one that hangs."""
+        """Forget the hook, which did not hang."""
         self._hooks.pop((machine.id, (call.system, call.datum)), None)
 
     def stepped(self, now: float) -> None:
-        """Look now and then."""
+        """Check all data points periodically."""
         if now >= self._next:
             self._next = now + PACE
-            self._look()
+            self._check_all()
 
-    def _look(self) -> None:
+    def _check_all(self) -> None:
         now = self.world.now
         side = [] if self.truth.lossy or now < self.truth.arrived else self._side()
         before, self._since = self._since, {}
         for name, system in self.world.base.systems.items():
-            wrong = set(self._wrong(side, name))
-            if wrong and self._can(side, system):
-                for one in wrong:
+            problems = set(self._problems(side, name))
+            if problems and self._can_serve(side, system):
+                for one in problems:
                     self._since[one] = since = before.get(one, now)
                     if now - since > self._bound(system, side):
-                        (_, datum), who = one
+                        (_, datum), problem = one
                         raise self.violated(
-                            f"{who} has served {datum} of {name} for {now - since:.3f} s"
+                            f"{datum} of {name} has been {problem} for {now - since:.3f} s"
                         )
 
-    def _wrong(self, side: Collection[Machine], name: str) -> Iterator[tuple[Point, str]]:
-        """What nobody serves, what several do, and what somebody does who is not fit; and who."""
+    def _problems(self, side: Collection[Machine], name: str) -> Iterator[tuple[Point, str]]:
+        """Yield each unserved, doubly served or misplaced data point, with a description."""
         for point in self._points[name].difference(*(machine.served for machine in side)):
             if not self._answered(point, side):
-                yield point, "nobody"
+                yield point, "unserved"
         if not self.truth.single((name, "")):
             return
         owners: dict[str, str] = {}
         for machine in side:
             for datum in machine.held(name):
                 if machine.standing(name) is not EligibilityState.FIT:
-                    yield (name, datum), f"{machine.id}, which is not fit,"
+                    yield (name, datum), f"on ineligible node {machine.id}"
                 if datum in owners:
-                    yield (name, datum), f"{owners[datum]} as well as {machine.id}"
+                    yield (name, datum), f"on both {owners[datum]} and {machine.id}"
                 owners[datum] = machine.id
 
     def _answered(self, point: Point, side: Collection[Machine]) -> bool:
-        """Whether nobody may take an address yet, since somebody else has it (`on_conflict`)."""
+        """Return whether `on_conflict` blocks an address because another host has it."""
         addressing = self.world.base.systems[point[0]].addressing
         if addressing is None or addressing.on_conflict != "wait":
             return False
@@ -119,18 +122,18 @@ class Served(Invariant):
         )
 
     def _side(self) -> Collection[Machine]:
-        """The members of the quorum side, if they all have all others down."""
+        """Return the machines of the quorum side if they all see every other node as down."""
         machines, ids = self.world.machines, self.truth.quorum_side()
         others = machines.keys() - set(ids)
         side = [machines[id] for id in ids]
         if any(one.config.digest != self.world.base.digest for one in side):
-            return []  # it may not even list the others
+            return []  # that configuration may not even list the other nodes
         gone = not any(machine.state(other).present for machine in side for other in others)
         return side if gone else []
 
-    def _can(self, side: Collection[Machine], system: System) -> bool:
+    def _can_serve(self, side: Collection[Machine], system: System) -> bool:
         servers = [one for one in side if system.name in one.config.me.systems]
-        if any(self._hindered(machine, system) for machine in servers):
+        if any(self._impaired(machine, system) for machine in servers):
             return False
         if system.fenced or (system.exclusive and any(map(_cannot_vote, side))):
             return False
@@ -141,8 +144,8 @@ class Served(Invariant):
             for machine in servers
         )
 
-    def _hindered(self, machine: Machine, system: System) -> bool:
-        """Whether hooks of a machine do not do what they should, or its guard does not."""
+    def _impaired(self, machine: Machine, system: System) -> bool:
+        """Return whether a machine's hooks, guard or failure detector are impaired."""
         parts = machine.running_node.parts
         reconciler = parts.reconciler.systems[system.name]
         if machine.failing or machine.hanging or machine.slow or reconciler.failures():
@@ -151,7 +154,8 @@ class Served(Invariant):
             one.frozen for one in machine.guards.values()
         ):
             return True
-        latest = self.world.now - machine.hook_time.longest  # what began before that hangs
+        # a hook started before this time is hung
+        latest = self.world.now - machine.hook_time.longest
         return any(
             holding.running and self._hooks.get((machine.id, (system.name, datum)), latest) < latest
             for datum, holding in reconciler.holdings.items()
@@ -163,9 +167,9 @@ class Served(Invariant):
             lease = kept(system.lease)
         elif addressing is not None and addressing.wait_for_lease:
             lease = addressing.kernel_lease + LATEST
-        # What vanished where nobody tells flip is missed at the next look.
-        look = system.check_interval if system.verify is not None else 0.0
-        return self.truth.settling + lease + look + queueing(system, side)
+        # A resource that disappears without notification is detected by the next `verify`.
+        detection = system.check_interval if system.verify is not None else 0.0
+        return self.truth.settling + lease + detection + queueing(system, side)
 
 
 def _cannot_vote(machine: Machine) -> bool:

@@ -10,11 +10,11 @@ from flip.simulation.world import World
 
 
 def state_hook_mismatches(world: World) -> Iterator[str]:
-    """Describe each violation in a cluster at rest.
+    """Describe each violation in a converged cluster.
 
     On every running machine, exactly the served resources have a successful `on_acquire` as their
-    last call, and any other resource that was ever called has a successful `on_release`. Across
-    the cluster, the last `on_acquire` of a resource with a single owner is the owner's.
+    last call, and any other resource that was ever called has a successful `on_release`. Across the
+    cluster, the last `on_acquire` of a resource with a single owner is the owner's.
     """
     for machine in world.machines.values():
         if machine.node is None:
@@ -36,7 +36,7 @@ def state_hook_mismatches(world: World) -> Iterator[str]:
 
 
 def _is_paired(world: World, name: str) -> bool:
-    """Whether a system has had both programs in every configuration."""
+    """Return whether a system has had both state hooks in every configuration."""
     systems = (one.systems[name] for one in world.configurations if name in one.systems)
     return all(system.on_acquire and system.on_release for system in systems)
 

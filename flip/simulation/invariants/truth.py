@@ -1,4 +1,4 @@
-"""What is so in a simulated world, whatever its nodes believe."""
+"""The actual state of a simulated world, regardless of what its nodes believe."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point
 from flip.simulation.world import World
 
-PACE = 0.25  # seconds from one look at what lasts for a while to the next
-STRETCH = 1 + WORST  # times, at most, that a node's health lengthens its probes
-CALLS = 4  # of a slow machine that a ping and its answer may have to wait for
+PACE = 0.25  # seconds between periodic checks of long-lasting conditions
+STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
+CALLS = 4  # calls on a slow machine that a ping and its ack may have to wait for
 
 
 class GroundTruth(WorldObserver):
-    """Who runs, who reaches whom, and for how long nothing has changed about that.
+    """The running machines, their connectivity, and the time since either last changed.
 
-    What is computed is kept until something changes: sets of machines are the
-    bits of a number, so that a thousand of them cost little.
+    Results are cached until the next change. Sets of machines are bit masks, which keeps a thousand
+    machines cheap.
 
-    :ivar configs: what the machines go by.
-    :ivar changed: when something was last broken, or made whole, or configured in another way.
-    :ivar arrived: when all has arrived that was sent before that, if packets were late then.
-    :ivar epoch: how often that has happened.
+    :ivar configs: the machines' active configurations.
+    :ivar changed: the time of the last change to a fault, process, partition or configuration.
+    :ivar arrived: the time by which all packets sent before the last fault change have arrived.
+    :ivar epoch: the number of changes so far.
     """
 
     def __init__(self, world: World) -> None:
@@ -35,130 +35,132 @@ class GroundTruth(WorldObserver):
         self.changed = 0.0
         self.arrived = 0.0
         self.epoch = 0
-        self._cuts = world.network.changes
+        self._network_changes = world.network.changes
         self._bits: dict[str, int] = {}
-        self._sets: dict[str, int] = {}  # by id: the running machines that it reaches directly
+        self._sets: dict[str, int] = {}  # by machine ID: the running machines it reaches directly
         self._running = 0
-        self._known = -1  # the epoch that these are of
-        self._reached: dict[str, int] = {}  # whom each reaches, in the epoch that was looked at
-        self._needed: dict[str, int] = {}  # how many each has to reach, then
+        self._known = -1  # the epoch for which the masks above are valid
+        # the machines each one reaches, as of epoch `_evaluated`
+        self._reached: dict[str, int] = {}
+        self._needed: dict[str, int] = {}  # how many each must reach for quorum, in that epoch
         self._since: dict[str, float] = {}
-        self._judged = -1
-        self._ill_until = 0.0  # when the last probe ends that an ill node may have begun
-        self._next = 0.0  # when to look again whether one is ill
-        self._runs: dict[str, float] = {}  # since when each runs, without a break
-        self._whole = 0.0  # since when no cut has come or gone, and no packet was lost or late
+        self._evaluated = -1
+        self._stretched_until = 0.0  # when the last probe lengthened by a health score can end
+        self._next = 0.0  # when to check the local health scores next
+        self._runs: dict[str, float] = {}  # since when each machine has run without interruption
+        self._whole = 0.0  # since when partitions are unchanged and no packet was lost or late
 
     def fault(self, text: str, began: bool) -> None:
-        """Something was broken, or is whole again; this is told before it happens."""
+        """Record that a fault is about to start or end."""
         self.arrived = max(self.arrived, self.world.now + self.world.network.latency.longest)
         if self.lossy:
             self._whole = self.arrived
-        self._note()
+        self._mark_changed()
 
     def process_changed(self, machine: Machine) -> None:
-        """A process started, ended, froze or thawed."""
+        """Record that a process started, exited, froze or resumed."""
         if not machine.running:
             self._runs.pop(machine.id, None)
         else:
             self._runs.setdefault(machine.id, self.world.now)
-        self._note()
+        self._mark_changed()
 
     def reconfigured(self, machine: Machine) -> None:
-        """What holds may be another from now on, and it takes its time."""
+        """Update the configurations and restart the time bounds."""
         self.configs.update()
-        self._note()
+        self._mark_changed()
 
     def stepped(self, now: float) -> None:
-        """Notice cuts, and who reaches a quorum from now on."""
-        if self.world.network.changes != self._cuts:
-            self._cuts = self.world.network.changes
+        """Detect partition changes, and update quorum reachability and the probe stretch."""
+        if self.world.network.changes != self._network_changes:
+            self._network_changes = self.world.network.changes
             self._whole = now
-            self._note()
-        if self._judged != self.epoch:
-            self._judge()
+            self._mark_changed()
+        if self._evaluated != self.epoch:
+            self._evaluate()
         if now >= self._next:
             self._next = now + PACE
             if any(one.node and one.node.parts.membership.health.score for one in self.running()):
-                self._ill_until = now + STRETCH * self.configs.slowest.ping_timeout + PACE
+                self._stretched_until = now + STRETCH * self.configs.slowest.ping_timeout + PACE
 
-    def _note(self) -> None:
+    def _mark_changed(self) -> None:
         self.changed = self.world.now
         self.epoch += 1
 
     @property
     def calm(self) -> float:
-        """Seconds since `changed`."""
+        """The seconds since `changed`."""
         return self.world.now - self.changed
 
     @property
     def lossy(self) -> bool:
-        """Whether packets may be lost, or come too late, without a cut: no bound in seconds holds.
+        """True if packets can be lost or late without a partition, so that no time bound holds.
 
-        Too late: not before the next of a probe's six tries, on the way or in a slow machine.
+        An ack is late if network latency or a slow machine delays it past the next of a probe's six
+        attempts.
         """
         late = self.answer_time > self.configs.patience / 6
         return self.world.network.loss > 0 or late
 
     @property
     def answer_time(self) -> float:
-        """Seconds, at most, until a ping is answered: on the way, and in slow machines."""
+        """The maximum seconds until a ping is acknowledged, including delays on slow machines."""
         slowest = max(machine.slowness for machine in self.world.machines.values())
         return self.round_trip + CALLS * slowest
 
     @property
     def stretch(self) -> int:
-        """How many times as long as others a probe may take that runs now, by a node's health.
+        """The maximum factor by which local health may have lengthened a probe in progress.
 
-        A node may be well again long before a probe ends that it began while it was ill.
+        A node's health score can recover long before a probe that it lengthened has ended.
         """
-        return STRETCH if self.world.now < self._ill_until else 1
+        return STRETCH if self.world.now < self._stretched_until else 1
 
     @property
     def settling(self) -> float:
-        """Seconds, at most, until all who reach one another have heard everybody out, and act.
+        """The maximum seconds until connected nodes finish the initial sync and act.
 
-        `rotation + ping_timeout * stretch`, the system's `delay` twice (they gather a return, and
-        then a plan), and a second in which the calls of several moments are made.
+        This is `rotation + ping_timeout * stretch`, plus twice the system's `delay` (once to batch
+        a node's return, once for the placement), plus one second of scheduling slack.
         """
         slowest, delay = self.configs.slowest, self.configs.delay
         return rotation(slowest) + slowest.ping_timeout * self.stretch + 2 * delay + 1.0
 
     @property
     def round_trip(self) -> float:
-        """Seconds, at most, from one node to another and back."""
+        """The maximum round-trip time between two nodes, in seconds."""
         return 2 * self.world.network.latency.longest
 
     def single(self, point: Point) -> bool:
-        """Whether a data point belongs to one node only."""
+        """Return whether a data point must have a single owner."""
         return point[0] in self.configs.single
 
     def passes(self, one: str, two: str) -> bool:
-        """Whether packets get from one machine to another."""
+        """Return whether packets from machine `one` reach machine `two`."""
         if self.world.network.whole:
             return True
         machines = self.world.machines
         return self.world.network.passes(machines[one].address, machines[two].address)
 
     def mutual(self, one: str, two: str) -> bool:
-        """Whether two machines reach each other directly."""
+        """Return whether two machines reach each other directly."""
         apart = self.configs.apart
         if apart and two in apart[one]:
             return False
         return self.passes(one, two) and self.passes(two, one)
 
     def together(self, one: str, two: str) -> float:
-        """Seconds for which two machines have run and reached each other without a break."""
+        """Return the seconds for which two machines have continuously run and been connected."""
         if self.lossy or not {one, two} <= self._runs.keys() or not self.mutual(one, two):
             return 0.0
         return self.world.now - max(self._whole, self._runs[one], self._runs[two])
 
     def running(self) -> Iterator[Machine]:
-        """The machines whose process runs and is not frozen."""
+        """Return the machines whose process is running and not frozen."""
         return (machine for machine in self.world.machines.values() if machine.running)
 
     def neighbours(self, id: str) -> int:
-        """The running machines, itself included, that a machine reaches directly, as bits."""
+        """Return the mask of a machine and the running machines that it reaches directly."""
         if self._known != self.epoch:
             self._known = self.epoch
             self._sets.clear()
@@ -176,26 +178,26 @@ class GroundTruth(WorldObserver):
         return known
 
     def _ids_running(self) -> Iterator[str]:
-        # By its place in the world: a twin that bears another's id is a machine of its own.
+        # Use the world's key: a duplicate that runs under another node's ID is a separate machine.
         return (id for id, machine in self.world.machines.items() if machine.running)
 
     def ids(self, bits: int) -> list[str]:
-        """The machines that bits stand for, in order."""
+        """Return the IDs of the machines in a mask, in order."""
         return [id for id, bit in self._bits.items() if bits & bit]
 
     def reached(self, id: str) -> int:
-        """The same, if only through one other (ping-req)."""
+        """Return the mask of `neighbours`, extended by indirect probes (ping-req)."""
         near = self.neighbours(id)
         if near.bit_count() >= max(self.world.machines[id].config.quorum, self.world.needed(id)):
-            return near  # more would change nothing
+            return near  # already a quorum, so more would change nothing
         for other in self.ids(near):
             near |= self.neighbours(other)
         return near
 
     def isolated(self, id: str) -> bool:
-        """Whether a machine reaches no quorum, by itself or with what an operator said."""
-        if self._judged != self.epoch:
-            self._judge()
+        """Return whether a machine has no quorum, even counting operator-confirmed failures."""
+        if self._evaluated != self.epoch:
+            self._evaluate()
         if id not in self._reached:
             return False
         node = self.world.machines[id].node
@@ -203,11 +205,11 @@ class GroundTruth(WorldObserver):
         return self._reached[id].bit_count() + confirmed < self._needed[id]
 
     def alone(self, id: str) -> float:
-        """For how many seconds a machine has reached the same few, and no quorum; 0 if it does."""
+        """Return the seconds a machine has been isolated with the same peers; 0 with quorum."""
         return self.world.now - self._since[id] if self.isolated(id) else 0.0
 
-    def _judge(self) -> None:
-        self._judged = self.epoch
+    def _evaluate(self) -> None:
+        self._evaluated = self.epoch
         for id in self.world.machines:
             reached, needed = self.reached(id), self.world.needed(id)
             if (self._reached.get(id), self._needed.get(id)) != (reached, needed):
@@ -215,7 +217,7 @@ class GroundTruth(WorldObserver):
                 self._since[id] = self.world.now
 
     def quorum_side(self) -> list[str]:
-        """Machines that all reach one another and nobody else, and are a quorum; or none."""
+        """Return a quorum of machines that reach each other and no other machine, or []."""
         for id in self._ids_running():
             side = self.neighbours(id)
             if side.bit_count() >= self.world.needed(id):

@@ -1,4 +1,4 @@
-"""A run as a picture: a lane per node, a row per data point, and what broke when."""
+"""The picture of a run: one lane per node, one row per data point, and the faults."""
 
 from flip.simulation.picture.drawing import draw
 from flip.simulation.picture.page import page

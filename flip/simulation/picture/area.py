@@ -1,4 +1,4 @@
-"""How many intervals cover each time, as an area: for what is too much to draw one by one."""
+"""An area chart of overlapping intervals, used when there are too many to draw separately."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from flip.simulation.picture.plot import Plot
 from flip.simulation.picture.svg import width_of
 from flip.simulation.report.series import Interval
 
-LEAST = 3.0  # pixels of the lowest count that is not 0
+LEAST = 3.0  # minimum height of a nonzero count, in pixels
 
 
 def draw_area(
@@ -20,7 +20,7 @@ def draw_area(
     height: float,
     **attributes: float | str,
 ) -> None:
-    """Draw the counts, the highest with the whole height, with numbers where there is room."""
+    """Draw the counts, scaled so that the maximum fills `height`, with labels where they fit."""
     steps = list(_counts(intervals, plot.end))
     most = max((count for _, count in steps), default=0)
     bottom = y + height

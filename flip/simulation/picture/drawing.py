@@ -1,4 +1,4 @@
-"""The whole picture, from the title to the legend."""
+"""The layout of the whole picture, from the title to the legend."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from flip.simulation.report.recording import Recording
 
 WIDTH = 1200.0
 RIGHT = 28.0
-NARROWEST, WIDEST = 104.0, 190.0  # of the column with names
-LABEL = 11.0  # the size of a fault's label
-MARK = 18.0  # the height of a row of them
-MOST_MARKS = 8  # rows of labels; faults beyond have none
+NARROWEST, WIDEST = 104.0, 190.0  # width limits of the name column
+LABEL = 11.0  # font size of a fault label
+MARK = 18.0  # height of a row of fault labels
+MOST_MARKS = 8  # maximum rows of labels; faults that do not fit are unlabelled
 
 
 def draw(recording: Recording, answers: Answers) -> str:
-    """An SVG document of a run."""
+    """Return a run as an SVG document."""
     scene = Scene(recording, answers)
     canvas = Canvas(WIDTH)
     palette.textures(canvas)
@@ -56,7 +56,7 @@ def _draw_title(plot: Plot, scene: Scene) -> float:
     )
     plot.canvas.text(16, 65, fitted(text, room, 11), 11, fill=palette.FAINT)
     if answers.violation is not None:
-        broken = "A SAFETY RULE WAS BROKEN: " + answers.violation.splitlines()[0]
+        broken = "SAFETY VIOLATION: " + answers.violation.splitlines()[0]
         plot.canvas.text(
             16, 82, fitted(broken, room, 12), 12, fill=palette.TROUBLE, font_weight="bold"
         )
@@ -65,27 +65,27 @@ def _draw_title(plot: Plot, scene: Scene) -> float:
 
 
 def summary(answers: Answers) -> str:
-    """The worst of a run in a line, what clients feel first."""
+    """Return a one-line summary of a run's worst results, starting with the client impact."""
     parts = [
         f"Longest without a live owner: {answers.longest_gap:.2f} s,"
-        f" an answer: {answers.longest_silence:.2f} s"
+        f" without an answer: {answers.longest_silence:.2f} s"
     ]
     if answers.ownerless:
-        parts.append(f"{counted(len(answers.ownerless), 'data point')} without one at the end")
+        parts.append(f"{counted(len(answers.ownerless), 'data point')} ownerless at the end")
     both = [span.length for point in answers.data for span in (*point.together, *point.apart)]
     if max(both, default=0) >= BRIEF:
         parts.append(f"longest with two owners: {max(both):.2f} s")
     seen = [found.down_everywhere for found in answers.failures]
     in_time = [seconds for seconds in seen if seconds is not None]
     if seen:
-        text = f"{len(in_time)} of {counted(len(seen), 'failure')} seen everywhere"
+        text = f"{len(in_time)} of {counted(len(seen), 'failure')} detected by all"
         parts.append(f"{text}, within {max(in_time):.2f} s" if in_time else text)
     parts.append(f"{counted(answers.moves, 'move')}, {answers.unnecessary} unnecessary")
     return "; ".join(parts)
 
 
 def _rows(plot: Plot, breaks: Sequence[Break]) -> dict[Break, int]:
-    """In which row each fault's label stands, so that none covers another."""
+    """Assign each fault's label to a row so that no labels overlap."""
     ends: list[float] = []
     rows = {}
     for broken in breaks:
@@ -99,7 +99,7 @@ def _rows(plot: Plot, breaks: Sequence[Break]) -> dict[Break, int]:
 
 
 def _label_at(plot: Plot, broken: Break) -> float:
-    """Where the label begins: beside the mark, or further left where the picture ends."""
+    """Return a label's x position: beside its marker, or further left at the right edge."""
     x = plot.x(broken.interval.begin) + 8
     return max(min(x, plot.right - width_of(broken.what, LABEL, bold=True)), plot.left)
 

@@ -1,4 +1,4 @@
-"""A lane per node: its state, what the others think of it, and what it holds."""
+"""The node lanes, showing each node's state, its peers' view of it, and what it holds."""
 
 from __future__ import annotations
 
@@ -19,23 +19,28 @@ FILLS = {
     "cut": "url(#cut)",
     "leaving": "url(#leaving)",
 }
-WORDS = {"stopped": "not running", "frozen": "frozen", "cut": "cut off", "leaving": "leaving"}
+WORDS = {"stopped": "not running", "frozen": "frozen", "cut": "isolated", "leaving": "leaving"}
 OPINIONS = {
     Opinion.SUSPECTED: CAUTION,
     Opinion.DOWN_AT_SOME: TROUBLE,
     Opinion.DOWN_AT_ALL: TROUBLE,
 }
-MOST_LANES = 60  # more nodes than that, and those without events become one band
-MOST_NAMED = 4  # more data points at once on a node, and their bars are too low for words
-MOST_ROWS = 16  # more data points at once on a node, and they are counted
-OPINION = 5.0  # the height of the strip below a lane's bars
+_OPINION_LABELS = {
+    Opinion.SUSPECTED: "suspected",
+    Opinion.DOWN_AT_SOME: "seen as down by some peers",
+    Opinion.DOWN_AT_ALL: "seen as down by all peers",
+}
+MOST_LANES = 60  # above this many nodes, those without events are merged into one band
+MOST_NAMED = 4  # above this many data points on a node, the bars are too thin for labels
+MOST_ROWS = 16  # above this many data points on a node, only their count is drawn
+OPINION = 5.0  # height of the peer view strip below a lane's bars
 GAP = 6.0  # between lanes
-SMALL = 9.5  # the size of a data point's name
-SHORTEST = 60.0  # pixels that are worth an abbreviated one
+SMALL = 9.5  # font size of a data point's name
+SHORTEST = 60.0  # minimum bar width for a truncated name, in pixels
 
 
 def draw_lanes(plot: Plot, scene: Scene, y: float) -> float:
-    """Draw all of them from `y` down; returns where the last one ends."""
+    """Draw all lanes from `y` downwards, and return the y position below the last one."""
     lanes, others = scene.lanes, list[Lane]()
     if len(lanes) > MOST_LANES:
         named = {name for broken in scene.breaks for name in broken.named}
@@ -51,7 +56,7 @@ def draw_lanes(plot: Plot, scene: Scene, y: float) -> float:
 
 
 def _bar_height(lanes: int) -> float:
-    """The height of one data point's bar."""
+    """Return the height of one data point's bar for this number of lanes."""
     return 13.0 if lanes <= 6 else 9.0 if lanes <= 16 else 6.0
 
 
@@ -78,7 +83,7 @@ def _draw_lane(plot: Plot, scene: Scene, lane: Lane, y: float, height: float) ->
             for bar in row:
                 _draw_bar(plot, scene, lane, bar, y + 1 + number * (per_row + 1), per_row)
     if inside >= 12:
-        _draw_words(plot, lane, y, inside)
+        _draw_state_labels(plot, lane, y, inside)
     _draw_opinions(plot, lane, bottom - OPINION)
     return bottom
 
@@ -90,7 +95,7 @@ def _draw_bar(plot: Plot, scene: Scene, lane: Lane, bar: Bar, y: float, height: 
     fill = colour(scene.points[bar.point])
     plot.canvas.rect(x, y, width, height, hover, fill=fill, rx=1.5)
     for dead in common([bar.interval], _without_process(lane)):
-        # Still live on the machine, and nobody looks after it.
+        # The resource is still active on the machine, but no process manages it.
         dead_x, dead_width = plot.across(dead)
         plot.canvas.rect(
             dead_x, y, dead_width, height, f"{name} is left over on {lane.id}, {_times(dead)}",
@@ -106,8 +111,8 @@ def _without_process(lane: Lane) -> list[Interval]:
     return [interval for interval, state in lane.states if state == "stopped"]
 
 
-def _draw_words(plot: Plot, lane: Lane, y: float, inside: float) -> None:
-    """Say what the state is, where there is room, and best where no bar is."""
+def _draw_state_labels(plot: Plot, lane: Lane, y: float, inside: float) -> None:
+    """Label each state where the label fits, preferably in a row without a bar."""
     for interval, state in lane.states:
         word = WORDS.get(state, "")
         x, width = plot.across(interval)
@@ -132,19 +137,18 @@ def _draw_opinions(plot: Plot, lane: Lane, y: float) -> None:
             continue
         x, width = plot.across(interval, 1.5)
         height = OPINION if opinion is not Opinion.DOWN_AT_SOME else OPINION / 2
-        words = opinion.name.lower().replace("_", " ").replace("at all", "at all others")
-        hover = f"{lane.id} is {words}, {_times(interval)}"
+        hover = f"{lane.id} is {_OPINION_LABELS[opinion]}, {_times(interval)}"
         plot.canvas.rect(x, y, width, height, hover, fill=OPINIONS[opinion])
 
 
 def _draw_band(plot: Plot, lanes: Sequence[Lane], y: float) -> float:
-    """The nodes to which nothing happened, as one."""
+    """Draw the nodes without events as a single band."""
     held = sum(len(row) for lane in lanes for row in lane.rows)
     plot.name(y + 14, f"{len(lanes)} others")
     plot.canvas.rect(plot.left, y, plot.right - plot.left, 20, fill=CALM, stroke="#d0d0d0")
     never = sum(total(_without_process(lane)) >= plot.end for lane in lanes)
-    running = f"{counted(len(lanes) - never, 'node')} run all the time"
-    text = f"{running}, nothing changes there; they hold {counted(held, 'data point')}"
+    running = f"{counted(len(lanes) - never, 'node')} running throughout"
+    text = f"{running} with no changes, holding {counted(held, 'data point')}"
     plot.canvas.text(plot.left + 8, y + 14, text, 10.5, fill=FAINT)
     return y + 20
 

@@ -1,4 +1,4 @@
-"""What the colours and textures mean."""
+"""The legend of colours and textures."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ LINE = 18.0
 
 
 def draw_legend(canvas: Canvas, y: float, left: float, right: float) -> float:
-    """Draw it from `y` down; returns where it ends."""
+    """Draw the legend from `y` downwards, and return the y position below it."""
     lanes = [
-        ("node runs", FILLS["running"]),
+        ("running", FILLS["running"]),
         *((WORDS[state], FILLS[state]) for state in ("stopped", "frozen", "cut", "leaving")),
-        ("suspected by others", CAUTION),
-        ("down at others (half height: at some)", TROUBLE),
+        ("suspected by peers", CAUTION),
+        ("seen as down (half height: by some peers)", TROUBLE),
         ("holds a data point (its colour)", colour(0)),
     ]
     rows = [
-        ("owner as before the faults", pale(colour(0))),
-        ("another owner", colour(0)),
-        ("no live owner, but still answered", "url(#answered)"),
-        ("no answer for clients", TROUBLE),
-        ("handed over", INK),
-        ("two owners that reach each other", "url(#double)"),
-        ("two owners, apart", "url(#apart)"),
-        ("left over where a node was killed", "url(#leftover)"),
+        ("owner before the faults", pale(colour(0))),
+        ("different owner", colour(0)),
+        ("no live owner, still answering", "url(#answered)"),
+        ("no answer to clients", TROUBLE),
+        ("handover", INK),
+        ("two connected owners", "url(#double)"),
+        ("split brain", "url(#apart)"),
+        ("leftover on a killed node's host", "url(#leftover)"),
     ]
     y = _draw(canvas, "Nodes:", lanes, y, left, right)
     return _draw(canvas, "Data points:", rows, y, left, right)
@@ -39,11 +39,11 @@ def _draw(
 ) -> float:
     canvas.text(left - 8, y + 11, title, SIZE, text_anchor="end", fill=FAINT)
     x = left
-    for words, fill in entries:
-        width = SWATCH + 5 + width_of(words, SIZE) + 16
+    for text, fill in entries:
+        width = SWATCH + 5 + width_of(text, SIZE) + 16
         if x + width > right:
             x, y = left, y + LINE
         canvas.rect(x, y + 2, SWATCH, 10, fill=fill, stroke="#aaaaaa", stroke_width=0.6)
-        canvas.text(x + SWATCH + 5, y + 11, words, SIZE, fill=INK)
+        canvas.text(x + SWATCH + 5, y + 11, text, SIZE, fill=INK)
         x += width
     return y + LINE

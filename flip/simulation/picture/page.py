@@ -1,4 +1,4 @@
-"""The picture as a web page of its own: it needs nothing else, and says more under the mouse."""
+"""A self-contained HTML page that shows the picture, with tooltips, and the timeline."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ td:first-child { text-align: right; color: #777; white-space: nowrap }
 
 
 def page(svg: str, lines: Sequence[Line]) -> str:
-    """An HTML document with the picture and, below it, the timeline."""
+    """Return an HTML document with the picture followed by the timeline."""
     rows = "\n".join(
         f'<tr class="{line.tone.value}"><td>{escape(line.when)}</td>'
         f"<td>{escape(line.text)}</td></tr>"
@@ -36,5 +36,5 @@ def page(svg: str, lines: Sequence[Line]) -> str:
         '<meta name="viewport" content="width=device-width">'
         f"<title>flip simulate</title><style>{STYLE}</style></head>\n"
         f"<body>\n<figure>{svg}</figure>\n"
-        f"<h2>What happened</h2>\n<table>\n{rows}\n</table>\n</body></html>\n"
+        f"<h2>Timeline</h2>\n<table>\n{rows}\n</table>\n</body></html>\n"
     )

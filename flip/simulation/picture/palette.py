@@ -1,7 +1,7 @@
-"""Colours that the colour-blind tell apart, and that print well on white.
+"""A colour-blind-safe palette that prints well on white.
 
-Okabe and Ito's set (Color Universal Design, 2008); its vermilion means trouble and
-is no data point's. More data points than colours share them, lighter each time.
+The colours are based on Okabe and Ito's set (Color Universal Design, 2008). Vermilion is reserved
+for problems. If there are more data points than colours, the colours repeat in lighter shades.
 """
 
 from __future__ import annotations
@@ -11,25 +11,25 @@ from flip.simulation.picture.svg import Canvas
 INK = "#222222"
 FAINT = "#777777"
 TROUBLE = "#d55e00"
-TROUBLE_TEXT = "#a84300"  # the same as letters on a pale ground
+TROUBLE_TEXT = "#a84300"  # darker variant for text on a pale background
 CAUTION = "#e69f00"
 CALM = "#f5f5f5"
-MANY = "#9fb3c8"  # data points that are counted, not drawn
+MANY = "#9fb3c8"  # data points that are drawn as a count
 
 _COLOURS = ("#0072b2", "#009e73", "#cc79a7", "#56b4e9", "#b59a00", "#5d4a9c")
-_LIGHTER = 0.28  # towards white, each time around
+_LIGHTER = 0.28  # share of white added on each repetition
 _ROUNDS = 3
 _PALE = 0.62
 
 
 def colour(number: int) -> str:
-    """The colour of a data point, by its place among all."""
+    """Return the colour of the data point with this index."""
     rounds, place = divmod(number, len(_COLOURS))
     return _towards_white(_COLOURS[place], _LIGHTER * (rounds % _ROUNDS))
 
 
 def pale(fill: str) -> str:
-    """The same colour where all is as it should be, so that trouble stands out."""
+    """Return a pale variant of a colour, used for the normal state so that problems stand out."""
     return _towards_white(fill, _PALE)
 
 
@@ -39,13 +39,13 @@ def _towards_white(fill: str, share: float) -> str:
 
 
 def on(fill: str) -> str:
-    """The colour of a text on such a background."""
+    """Return a text colour that is readable on the background `fill`."""
     red, green, blue = (int(fill[at : at + 2], 16) for at in (1, 3, 5))
     return INK if 0.299 * red + 0.587 * green + 0.114 * blue > 150 else "#ffffff"
 
 
 def textures(canvas: Canvas) -> None:
-    """What lanes and rows are filled with where a plain colour says too little."""
+    """Define the fill patterns of lanes and rows on a canvas."""
     up, down = "M-2,10 L10,-2", "M-2,-2 L10,10"
     canvas.pattern("stopped", 8, "#cfcfcf", (up, "#8f8f8f"), (down, "#8f8f8f"))
     canvas.pattern("frozen", 6, "#dcecf8", ("M3,0 V6", "#8bb8d8"))

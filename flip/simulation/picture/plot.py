@@ -1,4 +1,4 @@
-"""Where things are in the picture: time from left to right, names before it."""
+"""The plot area: a horizontal time axis with a column of names to its left."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from flip.simulation.picture.palette import FAINT, INK
 from flip.simulation.picture.svg import Canvas, fitted
 from flip.simulation.report.series import Interval
 
-NAME = 12.0  # the size of a lane's name
-TICKS = 9  # at most so many parts of the axis
+NAME = 12.0  # font size of a lane's name
+TICKS = 9  # maximum number of intervals on the axis
 STEPS = (1.0, 2.0, 5.0)
 
 
 class Plot:
-    """A canvas with a scale of time between `left` and `right`, in pixels."""
+    """A canvas with a time scale between the pixel positions `left` and `right`."""
 
     def __init__(self, canvas: Canvas, end: float, left: float, right: float) -> None:
         self.canvas = canvas
@@ -24,16 +24,16 @@ class Plot:
         self.right = right
 
     def x(self, seconds: float) -> float:
-        """Where a time is."""
+        """Return the x position of a time."""
         return self.left + (self.right - self.left) * seconds / self.end
 
     def across(self, interval: Interval, least: float = 0.0) -> tuple[float, float]:
-        """Where an interval begins, and how wide it is, at least `least` pixels."""
+        """Return an interval's x position and its width, which is at least `least` pixels."""
         x = self.x(interval.begin)
         return x, max(self.x(interval.end) - x, least)
 
     def name(self, y: float, text: str, *, bold: bool = False) -> None:
-        """Write a name before the scale."""
+        """Draw a name to the left of the plot area."""
         weight = "bold" if bold else "normal"
         self.canvas.text(
             self.left - 8,
@@ -46,24 +46,24 @@ class Plot:
         )
 
     def heading(self, y: float, text: str) -> None:
-        """Say what follows."""
+        """Draw a section heading."""
         self.canvas.text(self.left, y, text, 11, fill=FAINT)
 
     def ticks(self) -> Iterator[float]:
-        """Round times, evenly along the axis."""
+        """Yield evenly spaced round times for the axis."""
         rough = self.end / TICKS
         power = 10.0 ** math.floor(math.log10(rough))
         step = next((power * part for part in STEPS if power * part >= rough), power * 10)
         yield from (number * step for number in range(int(self.end / step + 1e-9) + 1))
 
     def grid(self, top: float, bottom: float) -> None:
-        """Faint lines at the round times."""
+        """Draw a faint vertical line at each tick."""
         for seconds in self.ticks():
             x = self.x(seconds)
             self.canvas.line(x, top, x, bottom, stroke="#000000", stroke_opacity=0.10)
 
     def axis(self, y: float) -> float:
-        """Write the times below; returns where the picture goes on."""
+        """Draw the time axis at `y`, and return the y position below it."""
         self.canvas.line(self.left, y, self.right, y, stroke=INK)
         *others, last = self.ticks()
         for seconds in (*others, last):

@@ -1,4 +1,4 @@
-"""A row per data point: who owns it, and glaringly where nobody does, or two do."""
+"""The data point rows, showing each owner and highlighting gaps and overlaps."""
 
 from __future__ import annotations
 
@@ -14,39 +14,39 @@ from flip.simulation.report.answers import Ownership
 from flip.simulation.report.series import Interval, without
 
 ROW = 19.0
-BAR = 13.0  # the height of an owner's bar, above what is left over
-MOST_ROWS = 24  # more data points in trouble, and they are counted
-BRIEF = 0.05  # seconds with two owners that are not drawn
-COUNTED = 34.0  # the height of an area of counts
+BAR = 13.0  # height of an owner's bar; the leftover strip is drawn below it
+MOST_ROWS = 24  # above this many affected data points, only their counts are drawn
+BRIEF = 0.05  # seconds below which an overlap is not drawn
+COUNTED = 34.0  # height of an area chart of counts
 
 
 def draw_points(plot: Plot, scene: Scene, y: float) -> float:
-    """Draw all rows from `y` down; returns where they end."""
+    """Draw all rows from `y` downwards, and return the y position below them."""
     data = scene.answers.data
     if not data:
         return y
-    troubled = [point for point in data if _is_troubled(point)]
-    quiet = [point for point in data if not _is_troubled(point)]
+    affected = [point for point in data if _is_affected(point)]
+    quiet = [point for point in data if not _is_affected(point)]
     if len(data) <= MOST_ROWS:
-        troubled, quiet = data, []
-    if len(troubled) > MOST_ROWS:
-        plot.heading(y + 8, "Data points in trouble: how many")
+        affected, quiet = data, []
+    if len(affected) > MOST_ROWS:
+        plot.heading(y + 8, "Number of affected data points")
         return _draw_counts(plot, data, y + 14)
-    plot.heading(y + 8, "Data points: who owns each")
+    plot.heading(y + 8, "Data point owners")
     y += 14
-    for point in troubled:
+    for point in affected:
         _draw_row(plot, scene, point, y)
         y += ROW
     if quiet:
-        plot.name(y + 12, f"{len(quiet)} others" if troubled else f"all {len(quiet)}")
+        plot.name(y + 12, f"{len(quiet)} others" if affected else f"all {len(quiet)}")
         plot.canvas.rect(plot.left, y + 2, plot.right - plot.left, ROW - 4, fill="#d9e7ef", rx=1.5)
-        text = "one live owner each, all the time, but for handovers"
+        text = "one live owner each throughout, except during handovers"
         plot.canvas.text(plot.left + 8, y + 12, text, 10, fill=FAINT)
         y += ROW
     return y + 4
 
 
-def _is_troubled(point: Ownership) -> bool:
+def _is_affected(point: Ownership) -> bool:
     return bool(
         not (point.live_at_end or point.removed)
         or any(gap.length >= NOTABLE for gap in point.gaps + point.unanswered)
@@ -62,48 +62,48 @@ def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
     doubles = [double for double in _doubles(point) if double[0].length >= BRIEF]
     against = [both for both, texture, _ in doubles if texture != "leftover"]
     spans = scene.live_spans(point)
-    home = scene.at_home(spans)
+    original = scene.at_home(spans)
     is_shared = scene.recording.points[point.system, point.datum].type not in ONE_OWNER
     for interval, id in spans:
         x, width = plot.across(interval)
         hover = f"{id} owns {name}, {interval.begin:.2f} s to {interval.end:.2f} s"
-        shade = pale(fill) if id in home else fill
+        shade = pale(fill) if id in original else fill
         canvas.rect(x, y + 2, width, BAR, hover, fill=shade)
         if not is_shared:
             _label_first(plot, without(interval, against), id, y, on(shade))
     if is_shared and spans:
-        words = f"on {counted(len(home), 'node')}"
-        _label_first(plot, [Interval(min(spans)[0].begin, plot.end)], words, y, INK)
+        text = f"on {counted(len(original), 'node')}"
+        _label_first(plot, [Interval(min(spans)[0].begin, plot.end)], text, y, INK)
     _draw_gaps(plot, name, point, y)
     for gap in _gaps(point, plot.end):
         before = [owned for owned in spans if owned[0].end <= gap.begin + BRIEF]
-        for words in (f"no owner {_seconds(gap)}", _seconds(gap)) if gap.length >= NOTABLE else ():
-            if _label(plot, gap, words, y, "#ffffff", TROUBLE) or (
-                before and _label_before(plot, gap, words, y, *max(before))
+        for text in (f"no owner {_seconds(gap)}", _seconds(gap)) if gap.length >= NOTABLE else ():
+            if _label(plot, gap, text, y, "#ffffff", TROUBLE) or (
+                before and _label_before(plot, gap, text, y, *max(before))
             ):
                 break
-    for interval, texture, words in doubles:
+    for interval, texture, text in doubles:
         x, width = plot.across(interval, 3)
-        hover = f"{name}: {words}, {interval.begin:.2f} s to {interval.end:.2f} s"
-        is_part = texture == "leftover"  # beside the owner, not against it
+        hover = f"{name}: {text}, {interval.begin:.2f} s to {interval.end:.2f} s"
+        is_part = texture == "leftover"  # drawn below the owner's bar instead of covering it
         top, height = (y + BAR + 2, 4.0) if is_part else (y + 2, BAR)
         canvas.rect(
             x, top, width, height, hover, fill=f"url(#{texture})", stroke=INK, stroke_width=0.7
         )
         if not is_part:
-            for label in (f"{words}, {_seconds(interval)}", words, "two"):
+            for label in (f"{text}, {_seconds(interval)}", text, "two"):
                 if _label(plot, interval, label, y, INK, "#ffffff"):
                     break
 
 
 def _draw_gaps(plot: Plot, name: str, point: Ownership, y: float) -> None:
-    """Where it had no live owner, and glaringly where clients got no answer."""
-    for fill, words, intervals in (
+    """Draw the intervals without a live owner, and highlight those without an answer."""
+    for fill, text, intervals in (
         ("url(#answered)", "no live owner", _gaps(point, plot.end)),
         (TROUBLE, "no answer", _silence(point, plot.end)),
     ):
         for interval in intervals:
-            hover = f"{name}: {words}, {interval.begin:.2f} s to {interval.end:.2f} s"
+            hover = f"{name}: {text}, {interval.begin:.2f} s to {interval.end:.2f} s"
             if interval.length < NOTABLE:
                 plot.canvas.rect(plot.x(interval.begin), y + 2, 1, BAR, hover, fill=INK)
             else:
@@ -112,69 +112,69 @@ def _draw_gaps(plot: Plot, name: str, point: Ownership, y: float) -> None:
 
 
 def _doubles(point: Ownership) -> Iterator[tuple[Interval, str, str]]:
-    """When it had two owners, the texture for that, and what to call it."""
-    for intervals, texture, words in (
-        (point.leftover, "leftover", "left over"),
-        (point.apart, "apart", "two owners, apart"),
+    """Yield each interval with two owners, with its texture and label."""
+    for intervals, texture, text in (
+        (point.leftover, "leftover", "leftover"),
+        (point.apart, "apart", "split brain"),
         (point.together, "double", "two owners"),
     ):
-        yield from ((interval, texture, words) for interval in intervals)
+        yield from ((interval, texture, text) for interval in intervals)
 
 
 def _seconds(interval: Interval) -> str:
-    """How long it lasted, as short as a label has to be."""
+    """Format an interval's length compactly for a label."""
     return f"{interval.length:.{1 if interval.length < 10 else 0}f} s"
 
 
-def _label(plot: Plot, interval: Interval, words: str, y: float, fill: str, halo: str) -> bool:
-    """Write it into an interval, if there is room; returns whether there was."""
+def _label(plot: Plot, interval: Interval, text: str, y: float, fill: str, halo: str) -> bool:
+    """Draw a label inside an interval if it fits, and return whether it did."""
     x, width = plot.across(interval)
-    if width <= width_of(words, 10, bold=True) + 6:
+    if width <= width_of(text, 10, bold=True) + 6:
         return False
-    _write(plot, x + width / 2, words, y, "middle", fill, halo)
+    _write(plot, x + width / 2, text, y, "middle", fill, halo)
     return True
 
 
 def _label_before(
-    plot: Plot, gap: Interval, words: str, y: float, owned: Interval, owner: str
+    plot: Plot, gap: Interval, text: str, y: float, owned: Interval, owner: str
 ) -> bool:
-    """Two seconds of minutes are a hair: say beside it what it is, behind the last owner's name."""
+    """Label a narrow gap on its left, after the owner's name; return whether the label fits."""
     end, begin = plot.x(gap.begin) - 5, plot.x(owned.begin) + width_of(owner, 10) + 12
-    if end - width_of(words, 10, bold=True) <= begin:
+    if end - width_of(text, 10, bold=True) <= begin:
         return False
-    _write(plot, end, words, y, "end", TROUBLE_TEXT, "#ffffff")
+    _write(plot, end, text, y, "end", TROUBLE_TEXT, "#ffffff")
     return True
 
 
-def _write(plot: Plot, x: float, words: str, y: float, anchor: str, fill: str, halo: str) -> None:
+def _write(plot: Plot, x: float, text: str, y: float, anchor: str, fill: str, halo: str) -> None:
     plot.canvas.text(
-        x, y + 12, words, 10, text_anchor=anchor, fill=fill,
+        x, y + 12, text, 10, text_anchor=anchor, fill=fill,
         font_weight="bold", paint_order="stroke", stroke=halo, stroke_width=3,
     )  # fmt: skip
 
 
-def _label_first(plot: Plot, pieces: Sequence[Interval], words: str, y: float, fill: str) -> None:
-    """Write it into the first piece that has room."""
+def _label_first(plot: Plot, pieces: Sequence[Interval], text: str, y: float, fill: str) -> None:
+    """Draw a label in the first of `pieces` that is wide enough."""
     for piece in pieces:
         x, width = plot.across(piece)
-        if width > width_of(words, 10) + 10:
-            plot.canvas.text(x + 5, y + 12, words, 10, fill=fill)
+        if width > width_of(text, 10) + 10:
+            plot.canvas.text(x + 5, y + 12, text, 10, fill=fill)
             return
 
 
 def _draw_counts(plot: Plot, data: Sequence[Ownership], y: float) -> float:
-    """How many data points have no live owner, and how many have two, as areas."""
-    for words, fill, found in (
+    """Draw the numbers of data points with a gap or an overlap as area charts."""
+    for text, fill, found in (
         ("no answer", TROUBLE, [gap for point in data for gap in _silence(point, plot.end)]),
         ("no live owner", "url(#answered)", [gap for one in data for gap in _gaps(one, plot.end)]),
         ("two owners", "url(#double)", [both for point in data for both in point.together]),
-        ("two, apart", "url(#apart)", [both for point in data for both in point.apart]),
-        ("left over", "url(#leftover)", [both for point in data for both in point.leftover]),
+        ("split brain", "url(#apart)", [both for point in data for both in point.apart]),
+        ("leftover", "url(#leftover)", [both for point in data for both in point.leftover]),
     ):
         notable = [interval for interval in found if interval.length >= BRIEF]
         if not notable:
             continue
-        plot.name(y + COUNTED / 2 + 4, words)
+        plot.name(y + COUNTED / 2 + 4, text)
         draw_area(plot, notable, y, COUNTED, fill=fill)
         y += COUNTED + 8
     return y

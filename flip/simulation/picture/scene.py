@@ -1,4 +1,4 @@
-"""What there is to draw: per node and per data point, states with their times."""
+"""The picture's data model: the states of each node and data point over time."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from flip.simulation.report.failures import Opinion, detect
 from flip.simulation.report.recording import ProcessState, Recording
 from flip.simulation.report.series import Interval, Series, common
 
-NOTABLE = 0.15  # seconds without a live owner that are no mere handover
+NOTABLE = 0.15  # seconds without a live owner from which a gap is more than a handover
 
 
 class Bar(NamedTuple):
-    """A machine served a data point for a time, perhaps beyond the end of its process."""
+    """An interval in which a machine served a data point, possibly after its process exited."""
 
     interval: Interval
     point: Point
 
 
 class Break(NamedTuple):
-    """A fault on its way through time.
+    """A fault and the interval in which it was active.
 
-    :ivar named: the nodes that it names.
+    :ivar named: the nodes that the fault names.
     """
 
     interval: Interval
@@ -39,10 +39,10 @@ class Break(NamedTuple):
 
 @dataclass
 class Lane:
-    """One node.
+    """The lane of one node.
 
-    :ivar states: "running", "stopped", "frozen", "cut" or "leaving".
-    :ivar bars: what it served, each in a row of its own while they overlap.
+    :ivar states: intervals of "running", "stopped", "frozen", "cut" or "leaving".
+    :ivar rows: the bars of the data points it served; overlapping bars are in different rows.
     """
 
     id: str
@@ -52,9 +52,9 @@ class Lane:
 
     @property
     def is_eventful(self) -> bool:
-        """Whether anything happened here after the start."""
+        """True if the lane shows any change after startup."""
         began = [state for _, state in self.states]
-        if began[:1] == ["stopped"]:  # it has not started yet
+        if began[:1] == ["stopped"]:  # the time before the first start
             began = began[1:]
         changes = sum(
             bar.interval.begin > 5 or bar.interval.end < self.states[-1][0].end
@@ -65,9 +65,9 @@ class Lane:
 
 
 class Scene:
-    """A run, cut into what the picture shows.
+    """A run, organized into the elements of the picture.
 
-    :ivar points: every data point's place among all, which gives its colour.
+    :ivar points: the index of each data point, which determines its colour.
     """
 
     def __init__(self, recording: Recording, answers: Answers) -> None:
@@ -95,12 +95,12 @@ class Scene:
         self.breaks = list(self._breaks())
 
     def name(self, point: Point) -> str:
-        """A data point as labels have it."""
+        """Return a data point's label, prefixed with its system if there are several systems."""
         system, datum = point
         return f"{system} {datum}" if self._named_systems else datum
 
     def live_spans(self, ownership: Ownership) -> list[tuple[Interval, str]]:
-        """Who was a live owner of a data point, and when."""
+        """Return each interval in which a data point had a live owner, with the owner's ID."""
         point = ownership.system, ownership.datum
         return [
             (interval, id)
@@ -110,7 +110,7 @@ class Scene:
         ]
 
     def at_home(self, spans: Sequence[tuple[Interval, str]]) -> set[str]:
-        """Of the live owners of a data point, those before the first fault; else the first."""
+        """Return the live owners at the time of the first fault, or else the first owner."""
         fault = min((broken.interval.begin for broken in self.breaks), default=self.end)
         before = {id for interval, id in spans if interval.begin < fault <= interval.end}
         return before or {id for _, id in sorted(spans)[:1]}
@@ -118,7 +118,7 @@ class Scene:
     def _states(self, id: str) -> Iterator[tuple[Interval, str]]:
         combined: Series[str] = Series("stopped")
         life, sound = self.recording.life[id], self.recording.sound
-        # Until a quorum has come together nobody is cut off from it.
+        # No node counts as isolated until a quorum has first formed.
         began = next((at for at, ids in sound.changes if ids), self.end)
         for at in sorted({at for at, _ in life.changes} | {at for at, _ in sound.changes}):
             is_cut = at >= began and id not in sound.at(at)
@@ -142,7 +142,7 @@ class Scene:
 
 
 def _natural(id: str) -> list[tuple[bool, int, str]]:
-    """Ids in the order in which people count: n9 before n10."""
+    """Return a natural sort key for an ID, so that n9 precedes n10."""
     return [
         (part.isdecimal(), int(part) if part.isdecimal() else 0, part)
         for part in re.split(r"(\d+)", id)
@@ -150,11 +150,11 @@ def _natural(id: str) -> list[tuple[bool, int, str]]:
 
 
 def _rows(bars: list[Bar]) -> list[list[Bar]]:
-    """A data point keeps its row; another may have it while the first is elsewhere."""
+    """Assign bars to rows without overlaps, reusing a data point's first row if it is free."""
     rows: list[list[Bar]] = []
-    home: dict[Point, int] = {}
+    first_row: dict[Point, int] = {}
     for bar in bars:
-        wanted = home.get(bar.point)
+        wanted = first_row.get(bar.point)
         free = (
             number
             for number, row in enumerate(rows)
@@ -170,5 +170,5 @@ def _rows(bars: list[Bar]) -> list[list[Bar]]:
             rows.append([])
         assert number is not None
         rows[number].append(bar)
-        home.setdefault(bar.point, number)
+        first_row.setdefault(bar.point, number)
     return rows

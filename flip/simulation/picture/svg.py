@@ -1,26 +1,26 @@
-"""A small typed writer of SVG."""
+"""A small, typed SVG writer."""
 
 from __future__ import annotations
 
 from xml.etree import ElementTree
 
 FONT = "Helvetica, Arial, 'Liberation Sans', sans-serif"
-CHARACTER = 0.53  # the width of one, on average, in units of the font's size
-WIDE = 0.58  # the same for bold letters
+CHARACTER = 0.53  # average character width, as a fraction of the font size
+WIDE = 0.58  # average width of a bold character
 
 
 def width_of(text: str, size: float, *, bold: bool = False) -> float:
-    """About how wide a text is, in pixels."""
+    """Return the approximate width of a string, in pixels."""
     return len(text) * size * (WIDE if bold else CHARACTER)
 
 
 def counted(count: int, noun: str) -> str:
-    """How many there are: "1 move", "2 moves"."""
+    """Return a count with its noun in the right number: "1 move", "2 moves"."""
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def fitted(text: str, room: float, size: float) -> str:
-    """As much of the text as fits."""
+    """Return `text`, truncated with an ellipsis if it is wider than `room` pixels."""
     if width_of(text, size) <= room:
         return text
     letters = int(room / (size * CHARACTER)) - 1
@@ -32,11 +32,10 @@ def _number(value: float | str) -> str:
 
 
 class Canvas:
-    """Shapes in the order in which they are painted.
+    """An SVG document whose shapes are painted in the order in which they are added.
 
-    Attributes are those of SVG, with `_` for `-`. `hover` is a text that viewers
-    show when the mouse is over the shape. Shapes without one let the mouse through
-    to what they cover.
+    Keyword arguments are SVG attributes, with `_` in place of `-`. `hover` is the shape's tooltip.
+    A shape without a tooltip passes pointer events through to the shapes below it.
     """
 
     def __init__(self, width: float) -> None:
@@ -53,28 +52,28 @@ class Canvas:
         hover: str = "",
         **attributes: float | str,
     ) -> None:
-        """A rectangle."""
+        """Add a rectangle."""
         place: dict[str, float | str] = {"x": x, "y": y, "width": width, "height": height}
         self._add("rect", hover, place | attributes)
 
     def line(self, x1: float, y1: float, x2: float, y2: float, **attributes: float | str) -> None:
-        """A straight line."""
+        """Add a straight line."""
         place: dict[str, float | str] = {"x1": x1, "y1": y1, "x2": x2, "y2": y2}
         self._add("line", "", place | attributes)
 
     def path(self, d: str, hover: str = "", **attributes: float | str) -> None:
-        """Any shape, in SVG's own notation."""
+        """Add a shape given as SVG path data."""
         self._add("path", hover, {"d": d, **attributes})
 
     def text(
         self, x: float, y: float, text: str, size: float = 11, **attributes: float | str
     ) -> None:
-        """A text; `y` is its base line."""
+        """Add text with its baseline at `y`."""
         place: dict[str, float | str] = {"x": x, "y": y, "font_size": size}
         self._add("text", "", place | attributes).text = _printable(text)
 
     def pattern(self, id: str, size: float, background: str, *shapes: tuple[str, str]) -> None:
-        """A texture to fill shapes with, ``url(#id)``: a square with strokes, each (d, colour)."""
+        """Define the fill ``url(#id)``: a square tile with strokes, each given as (d, colour)."""
         attributes: dict[str, float | str] = {
             "id": id,
             "width": size,
@@ -89,7 +88,7 @@ class Canvas:
         self._into = outer
 
     def write(self, height: float) -> str:
-        """The document, of this height."""
+        """Serialize the document with the given height."""
         self._root.attrib.update(
             {
                 "viewBox": f"0 0 {_number(self.width)} {_number(height)}",
@@ -111,5 +110,5 @@ class Canvas:
 
 
 def _printable(text: str) -> str:
-    """Without what XML cannot contain."""
+    """Return `text` without unprintable characters, which XML may not allow."""
     return "".join(char for char in text if char.isprintable() or char in "\n\t")

@@ -1,1 +1,1 @@
-"""What a simulation showed: recorded while it runs, then told as numbers, text and picture."""
+"""Simulation reports: the recording of a run, and the results and timeline derived from it."""

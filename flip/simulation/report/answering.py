@@ -1,4 +1,4 @@
-"""From a recording to the answers."""
+"""The computation of a run's results from its recording."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from flip.simulation.report.recording import Recording
 def answer(
     recording: Recording, seed: int, violation: str | None = None, uplink: str | None = None
 ) -> Answers:
-    """Work out everything.
+    """Compute the results of a recorded run.
 
-    :param violation: the safety rule that ended the run.
-    :param uplink: the interface that the gossip went over, too.
+    :param violation: the report of the safety violation that ended the run, if any.
+    :param uplink: the interface that carried gossip as well as addresses.
     """
     detection = detect(recording)
     seconds = recording.end

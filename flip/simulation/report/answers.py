@@ -1,4 +1,7 @@
-"""The answers to an operator's questions, as numbers; docs/operations/simulation.md defines each of them."""
+"""The numeric results of a run, as defined in docs/operations/simulation.md.
+
+A node is *sound* while it is running, is not leaving, and actually reaches a quorum.
+"""
 
 from __future__ import annotations
 
@@ -10,15 +13,15 @@ from flip.simulation.report.series import Interval
 
 @dataclass
 class NodeFailure:
-    """A node ceased to be sound while others still were; times are seconds after that.
+    """A failure of one node while others stayed sound; durations are in seconds.
 
-    :ivar at: when, on the world's clock.
+    :ivar at: the time of the failure, on the world's clock.
     :ivar how: "killed", "left", "frozen" or "cut off".
-    :ivar lasted: until it was sound again; None if it never was.
-    :ivar suspected: until the first vote against it at a sound node.
-    :ivar down: until it was down (or had left) at the first sound node.
-    :ivar down_everywhere: until it was so at all sound nodes at once.
-    :ivar back: from being sound again until all sound nodes saw it alive.
+    :ivar lasted: the time until the node was sound again; None if it never recovered.
+    :ivar suspected: the time until a sound node knew of the first failure vote against it.
+    :ivar down: the time until the first sound node saw it as down or left.
+    :ivar down_everywhere: the time until all sound nodes did so at once.
+    :ivar back: the time from its recovery until all sound nodes saw it as alive.
     """
 
     node: str
@@ -33,22 +36,22 @@ class NodeFailure:
 
 @dataclass
 class Ownership:
-    """What became of one data point; times in seconds.
+    """The ownership history of one data point; times are in seconds.
 
-    :ivar placed: when it had a live owner for the first time; None if never.
-    :ivar gaps: the times without a live owner after that.
-    :ivar unanswered: the times after that when clients got no answer: the machine that they are
-        sent to did not have it, whether or not flip ran there.
-    :ivar nowhere: the times when no machine at all served it after that.
-    :ivar together: the times with two owners that run and reach each other.
-    :ivar apart: the times with two owners that cannot hear each other.
-    :ivar leftover: the times when a machine served it whose process was gone, beside an owner.
-    :ivar moves: how often another node became its owner.
-    :ivar unnecessary: how many of these were more than the topology called for.
-    :ivar owners: the machines that serve it at the end.
-    :ivar live_owners: those of them that are live owners.
-    :ivar added: when it came into the configuration.
-    :ivar removed: whether it was taken out of it.
+    :ivar placed: when it first had a live owner; None if it never had one.
+    :ivar gaps: the intervals after `placed` without a live owner.
+    :ivar unanswered: the intervals after `placed` in which clients got no answer, because the
+        machine that received their traffic did not serve it, whether or not flip ran there.
+    :ivar nowhere: the intervals after `placed` in which no machine served it.
+    :ivar together: the intervals with two owners that were running and connected.
+    :ivar apart: the intervals with two owners that could not reach each other (split brain).
+    :ivar leftover: the intervals in which a machine without a process served it alongside an owner.
+    :ivar moves: the number of ownership changes.
+    :ivar unnecessary: the number of moves beyond those that the topology required.
+    :ivar owners: the machines that serve it at the end of the run.
+    :ivar live_owners: the live owners among `owners`.
+    :ivar added: when it was added to the configuration.
+    :ivar removed: whether it was removed from the configuration.
     """
 
     system: str
@@ -69,13 +72,13 @@ class Ownership:
 
     @property
     def live_at_end(self) -> bool:
-        """Whether it ends with a live owner."""
+        """True if the data point has a live owner at the end of the run."""
         return bool(self.live_owners)
 
 
 @dataclass
 class Traffic:
-    """What one node sent, per second of the whole run; bytes without the headers of IP and UDP."""
+    """One node's average send rate per second; bytes exclude the IP and UDP headers."""
 
     packets: float
     bytes: float
@@ -83,12 +86,12 @@ class Traffic:
 
 @dataclass
 class Answers:
-    """One run's answers.
+    """The results of one run.
 
-    :ivar false_downs: how often a sound node came to be down at a sound node.
-    :ivar false_suspicions: the same for votes that did not make it down.
-    :ivar violation: the safety rule that was broken, and how; None if none was.
-    :ivar gossip_interface: the one that was taken to carry the gossip as well as addresses.
+    :ivar false_downs: how often a sound node came to see another sound node as down.
+    :ivar false_suspicions: how often a sound node came to see another as probably down.
+    :ivar violation: the report of the safety violation; None if there was none.
+    :ivar gossip_interface: the interface assumed to carry gossip as well as addresses.
     """
 
     seed: int
@@ -116,7 +119,7 @@ class Answers:
 
     @property
     def longest_silence(self) -> float:
-        """The longest time that clients got no answer for any data point."""
+        """The longest time that clients of any data point got no answer."""
         silences = (silence for point in self.data for silence in point.unanswered)
         return max((silence.length for silence in silences), default=0.0)
 
@@ -126,13 +129,13 @@ class Answers:
         return [point for point in self.data if not (point.live_at_end or point.removed)]
 
     def as_json(self) -> dict[str, Any]:
-        """Everything, for scripts; an interval is a list of its start and its end."""
+        """Return all results as JSON data; an interval is a pair of its start and end."""
         found: dict[str, Any] = _rounded(asdict(self))
         return found | {"moves": self.moves, "unnecessary": self.unnecessary}
 
 
 def _rounded(value: Any) -> Any:
-    """The same with times to the microsecond."""
+    """Return `value` with all floats rounded to six decimals (microseconds, for times)."""
     if isinstance(value, float):
         return round(value, 6)
     if isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""Who saw which failure when, and who saw one that was none."""
+"""Failure detection times and false positives, computed from a recording."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ HOW = {
 
 
 class Opinion(enum.IntEnum):
-    """What the sound nodes think of another, in one word."""
+    """The combined view that the sound nodes have of one node."""
 
     ALIVE = 0
     SUSPECTED = 1
@@ -31,9 +31,9 @@ class Opinion(enum.IntEnum):
 
 
 class Detection(NamedTuple):
-    """What came of all views of one run.
+    """The failure detection results of one run.
 
-    :ivar opinions: per node, what the others thought of it and when.
+    :ivar opinions: by node, its peers' combined view of it over time.
     """
 
     failures: list[NodeFailure]
@@ -43,14 +43,14 @@ class Detection(NamedTuple):
 
 
 def detect(recording: Recording) -> Detection:
-    """Go through a run once more and compare what nodes saw with what was so."""
+    """Replay a recording and compare the nodes' views with the actual failures."""
     replay = _Replay(recording)
     replay.run()
     return Detection(replay.failures, replay.false_downs, replay.false_suspicions, replay.opinions)
 
 
 class _Replay:
-    """The views of all nodes at one moment, and the failures up to then."""
+    """The views of all nodes at one point in a replay, and the failures up to that point."""
 
     def __init__(self, recording: Recording) -> None:
         self.failures: list[NodeFailure] = []
@@ -64,7 +64,7 @@ class _Replay:
         self._returning: dict[str, NodeFailure] = {}
 
     def run(self) -> None:
-        """Let everything happen again, in order."""
+        """Replay process exits, changes of the sound nodes and view changes in time order."""
         recording = self._recording
         ends = (
             (at, 0, id, None)
@@ -72,26 +72,28 @@ class _Replay:
             for at, life in series.changes
             if life is ProcessState.STOPPED
         )
-        turns = ((at, 1, "", sound) for at, sound in recording.sound.changes)
+        sound_changes = ((at, 1, "", sound) for at, sound in recording.sound.changes)
         views = ((view.at, 2, "", view) for view in recording.views)
-        for at, _, id, what in merge(sorted(ends), turns, views, key=lambda entry: entry[:2]):
+        for at, _, id, what in merge(
+            sorted(ends), sound_changes, views, key=lambda entry: entry[:2]
+        ):
             if isinstance(what, View):
                 self._see(what)
             elif what is None:
                 self._forget(id)
             else:
-                self._turn(at, what)
+                self._set_sound(at, what)
 
     def _forget(self, id: str) -> None:
-        """What a process knew is gone with it."""
+        """Discard the view of a process that has exited."""
         for seen in self._seen.values():
             seen.pop(id, None)
 
-    def _turn(self, at: float, sound: frozenset[str]) -> None:
+    def _set_sound(self, at: float, sound: frozenset[str]) -> None:
         before, self._sound = self._sound, sound
         for id in sorted(before - sound):
             self._returning.pop(id, None)
-            if sound:  # else nobody is left whose word counts
+            if sound:  # otherwise no sound node is left to detect the failure
                 failure = NodeFailure(id, at, HOW[self._recording.life[id].at(at)])
                 self._open[id] = failure
                 self.failures.append(failure)
@@ -101,17 +103,17 @@ class _Replay:
                 failed.lasted = at - failed.at
                 self._returning[id] = failed
         for id in sorted(self._seen.keys() | self._open.keys() | self._returning.keys()):
-            self._look(at, id)
+            self._update(at, id)
 
     def _see(self, view: View) -> None:
         self._seen[view.member][view.by] = view.after
         if view.by in self._sound and view.member in self._sound and view.by != view.member:
             self.false_downs += view.after is State.DOWN
             self.false_suspicions += view.after is State.PROBABLY_DOWN
-        self._look(view.at, view.member)
+        self._update(view.at, view.member)
 
-    def _look(self, at: float, id: str) -> None:
-        """Note what the sound nodes have come to see of a member."""
+    def _update(self, at: float, id: str) -> None:
+        """Update a node's combined view and its detection and recovery times."""
         seen = self._seen[id]
         states = [seen.get(by, State.ALIVE) for by in self._sound if by != id]
         self.opinions[id].set(at, _opinion(states))

@@ -1,4 +1,4 @@
-"""Who owned each data point when, how many did, and how often it moved."""
+"""The ownership history of each data point: owners, gaps, overlaps and moves."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _Events = list[tuple[float, str, bool]]
 
 
 class Ownerships:
-    """Works them out from a recording."""
+    """An iterable of each data point's `Ownership`, computed from a recording."""
 
     def __init__(self, recording: Recording) -> None:
         self._recording = recording
@@ -38,7 +38,7 @@ class Ownerships:
             yield self._ownership(name, datum)
 
     def live(self, point: Point) -> dict[str, list[Interval]]:
-        """When which machines were live owners of a data point."""
+        """Return, by machine, the intervals in which it was a live owner of a data point."""
         return {
             id: common(series.when(True, self._end), self._sound[id])
             for id, series in self._live[point].items()
@@ -80,7 +80,7 @@ class Ownerships:
         return answer
 
     def _configured(self, point: Point) -> list[Interval]:
-        """When a data point was to be served."""
+        """Return the intervals in which a data point was configured."""
         name, datum = point
         spans = self._recording.configs.spans(self._end)
         return union(
@@ -90,7 +90,7 @@ class Ownerships:
         )
 
     def _answered(self, point: Point) -> Iterator[Interval]:
-        """When a machine that clients are sent to had a data point."""
+        """Yield the intervals in which the machine receiving a data point's traffic served it."""
         single = TOPOLOGIES[self._recording.points[point].type].single_owner
         asked = self._recording.asked.get(point)
         for id, series in self._answering[point].items():
@@ -100,10 +100,10 @@ class Ownerships:
             yield from times
 
     def _count_moves(self, point: Point, answer: Ownership) -> None:
-        """How often it moved, and how often that was more than it had to.
+        """Count a data point's moves, and how many of them were unnecessary.
 
-        Between two changes of the configuration, and of who is able to serve it, a data point
-        needs at most one move.
+        A data point needs at most one move between two changes to the configuration or to the set
+        of eligible nodes.
         """
         owner: str | None = None
         name = point[0]
@@ -116,12 +116,12 @@ class Ownerships:
                 owner = now
                 at, now = next(events, (self._end, None))
             answer.moves += moves
-            home = planned.get(point)
-            needed = home is not None and first is not None and home != first
+            expected = planned.get(point)
+            needed = expected is not None and first is not None and expected != first
             answer.unnecessary += max(0, moves - needed)
 
     def _changes(self, point: Point) -> Iterator[tuple[float, str]]:
-        """When another machine became the one where a data point was made live last."""
+        """Yield the time and ID whenever a machine becomes a data point's latest live owner."""
         events: _Events = sorted(
             (at, id, live)
             for id, series in self._live[point].items()
@@ -137,9 +137,9 @@ class Ownerships:
                 if owners:
                     yield at, owners[-1]
 
-    @lru_cache(maxsize=64)  # noqa: B019 - lives no longer than the answers are worked out
+    @lru_cache(maxsize=64)  # noqa: B019 - needed only while the results are computed
     def _plans(self, name: str) -> list[tuple[float, Planned]]:
-        """Who was to have what of a system, and until when."""
+        """Return a system's expected placements in order, each with its end time."""
         able, configs = self._recording.able[name], self._recording.configs
         times = sorted({at for at, _ in (*able.changes, *configs.changes)})
         return [

@@ -1,4 +1,4 @@
-"""Everything that happened in a simulated world, written down while it happens."""
+"""The recording of all events in a simulated world."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from flip.wire.eligibility import EligibilityState
 
 
 class ProcessState(enum.Enum):
-    """What a machine's process does."""
+    """The state of a machine's flip process."""
 
     STOPPED = "stopped"
     RUNNING = "running"
@@ -34,11 +34,11 @@ class ProcessState(enum.Enum):
 
 
 class Sharing(enum.Enum):
-    """How several machines come to serve one data point.
+    """The kind of overlap when several machines serve one data point.
 
-    TOGETHER: two of them run and reach each other, and could settle it.
-    APART: two of them have a process, and cannot hear each other.
-    LEFTOVER: all but one have no process: what a killed node left behind.
+    TOGETHER: two owners are running and connected, so they could resolve the conflict.
+    APART: two owners have a process but cannot reach each other (split brain).
+    LEFTOVER: at most one owner has a process; killed nodes left the resource active on the others.
     """
 
     NONE = "none"
@@ -48,7 +48,7 @@ class Sharing(enum.Enum):
 
 
 class FaultMark(NamedTuple):
-    """A fault began, or (`began` False) ended."""
+    """The start of a fault, or its end if `began` is False."""
 
     at: float
     text: str
@@ -56,12 +56,12 @@ class FaultMark(NamedTuple):
 
     @property
     def what(self) -> str:
-        """The text without the time."""
+        """The fault's text without its time."""
         return self.text if self._fault is None else self._fault.what
 
     @property
     def word(self) -> str:
-        """What it is called in capitals."""
+        """The upper-case label that precedes the fault in the timeline."""
         if not self.began:
             return "END OF"
         return Fault.word if self._fault is None else self._fault.word
@@ -70,12 +70,12 @@ class FaultMark(NamedTuple):
     def _fault(self) -> Fault | None:
         try:
             return read(self.text)
-        except BadFault:  # not of a schedule: somebody says in other words what happened
+        except BadFault:  # free text, not a fault in schedule syntax
             return None
 
 
 class View(NamedTuple):
-    """The node `by` came to think something else of `member`."""
+    """A change in the state of `member` as seen by node `by`."""
 
     at: float
     by: str
@@ -85,7 +85,7 @@ class View(NamedTuple):
 
 
 class HookChange(NamedTuple):
-    """A hook began (`good` None), or ended well or not."""
+    """The start of a hook (`good` is None), or its success or failure."""
 
     at: float
     id: str
@@ -95,7 +95,7 @@ class HookChange(NamedTuple):
 
 
 class LinkMark(NamedTuple):
-    """An interface with addresses came up, or (`up` False) went down or away."""
+    """An interface coming up, or going down or being removed if `up` is False."""
 
     at: float
     id: str
@@ -104,7 +104,7 @@ class LinkMark(NamedTuple):
 
 
 class EligibilityChange(NamedTuple):
-    """What a node said of how well it can serve a system, from then on."""
+    """A change in the eligibility state that a node advertises for a system."""
 
     at: float
     id: str
@@ -113,7 +113,7 @@ class EligibilityChange(NamedTuple):
 
 
 class Lapse(NamedTuple):
-    """A kernel ended the lifetime of an address of a data point."""
+    """The expiry of a data point's address in a machine's kernel."""
 
     at: float
     id: str
@@ -121,7 +121,7 @@ class Lapse(NamedTuple):
 
 
 class Answer(NamedTuple):
-    """A node goes by a new configuration, or says why not."""
+    """A node's activation of a new configuration, or its reason for rejecting it."""
 
     at: float
     id: str
@@ -129,27 +129,26 @@ class Answer(NamedTuple):
 
 
 class Recording(WorldObserver):
-    """Written while a world runs; times are those of its clock.
+    """An observer that records a run; times are on the world's clock.
 
-    :ivar configs: the newest configuration that any machine goes by.
-    :ivar points: every data point that there ever was, with its system as it was last.
-    :ivar life: per machine, what its process does.
-    :ivar touch: per machine, whether its node believes to reach a quorum.
-    :ivar sound: the ids of the machines whose process runs, is not about to leave, and
-        in truth reaches a quorum directly and is reached by it. A witness counts for one more,
-        and so does each server that is off by an operator's word.
-    :ivar able: per system, those of them that are to be given its data, by what each says of
-        how well it can serve: the fit ones, if there are any.
-    :ivar served: per machine and data point, from the start of `alive` to the end of `down`.
-    :ivar live: the same, from the good end of `alive` to the start of `down`, or to the end
-        of the process, without the time in which a link is down: surely live.
-    :ivar answering: the same for whoever asks that machine: it does not matter whether the process
-        that made it live still runs.
-    :ivar asked: per data point with one owner, the machine that its clients are sent to: the
-        last that announced it, or whose `alive` ended well.
-    :ivar sharing: per data point with one owner that ever had two owners.
-    :ivar rates: per second of the run, datagrams and bytes sent by each machine in it.
-    :ivar end: when the run ended.
+    :ivar configs: the newest configuration that is active on any machine.
+    :ivar points: every data point that was ever configured, with the latest version of its system.
+    :ivar life: by machine, the state of its process.
+    :ivar has_quorum: by machine, whether its node believes that it has quorum.
+    :ivar sound: the IDs of the machines whose process is running, is not leaving, and actually has
+        direct two-way connectivity to a quorum. A witness counts as one more node, as does each
+        node that an operator has confirmed down.
+    :ivar able: by system, the sound nodes that are candidates for its data points according to
+        their advertised eligibility states: the eligible nodes, if there are any.
+    :ivar served: by machine and data point, true from the start of `alive` to the end of `down`.
+    :ivar live: like `served`, but true only while the resource is certainly active: from the
+        success of `alive` until `down` starts or the process exits, except while a link is down.
+    :ivar answering: like `live`, but as a client sees it, so the process need not still run.
+    :ivar asked: by single-owner data point, the machine that receives its traffic: the last one to
+        announce it or to complete `alive`.
+    :ivar sharing: the kind of overlap, for each single-owner data point that ever had two owners.
+    :ivar sent: by machine, the number of datagrams sent; `sent_bytes` is their total size.
+    :ivar end: the time at which the run ended.
     """
 
     def __init__(self, world: World) -> None:
@@ -177,14 +176,15 @@ class Recording(WorldObserver):
         self.sent_bytes: Counter[str] = Counter()
         self._world = world
         self._owners: dict[Point, set[str]] = {}
-        self._shared: set[Point] = set()  # those with several owners
-        self._touched: set[Point] = set()  # those whose owners changed in this step
-        self._sure: set[tuple[str, Point]] = set()
-        self._made: set[tuple[str, Point]] = set()  # the same, whatever became of the process
+        self._shared: set[Point] = set()  # data points with several owners
+        self._touched: set[Point] = set()  # data points whose owners changed in this step
+        self._confirmed_live: set[tuple[str, Point]] = set()
+        # like `_confirmed_live`, but survives process exit
+        self._activated: set[tuple[str, Point]] = set()
         self._by_hooks: set[str] = set()
-        self._go_by(world.base)
-        self._cuts = -1
-        self._confirmed: Counter[str] = Counter()  # how many are off by that word, at each machine
+        self._apply_config(world.base)
+        self._network_changes = -1
+        self._confirmed: Counter[str] = Counter()  # by machine: nodes confirmed down by an operator
         world.observe(self)
 
     @property
@@ -192,7 +192,7 @@ class Recording(WorldObserver):
         """The newest configuration."""
         return self.configs.now
 
-    def _go_by(self, config: Config) -> None:
+    def _apply_config(self, config: Config) -> None:
         self.configs.set(self._world.now, config)
         for name, system in config.systems.items():
             self.able.setdefault(name, Series(frozenset()))
@@ -200,8 +200,8 @@ class Recording(WorldObserver):
             (self._by_hooks.discard if provided(system) else self._by_hooks.add)(name)
 
     def reconfigured(self, machine: Machine) -> None:
-        self._go_by(self._world.base)
-        self._cuts = -1
+        self._apply_config(self._world.base)
+        self._network_changes = -1
         if machine.id in self.life:
             self.answers.append(Answer(self._world.now, machine.id, None))
         else:
@@ -212,7 +212,7 @@ class Recording(WorldObserver):
         self.answers.append(Answer(self._world.now, machine.id, why))
 
     def finish(self) -> None:
-        """The run is over."""
+        """Record the end time and the traffic totals."""
         world = self._world
         self.end = world.now
         by_address = {machine.address: id for id, machine in world.machines.items()}
@@ -223,28 +223,28 @@ class Recording(WorldObserver):
             found.update({by_address[address]: count for address, count in counts.items()})
 
     def owners(self, point: Point, at: float) -> list[str]:
-        """The machines that served a data point at a time."""
+        """Return the machines that served a data point at time `at`."""
         return [
             id for (id, other), series in self.served.items() if other == point and series.at(at)
         ]
 
     def fault(self, text: str, began: bool) -> None:
         self.faults.append(FaultMark(self._world.now, text, began))
-        self._cuts = -1
+        self._network_changes = -1
 
     def process_changed(self, machine: Machine) -> None:
         now = self._world.now
-        self._cuts = -1
+        self._network_changes = -1
         if machine.node is not None and self.life[machine.id].now is ProcessState.STOPPED:
-            machine.node.parts.membership.on_touch(partial(self._note_touch, machine))
+            machine.node.parts.membership.on_touch(partial(self._record_quorum, machine))
         self.life[machine.id].set(now, _life(machine))
         if machine.node is None:
-            for id, point in [*self._sure]:
-                if id == machine.id:  # its next process has to make sure of it
-                    self._be_sure(machine, point, False)
-        self._note_touch(machine)
+            for id, point in [*self._confirmed_live]:
+                if id == machine.id:  # the next process must confirm the resource again
+                    self._set_confirmed_live(machine, point, False)
+        self._record_quorum(machine)
 
-    def _note_touch(self, machine: Machine) -> None:
+    def _record_quorum(self, machine: Machine) -> None:
         in_touch = machine.node is not None and machine.node.parts.membership.in_touch
         self.has_quorum[machine.id].set(self._world.now, in_touch)
 
@@ -253,60 +253,62 @@ class Recording(WorldObserver):
         confirmed = len(_confirmed(machine))
         if confirmed != self._confirmed[machine.id]:
             self._confirmed[machine.id] = confirmed
-            self._cuts = -1
+            self._network_changes = -1
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         point = call.system, call.datum
         self.hooks.append(HookChange(self._world.now, machine.id, call.event, point, None))
         if call.event == "down":
-            self._made.discard((machine.id, point))
-            self._be_sure(machine, point, False)
+            self._activated.discard((machine.id, point))
+            self._set_confirmed_live(machine, point, False)
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         point = call.system, call.datum
         self.hooks.append(HookChange(self._world.now, machine.id, call.event, point, good))
         if call.event == "alive":
-            (self._made.add if good else self._made.discard)((machine.id, point))
-            self._be_sure(machine, point, good and machine.node is not None)
+            (self._activated.add if good else self._activated.discard)((machine.id, point))
+            self._set_confirmed_live(machine, point, good and machine.node is not None)
             if good and call.system in self._by_hooks:
                 self.announced(machine, point)
 
     def announced(self, machine: Machine, point: Point) -> None:
-        """Whoever speaks last is believed."""
+        """Direct the data point's traffic to this machine; the latest announcement wins."""
         self.asked.setdefault(point, Series(None)).set(self._world.now, machine.id)
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         self._set(self.served, machine, point, serves)
         if not serves and point[0] in self._by_hooks:
-            self._made.discard((machine.id, point))
-        self._judge_live(machine, point)
+            self._activated.discard((machine.id, point))
+        self._update_live(machine, point)
         owners = self._owners.setdefault(point, set())
         (owners.add if serves else owners.discard)(machine.id)
         if TOPOLOGIES[self.points[point].type].single_owner:
-            self._touched.add(point)  # to be judged at the end of the step
+            self._touched.add(point)  # classified at the end of the step
 
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
         self.links.append(LinkMark(self._world.now, machine.id, interface, up))
         for point in sorted(machine.served):
-            self._judge_live(machine, point)
+            self._update_live(machine, point)
 
     def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
         self.words.append(EligibilityChange(self._world.now, machine.id, system, standing))
-        self._cuts = -1
+        self._network_changes = -1
 
     def lapsed(self, machine: Machine, point: Point) -> None:
         self.lapses.append(Lapse(self._world.now, machine.id, point))
 
-    def _be_sure(self, machine: Machine, point: Point, sure: bool) -> None:
-        (self._sure.add if sure else self._sure.discard)((machine.id, point))
-        self._judge_live(machine, point)
+    def _set_confirmed_live(self, machine: Machine, point: Point, confirmed_live: bool) -> None:
+        (self._confirmed_live.add if confirmed_live else self._confirmed_live.discard)(
+            (machine.id, point)
+        )
+        self._update_live(machine, point)
 
-    def _judge_live(self, machine: Machine, point: Point) -> None:
+    def _update_live(self, machine: Machine, point: Point) -> None:
         key, is_there = (machine.id, point), point in machine.served and machine.whole(point)
-        self._set(self.live, machine, point, is_there and key in self._sure)
-        # The kernel answers for an address as soon as it is there.
-        is_made = key in self._made or point[0] not in self._by_hooks
-        self._set(self.answering, machine, point, is_there and is_made)
+        self._set(self.live, machine, point, is_there and key in self._confirmed_live)
+        # The kernel responds on an address as soon as it is added.
+        is_activated = key in self._activated or point[0] not in self._by_hooks
+        self._set(self.answering, machine, point, is_there and is_activated)
 
     def _set(
         self,
@@ -320,14 +322,14 @@ class Recording(WorldObserver):
             where.setdefault(key, Series(False)).set(self._world.now, value)
 
     def stepped(self, now: float) -> None:
-        if self._world.network.changes != self._cuts:
-            self._cuts = self._world.network.changes
+        if self._world.network.changes != self._network_changes:
+            self._network_changes = self._world.network.changes
             self.sound.set(now, frozenset(self._find_sound()))
             for name, able in self.able.items():
                 able.set(now, self._find_able(name))
-            self._judge(self._shared | self._touched)
+            self._classify(self._shared | self._touched)
         elif self._touched:
-            self._judge(self._touched)
+            self._classify(self._touched)
 
     def _find_sound(self) -> list[str]:
         machines = [
@@ -355,8 +357,8 @@ class Recording(WorldObserver):
     def _mutual(self, one: Machine, two: Machine) -> bool:
         return self._world.network.mutual(one.address, two.address)
 
-    def _judge(self, points: Set[Point]) -> None:
-        """Say how data points are shared; it stays so until owners, processes or cuts change."""
+    def _classify(self, points: Set[Point]) -> None:
+        """Record each point's kind of overlap, valid until owners, processes or links change."""
         for point in sorted(points):
             sharing = self._sharing_of(point)
             if sharing is not Sharing.NONE:
@@ -381,7 +383,7 @@ class Recording(WorldObserver):
 
 
 def _confirmed(machine: Machine) -> Set[str]:
-    """The servers of which this machine's node was told that they are off."""
+    """Return the nodes that this machine's node knows an operator has confirmed down."""
     return machine.running_node.parts.membership.roster.confirmed
 
 

@@ -1,4 +1,4 @@
-"""Values that change in time."""
+"""Time series of discrete values, and operations on time intervals."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ T = TypeVar("T")
 
 
 class Interval(NamedTuple):
-    """A stretch of time, in seconds."""
+    """A time interval, in seconds."""
 
     begin: float
     end: float
@@ -20,18 +20,18 @@ class Interval(NamedTuple):
 
 
 class Series(Generic[T]):
-    """One value from the beginning on, and when it became another."""
+    """An initial value and its timestamped changes."""
 
     def __init__(self, initial: T) -> None:
         self.changes: list[tuple[float, T]] = [(0.0, initial)]
 
     @property
     def now(self) -> T:
-        """The last value."""
+        """The latest value."""
         return self.changes[-1][1]
 
     def set(self, at: float, value: T) -> None:
-        """The value from `at` on, which is not before the last change."""
+        """Set the value from time `at`, which must not precede the last change."""
         if value != self.now:
             if self.changes[-1][0] == at and len(self.changes) > 1:
                 self.changes.pop()
@@ -40,18 +40,18 @@ class Series(Generic[T]):
             self.changes.append((at, value))
 
     def spans(self, until: float) -> Iterator[tuple[Interval, T]]:
-        """Every value with its time, up to `until`."""
+        """Yield each interval up to `until` with its value."""
         ends = [at for at, _ in self.changes[1:]]
         for (begin, value), end in zip(self.changes, [*ends, until], strict=True):
             if begin < min(end, until):
                 yield Interval(begin, min(end, until)), value
 
     def when(self, value: T, until: float) -> list[Interval]:
-        """The times of one value, up to `until`."""
+        """Return the intervals up to `until` in which the series had `value`."""
         return [span for span, found in self.spans(until) if found == value]
 
     def at(self, time: float) -> T:
-        """The value at a time; of a change at that very time the new one."""
+        """Return the value at `time`, including a change made at exactly that time."""
         found = self.changes[0][1]
         for began, value in self.changes:
             if began > time:
@@ -61,12 +61,12 @@ class Series(Generic[T]):
 
 
 def total(intervals: Iterable[Interval]) -> float:
-    """The sum of their lengths."""
+    """Return the sum of the intervals' lengths."""
     return sum(interval.length for interval in intervals)
 
 
 def union(intervals: Iterable[Interval]) -> list[Interval]:
-    """The same times without overlaps, in order."""
+    """Return the intervals in order, merging those that overlap or touch."""
     merged: list[Interval] = []
     for interval in sorted(intervals):
         if merged and interval.begin <= merged[-1].end:
@@ -77,7 +77,7 @@ def union(intervals: Iterable[Interval]) -> list[Interval]:
 
 
 def common(one: Iterable[Interval], two: Iterable[Interval]) -> list[Interval]:
-    """The times that are in both."""
+    """Return the intersection of two sets of intervals."""
     found = []
     others = union(two)
     for first in union(one):
@@ -89,7 +89,7 @@ def common(one: Iterable[Interval], two: Iterable[Interval]) -> list[Interval]:
 
 
 def without(whole: Interval, parts: Iterable[Interval]) -> list[Interval]:
-    """What is left of a time."""
+    """Return the intervals of `whole` that `parts` do not cover."""
     left, begin = [], whole.begin
     for part in union(parts):
         if part.begin > begin:

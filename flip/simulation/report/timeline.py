@@ -1,4 +1,4 @@
-"""A run told as a story: who, what, when, a line for what many did alike."""
+"""The timeline of a run, with similar events merged into one line."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from flip.simulation.placement import Point
 from flip.simulation.report.recording import ProcessState, Recording, Sharing, View
 from flip.wire.eligibility import EligibilityState
 
-APART = 1.0  # seconds between two events that may still be told in one line
-BRIEF = 0.1  # seconds for which two owners, or a view, are not worth a line
-NAMED = 4  # names that a line lists
-ALIKE = 5  # lines in a row that say the same of other nodes and data points
+APART = 1.0  # maximum seconds between two events that are merged into one line
+BRIEF = 0.1  # seconds below which an overlap or a view change is omitted
+NAMED = 4  # maximum number of names listed in a line
+ALIKE = 5  # maximum number of consecutive lines that differ only in their names
 
 
 class Tone(enum.Enum):
-    """What a line means to its reader."""
+    """The category of a line, which determines its style."""
 
     FAULT = "fault"
     BAD = "bad"
@@ -28,7 +28,7 @@ class Tone(enum.Enum):
 
 
 class Verb(NamedTuple):
-    """What one or several do, as ``{what}`` is put in."""
+    """The singular and plural wording of an event; ``{what}`` stands for its objects."""
 
     one: str
     many: str
@@ -36,7 +36,7 @@ class Verb(NamedTuple):
 
 
 class Line(NamedTuple):
-    """From when to when, and what."""
+    """One line of the timeline: a time range, its text and its tone."""
 
     begin: float
     end: float
@@ -45,21 +45,21 @@ class Line(NamedTuple):
 
     @property
     def when(self) -> str:
-        """The time, or the times, in seconds to the hundredth."""
+        """The time or time range, in seconds with two decimals."""
         begin, end = f"{self.begin:.2f}", f"{self.end:.2f}"
         return f"{begin} s" if begin == end else f"{begin}-{end} s"
 
     def as_json(self) -> dict[str, Any]:
-        """For scripts."""
+        """Return the line as JSON data."""
         times = {"begin": round(self.begin, 6), "end": round(self.end, 6)}
         return times | {"text": self.text, "tone": self.tone.value}
 
 
 STARTS = Verb("starts", "start")
 LEFT = Verb("has left", "have left")
-ENDS = Verb("ends by itself", "end by themselves", Tone.BAD)
-TOUCH = Verb("reaches a quorum", "reach a quorum", Tone.GOOD)
-NO_TOUCH = Verb("reaches no quorum", "reach no quorum", Tone.BAD)
+ENDS = Verb("exits unexpectedly", "exit unexpectedly", Tone.BAD)
+TOUCH = Verb("has quorum", "have quorum", Tone.GOOD)
+NO_TOUCH = Verb("loses quorum", "lose quorum", Tone.BAD)
 SEES = {
     State.PROBABLY_DOWN: Verb("suspects {what}", "suspect {what}"),
     State.DOWN: Verb("sees {what} down", "see {what} down", Tone.BAD),
@@ -67,66 +67,74 @@ SEES = {
     State.ALIVE: Verb("sees {what} alive again", "see {what} alive again", Tone.GOOD),
 }
 HOLDS = Verb("holds {what}", "hold {what}", Tone.GOOD)
-LETS_GO = Verb("lets go of {what}", "let go of {what}")
-LINK_DOWN = Verb("loses the link of {what}", "lose the link of {what}", Tone.BAD)
-LINK_UP = Verb("has the link of {what} again", "have the link of {what} again", Tone.GOOD)
-TAKES = Verb("goes by the new file", "go by the new file", Tone.GOOD)
-REFUSES = Verb("refuses the new file: {what}", "refuse the new file: {what}", Tone.BAD)
-LAPSES = Verb("lets {what} lapse in the kernel", "let {what} lapse in the kernel")
+LETS_GO = Verb("releases {what}", "release {what}")
+LINK_DOWN = Verb("loses the link on {what}", "lose the link on {what}", Tone.BAD)
+LINK_UP = Verb("regains the link on {what}", "regain the link on {what}", Tone.GOOD)
+TAKES = Verb("applies the new configuration", "apply the new configuration", Tone.GOOD)
+REFUSES = Verb(
+    "rejects the new configuration: {what}", "reject the new configuration: {what}", Tone.BAD
+)
+LAPSES = Verb("loses {what}: kernel lease expired", "lose {what}: kernel lease expired")
 SAYS = {
-    EligibilityState.FIT: Verb("can serve {what} again", "can serve {what} again", Tone.GOOD),
-    EligibilityState.RETURNED: Verb("is back and waits: {what}", "are back and wait: {what}"),
-    EligibilityState.DRAINED: Verb("is drained: {what}", "are drained: {what}"),
-    EligibilityState.FAILING: Verb("gives up: {what}", "give up: {what}", Tone.BAD),
-    EligibilityState.UNFIT: Verb("is not fit: {what}", "are not fit: {what}", Tone.BAD),
+    EligibilityState.FIT: Verb("is eligible for {what}", "are eligible for {what}", Tone.GOOD),
+    EligibilityState.RETURNED: Verb("awaits failback of {what}", "await failback of {what}"),
+    EligibilityState.DRAINED: Verb("is drained for {what}", "are drained for {what}"),
+    EligibilityState.FAILING: Verb("is failing for {what}", "are failing for {what}", Tone.BAD),
+    EligibilityState.UNFIT: Verb("is unhealthy for {what}", "are unhealthy for {what}", Tone.BAD),
     EligibilityState.UNKNOWN: Verb(
-        "has not been checked yet: {what}", "have not been checked yet: {what}"
+        "awaits the first health check of {what}", "await the first health check of {what}"
     ),
 }
 FAILS = {
-    "alive": Verb("cannot take {what}: alive fails", "cannot take {what}: alive fails", Tone.BAD),
-    "down": Verb("cannot drop {what}: down fails", "cannot drop {what}: down fails", Tone.BAD),
-    "check": Verb("misses {what}", "miss {what}", Tone.BAD),  # a hook `verify`
+    "alive": Verb(
+        "cannot acquire {what}: alive failed", "cannot acquire {what}: alive failed", Tone.BAD
+    ),
+    "down": Verb(
+        "cannot release {what}: down failed", "cannot release {what}: down failed", Tone.BAD
+    ),
+    "check": Verb(
+        "is missing {what}: verify failed", "are missing {what}: verify failed", Tone.BAD
+    ),
 }
 SHARED = {
     Sharing.TOGETHER: Verb(
-        "has two owners that reach each other: {what}",
-        "have two owners that reach each other: {what}",
+        "has two owners that can reach each other: {what}",
+        "have two owners that can reach each other: {what}",
         Tone.BAD,
     ),
     Sharing.APART: Verb(
-        "has two owners that cannot hear each other: {what}",
-        "have two owners that cannot hear each other: {what}",
+        "has two owners that cannot reach each other (split brain): {what}",
+        "have two owners that cannot reach each other (split brain): {what}",
         Tone.BAD,
     ),
     Sharing.LEFTOVER: Verb(
-        "is also still live where its node was killed: {what}",
-        "are also still live where their node was killed: {what}",
+        "is also still active on a killed node's host; active on: {what}",
+        "are also still active on a killed node's host; active on: {what}",
     ),
 }
 
 
 @dataclass(frozen=True)
 class _Event:
-    """Some did something with something; `era` counts the faults before.
+    """An event with subjects, a verb and objects; `phase` counts the preceding fault marks.
 
-    Names are kept in the order in which they came, each once.
+    Names are unique and in order of first appearance.
     """
 
     begin: float
     end: float
-    era: int
+    phase: int
     who: tuple[str, ...]
     verb: Verb
     what: tuple[str, ...]
-    is_summary: bool = False  # not everybody with everything
+    is_summary: bool = False  # not every subject applies to every object
 
     def joined(self, other: _Event) -> _Event:
-        """Both as one."""
+        """Return the two events merged into one."""
         return _Event(
             min(self.begin, other.begin),
             max(self.end, other.end),
-            self.era,
+            self.phase,
             tuple(dict.fromkeys(self.who + other.who)),
             self.verb,
             tuple(dict.fromkeys(self.what + other.what)),
@@ -134,7 +142,7 @@ class _Event:
 
 
 def timeline(recording: Recording) -> list[Line]:
-    """The whole run, in the order in which things began."""
+    """Return the lines of a run's timeline, ordered by start time."""
     starts = sorted(mark.at for mark in recording.faults)
     naming = _Naming(recording)
     events = [
@@ -153,10 +161,10 @@ def timeline(recording: Recording) -> list[Line]:
     return sorted(lines, key=lambda line: (line.begin, line.tone is not Tone.FAULT))
 
 
-_Told = tuple[float, str, Verb, tuple[str, ...]]
+_RawEvent = tuple[float, str, Verb, tuple[str, ...]]
 
 
-def _events(recording: Recording, naming: _Naming) -> Iterator[_Told]:
+def _events(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
     for view in _lasting(recording.views):
         if view.by != view.member:
             yield view.at, view.by, SEES[view.after], (view.member,)
@@ -191,19 +199,19 @@ def _events(recording: Recording, naming: _Naming) -> Iterator[_Told]:
 
 
 def _lasting(views: Iterable[View]) -> Iterator[View]:
-    """Views without those that were taken back at once, which only make a story long."""
+    """Yield the view changes, omitting those that were reverted within `BRIEF`."""
     by_pair: dict[tuple[str, str], list[View]] = {}
     for view in views:
-        told = by_pair.setdefault((view.by, view.member), [])
-        if told and view.after is told[-1].before and view.at - told[-1].at < BRIEF:
-            told.pop()
+        kept = by_pair.setdefault((view.by, view.member), [])
+        if kept and view.after is kept[-1].before and view.at - kept[-1].at < BRIEF:
+            kept.pop()
         else:
-            told.append(view)
-    for told in by_pair.values():
-        yield from told
+            kept.append(view)
+    for kept in by_pair.values():
+        yield from kept
 
 
-def _of_processes(recording: Recording) -> Iterator[_Told]:
+def _of_processes(recording: Recording) -> Iterator[_RawEvent]:
     killed = {mark.at for mark in recording.faults if mark.began}
     for id, series in recording.life.items():
         before = ProcessState.STOPPED
@@ -217,28 +225,28 @@ def _of_processes(recording: Recording) -> Iterator[_Told]:
             elif life is ProcessState.STOPPED and at not in killed:
                 yield at, id, ENDS, ()
             before = life
-    for id, series_of_touch in recording.has_quorum.items():
-        for at, in_touch in series_of_touch.changes[1:]:
+    for id, quorum_series in recording.has_quorum.items():
+        for at, has_quorum in quorum_series.changes[1:]:
             if recording.life[id].at(at) is not ProcessState.STOPPED:
-                yield at, id, TOUCH if in_touch else NO_TOUCH, ()
+                yield at, id, TOUCH if has_quorum else NO_TOUCH, ()
 
 
 def _fold(events: Iterable[_Event], key: Callable[[_Event], Hashable]) -> list[_Event]:
-    """Join events with the same key, unless a fault or too much time is between them."""
+    """Merge events with the same key, unless a fault or more than `APART` separates them."""
     open_: dict[Hashable, int] = {}
     folded: list[_Event] = []
     for event in events:
-        at = open_.get((event.era, key(event)))
+        at = open_.get((event.phase, key(event)))
         if at is not None and event.begin - folded[at].end <= APART:
             folded[at] = folded[at].joined(event)
         else:
-            open_[event.era, key(event)] = len(folded)
+            open_[event.phase, key(event)] = len(folded)
             folded.append(event)
     return folded
 
 
 def _fold_long(events: Sequence[_Event]) -> list[_Event]:
-    """Join what would still be many lines that say the same of other names."""
+    """Summarize each run of more than `ALIKE` events that differ only in their names."""
     by_verb = _fold(events, lambda event: event.verb)
     folded: list[_Event] = []
     for whole in by_verb:
@@ -246,7 +254,7 @@ def _fold_long(events: Sequence[_Event]) -> list[_Event]:
             event
             for event in events
             if event.verb is whole.verb
-            and event.era == whole.era
+            and event.phase == whole.phase
             and whole.begin <= event.begin <= whole.end
         ]
         folded += [replace(whole, is_summary=True)] if len(parts) > ALIKE else parts
@@ -254,7 +262,7 @@ def _fold_long(events: Sequence[_Event]) -> list[_Event]:
 
 
 class _Naming:
-    """How nodes and data points are named in the lines about one cluster."""
+    """The formatting of node and data point names in one cluster's timeline."""
 
     def __init__(self, recording: Recording) -> None:
         self._servers = set(recording.life)
@@ -262,12 +270,12 @@ class _Naming:
         self._points = set(map(self.point, recording.points))
 
     def point(self, point: Point) -> str:
-        """A data point, with its system where there are several."""
+        """Return a data point's name, prefixed with its system if there are several systems."""
         system, datum = point
         return datum if self._is_single else f"{system} {datum}"
 
     def sentence(self, event: _Event) -> str:
-        """Who did what."""
+        """Return the text of an event."""
         verb = event.verb.one if len(event.who) == 1 else event.verb.many
         who = self._names(event.who, others=event.what)
         what = self._names(event.what, others=event.who) if event.what else ""

@@ -1,4 +1,4 @@
-"""Schedules of faults: drawn at random, played, shrunk, and kept as files."""
+"""Fault schedules: random generation, playback, shrinking and storage."""
 
 from flip.simulation.schedules.play import ScheduleResult, play
 from flip.simulation.schedules.schedule import Schedule

@@ -1,6 +1,7 @@
-"""`python -m flip.simulation.schedules`: random schedules of faults, thousands of them.
+"""`python -m flip.simulation.schedules`: a runner for thousands of random fault schedules.
 
-The safety rules of docs/internals/testing.md are checked after every step of each.
+Play random fault schedules, checking the safety invariants of docs/internals/testing.md after every
+step.
 """
 
 from __future__ import annotations
@@ -21,11 +22,11 @@ from flip.simulation.schedules.campaign import Generator, Progress, campaign, ke
 from flip.simulation.schedules.generator import generate
 from flip.simulation.schedules.play import play
 
-INTERRUPTED = 130  # the exit status of a shell's command that Ctrl-C ended
+INTERRUPTED = 130  # the shell's exit status for a command ended by Ctrl-C
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command; returns its exit status: 1 when a rule was broken."""
+    """Run the command and return its exit status, which is 1 if an invariant was violated."""
     options = _parser().parse_args(arguments)
     generator = partial(generate, servers=options.servers)
     if options.seed is not None:
@@ -40,14 +41,14 @@ def main(arguments: list[str] | None = None) -> int:
     except KeyboardInterrupt:
         _report(progress)
         if options.state is not None:
-            print(f"stopped; the same command goes on from seed {progress.next}")
+            print(f"interrupted; run the same command to resume from seed {progress.next}")
         return INTERRUPTED
     _report(progress)
     if options.save is not None:
         options.save.mkdir(parents=True, exist_ok=True)
         for failure in progress.tally.failures:
             path = keep(failure, options.save, generator)
-            print(f"seed {failure.seed}, as short as it gets: {path}")
+            print(f"seed {failure.seed}: shrunk schedule saved to {path}")
     return 1 if progress.tally.failures else 0
 
 
@@ -56,25 +57,25 @@ def _parser() -> argparse.ArgumentParser:
         prog="python -m flip.simulation.schedules", description=(__doc__ or "").split("\n\n", 1)[1]
     )
     add = parser.add_argument
-    add("--count", type=int, default=1000, metavar="N", help="how many schedules (%(default)s)")
-    add("--first", type=int, default=0, metavar="SEED", help="the first seed (%(default)s)")
-    add("--seed", type=int, help="print and play this one only")
+    add("--count", type=int, default=1000, metavar="N", help="number of schedules (%(default)s)")
+    add("--first", type=int, default=0, metavar="SEED", help="first seed (%(default)s)")
+    add("--seed", type=int, help="print and play only the schedule with this seed")
     add(
         "--servers",
         type=int,
         choices=range(3, MAX_VOTERS + 1),
         metavar="N",
-        help=f"of each cluster, 3 to {MAX_VOTERS} (2 to 5, at random)",
+        help=f"servers per cluster, 3 to {MAX_VOTERS} (default: 2 to 5, at random)",
     )
     add(
         "--workers",
         type=int,
         default=len(os.sched_getaffinity(0)),
         metavar="N",
-        help="processes (as many as there are cores: %(default)s)",
+        help="number of worker processes (one per CPU: %(default)s)",
     )
-    add("--state", type=Path, metavar="FILE", help="go on from this file, and keep it up to date")
-    add("--save", type=Path, metavar="DIR", help="shrink what fails and save it there")
+    add("--state", type=Path, metavar="FILE", help="save progress to this file and resume from it")
+    add("--save", type=Path, metavar="DIR", help="shrink failing schedules and save them in DIR")
     return parser
 
 
@@ -85,18 +86,18 @@ def _run(progress: Progress, options: argparse.Namespace, generator: Generator) 
         MofNCompleteColumn(),
         TimeRemainingColumn(),
     )
-    # On standard error, so that the result alone can be kept.
+    # The progress bar goes to standard error, so that the result can be redirected on its own.
     with rich.progress.Progress(*columns, console=Console(stderr=True), transient=True) as bar:
         task = bar.add_task("schedules", total=options.count)
 
-        def told(progress: Progress) -> None:
+        def update(progress: Progress) -> None:
             if options.state is not None:
                 progress.save(options.state)
             failed = len(progress.tally.failures)
             described = f"schedules, {failed} failed" if failed else "schedules"
             bar.update(task, completed=progress.next - progress.first, description=described)
 
-        campaign(progress, options.count, options.workers, told, generator)
+        campaign(progress, options.count, options.workers, update, generator)
 
 
 def _report(progress: Progress) -> None:
@@ -109,12 +110,12 @@ def _report(progress: Progress) -> None:
         f" {failed} failed, in {progress.seconds:.0f} s"
     )
     print(
-        f"simulated {tally.simulated / 3600:.1f} h; well again after the last fault: median"
-        f" {tally.recovery(0.5)} s, 99 % {tally.recovery(0.99)} s, all {tally.recovery(1)} s;"
-        f" two that reached each other held the same for {tally.overlap:.3f} s at most"
+        f"simulated {tally.simulated / 3600:.1f} h; recovery after the last fault: median"
+        f" {tally.recovery(0.5)} s, 99 % {tally.recovery(0.99)} s, max {tally.recovery(1)} s;"
+        f" longest overlap of two connected owners: {tally.overlap:.3f} s"
     )
     if tally.unguarded:
-        print(f"two owners without flip or guard: {tally.unguarded:.1f} s in all")
+        print(f"two owners while flip and its watchdog were down: {tally.unguarded:.1f} s in total")
 
 
 if __name__ == "__main__":

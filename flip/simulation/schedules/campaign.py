@@ -1,4 +1,4 @@
-"""Many schedules in several processes; it can be stopped at any time, and goes on later."""
+"""A resumable campaign that plays many schedules in worker processes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Generator = Callable[[int], Schedule]
 
 @dataclass(frozen=True)
 class BrokenSchedule:
-    """A schedule that broke a rule: its seed, the rule, and what was reported."""
+    """A schedule that violated an invariant: its seed, the invariant and the report."""
 
     seed: int
     invariant: str
@@ -35,12 +35,12 @@ class BrokenSchedule:
 
 @dataclass
 class Tally:
-    """What many schedules came to; addition puts two of them together.
+    """The aggregate results of many schedules; `+=` merges two tallies.
 
-    :ivar recoveries: how many schedules were well again within so many whole seconds.
-    :ivar overlap: the longest time for which two that reached each other held the same.
-    :ivar unguarded: seconds of two owners without flip or guard, in all.
-    :ivar simulated: seconds, in all.
+    :ivar recoveries: the number of schedules by recovery time, rounded up to whole seconds.
+    :ivar overlap: the longest time for which two connected nodes held the same data point.
+    :ivar unguarded: the total seconds with two owners while one ran neither flip nor a guard.
+    :ivar simulated: the total simulated seconds.
     """
 
     count: int = 0
@@ -61,7 +61,7 @@ class Tally:
         return self
 
     def recovery(self, share: float) -> int:
-        """Within how many seconds this share of the schedules was well again."""
+        """Return the seconds within which this fraction of the schedules recovered."""
         total, wanted = 0, share * sum(self.recoveries.values())
         for seconds in sorted(self.recoveries):
             total += self.recoveries[seconds]
@@ -72,9 +72,9 @@ class Tally:
 
 @dataclass
 class Progress:
-    """How far a campaign has got: seeds from `first` up to but without `next` are done.
+    """The progress of a campaign: the seeds in ``range(first, next)`` are done.
 
-    :ivar seconds: that it has run, over all its sittings.
+    :ivar seconds: the total running time, across all resumptions.
     """
 
     first: int
@@ -84,9 +84,9 @@ class Progress:
 
     @classmethod
     def load(cls, path: Path) -> Self:
-        """Read what `save` wrote.
+        """Read a state file written by `save`.
 
-        :raises BadSchedule: it is something else.
+        :raises BadSchedule: the file is not a campaign state file.
         """
         try:
             value: Any = json.loads(path.read_text())
@@ -95,17 +95,17 @@ class Progress:
             tally["recoveries"] = {int(key): count for key, count in tally["recoveries"].items()}
             return cls(**value, tally=Tally(**tally))
         except (ValueError, TypeError, KeyError, AttributeError) as error:
-            raise BadSchedule(f"({path} is no state of a campaign: {error})") from error
+            raise BadSchedule(f"({path} is not a campaign state file: {error})") from error
 
     def save(self, path: Path) -> None:
-        """Write it, whole or not at all."""
-        aside = path.with_name(f"{path.name}.new")
-        aside.write_text(json.dumps(asdict(self)))
-        os.replace(aside, path)
+        """Write the state file atomically."""
+        temporary = path.with_name(f"{path.name}.new")
+        temporary.write_text(json.dumps(asdict(self)))
+        os.replace(temporary, path)
 
 
 def rehearse(seeds: range, generator: Generator = generate) -> Tally:
-    """Play the schedules of these seeds, one after the other."""
+    """Play the schedules of these seeds in sequence, and return their tally."""
     tally = Tally()
     for seed in seeds:
         tally.count += 1
@@ -129,11 +129,11 @@ def campaign(
     told: Callable[[Progress], None],
     generator: Generator = generate,
 ) -> None:
-    """Play what is left of `count` schedules from `progress.first` on.
+    """Play the remaining schedules of the `count` that start at seed `progress.first`.
 
-    :param told: called with the progress after every chunk; it may raise to stop,
-        and what it was told is never done again.
-    :param generator: for processes, so a function of a module, or a partial of one.
+    :param told: called with the progress after every chunk; it may raise to stop the campaign.
+        Chunks that were reported to it are never repeated.
+    :param generator: must be picklable for the workers: a module-level function or its partial.
     """
     end = progress.first + count
     chunks = [range(at, min(at + CHUNK, end)) for at in range(progress.next, end, CHUNK)]
@@ -146,13 +146,13 @@ def campaign(
 
 
 def _results(chunks: list[range], workers: int, generator: Generator) -> Iterator[Tally]:
-    # In order, so that one number says what is done.
+    # Results arrive in order, so that a single seed number records the progress.
     with worker_processes(workers) as pool:
         yield from pool.imap(partial(rehearse, generator=generator), chunks)
 
 
 def keep(failure: BrokenSchedule, directory: Path, generator: Generator = generate) -> Path:
-    """Shrink what failed and save it as a file that the suite replays; returns the file."""
+    """Shrink a failing schedule, save it for the test suite to replay, and return its path."""
     short = shrink(generator(failure.seed))
     path = directory / f"seed-{failure.seed}.json"
     first = failure.report.splitlines()[0]

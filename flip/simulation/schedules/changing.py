@@ -1,4 +1,4 @@
-"""Schedules in which administrators change the configuration, whatever else happens."""
+"""Schedules that combine configuration changes with other faults."""
 
 from __future__ import annotations
 
@@ -17,22 +17,23 @@ from flip.simulation.scaling import configured
 from flip.simulation.schedules.clusters import INTERFACE, STATE_HOOKS
 from flip.simulation.schedules.schedule import Schedule
 
-MOST = 3  # changes
-CALM = 0.4  # of the schedules: hardly anything else happens
-STALE = 0.2  # of the changes: nobody thinks of `config_version`
-DISASTERS = 0.08  # of the schedules with consensus: half of the servers or more are confirmed down
-TRIES = 20  # until a change is found that a cluster can take
-AFTER = 1.5  # seconds from the last change to the end of the faults, at least
-SPARE = "eth1"  # the other interface of every machine
-OTHER = "t"  # the system that comes and goes
+MOST = 3  # maximum number of changes per schedule
+CALM = 0.4  # share of the schedules that keep at most two other faults
+STALE = 0.2  # share of the changes that do not increment `config_version`
+DISASTERS = 0.08  # share of consensus schedules in which at least half are confirmed down
+TRIES = 20  # attempts to find a change that the cluster accepts
+AFTER = 1.5  # minimum seconds from the last change to the end of the faults
+SPARE = "eth1"  # the second interface of every machine
+OTHER = "t"  # the system that is added and removed
 
 Settings = dict[str, Any]
 
 
 def changing(rng: random.Random, schedule: Schedule, *, consensus: bool = False) -> Schedule:
-    """Add changes to a schedule, and drop the faults that would not fit them.
+    """Add configuration changes to a schedule, and drop the faults incompatible with them.
 
-    :param consensus: make them by commands, reloads and restarts instead of file by file.
+    :param consensus: make the changes with commands, reloads and restarts instead of a node-by-node
+        file rollout.
     """
     ordinary = not _system(dict(schedule.config)).get("exclusive")
     if consensus and ordinary and rng.random() < 2 * DISASTERS:
@@ -51,7 +52,7 @@ def changing(rng: random.Random, schedule: Schedule, *, consensus: bool = False)
             files[name] = description
             faults = (*faults, f"{_method(rng, what) if consensus else 'rollout'} {name}@{at}")
     duration = max(schedule.duration, round(moments[-1] + AFTER, 2))
-    fitting = tuple(_bearable(faults, (schedule.config, *files.values())))
+    fitting = tuple(_tolerable(faults, (schedule.config, *files.values())))
     return replace(schedule, faults=fitting, files=files, duration=duration)
 
 
@@ -66,7 +67,7 @@ def _method(rng: random.Random, what: str) -> str:
 
 
 def _disaster(rng: random.Random, schedule: Schedule) -> Schedule:
-    """Force a minority to continue alone, and sometimes the other half after it."""
+    """Force a minority to continue alone, and sometimes the other half afterwards."""
     first = copy.deepcopy(dict(schedule.config))
     ids = rng.sample([*first["servers"]], len(first["servers"]))
     left, lost = ",".join(ids[: len(ids) // 2]), ",".join(ids[len(ids) // 2 :])
@@ -84,8 +85,8 @@ def _disaster(rng: random.Random, schedule: Schedule) -> Schedule:
     return replace(schedule, faults=tuple(faults), files=versions, duration=back + 13)
 
 
-def _bearable(faults: Iterable[str], descriptions: Iterable[Mapping[str, Any]]) -> Iterator[str]:
-    """Leave out what some of the systems that there ever are do not have to stand."""
+def _tolerable(faults: Iterable[str], descriptions: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield only the faults that the systems of all these configurations must tolerate."""
     found = [system for one in descriptions for system in one["cluster"]["system"].values()]
     exclusive = {bool(system.get("exclusive")) for system in found}
     for fault in faults:
@@ -98,7 +99,7 @@ def _bearable(faults: Iterable[str], descriptions: Iterable[Mapping[str, Any]]) 
 def _change(
     rng: random.Random, description: Settings, before: Config, consensus: bool
 ) -> tuple[str, Settings, Config] | None:
-    """What is changed, and to what; None where nothing was found that may follow."""
+    """Return a random change's name, JSON and `Config`, or None if no allowed one was found."""
     changes = CHANGES | BY_CONSENSUS if consensus else CHANGES
     for _ in range(TRIES):
         changed, what = copy.deepcopy(description), rng.choice(list(changes))
@@ -110,7 +111,7 @@ def _change(
         try:
             after = configured(changed)
         except ConfigError:
-            continue  # settings that do not go together
+            continue  # incompatible settings
         if what == "key" or next(obstacles(before, after), None) is None:
             return what, changed, after
     return None
@@ -122,7 +123,7 @@ def _system(description: Settings) -> Settings:
 
 
 def _another(rng: random.Random, system: Settings) -> str:
-    """A data point that may have been there before, or not."""
+    """Return a random data point ID, which may have been used before."""
     number = rng.randrange(50, 60)
     return f"192.0.2.{number}" if "provider" in system else f"d{number}"
 
@@ -153,7 +154,7 @@ def _less(rng: random.Random, description: Settings) -> None:
 
 
 def _config(rng: random.Random, description: Settings) -> None:
-    """Another one for a data point, or for all."""
+    """Change the interface of one data point or of the whole system."""
     system = _system(description)
     config = {"interface": rng.choice((INTERFACE, SPARE))}
     if rng.random() < 0.3:
@@ -215,7 +216,7 @@ def _check(rng: random.Random, description: Settings) -> None:
 
 
 def _other(rng: random.Random, description: Settings) -> None:
-    """Another system comes, or goes."""
+    """Add the second system, or remove it if it exists."""
     systems, servers = description["cluster"]["system"], description["servers"].values()
     if systems.pop(OTHER, None) is not None:
         for server in servers:
@@ -232,7 +233,7 @@ def _other(rng: random.Random, description: Settings) -> None:
 
 
 def _server(rng: random.Random, description: Settings) -> None:
-    """One server more, or one less."""
+    """Add or remove a server."""
     servers = description["servers"]
     if len(servers) > 3 and rng.random() < 0.5:
         del servers[rng.choice(list(servers))]
@@ -248,7 +249,7 @@ def _key(rng: random.Random, description: Settings) -> None:
 
 
 def _regroup(rng: random.Random, description: Settings) -> None:
-    """Give a data point a different ID, which makes it a different one with the same resource."""
+    """Give a data point a different ID, making it a new data point for the same resource."""
     data = _system(description)["data"]
     number = rng.randrange(len(data))
     # A simulated host maps an address to one data point only.

@@ -1,8 +1,8 @@
-"""Schedules in which minds change while claims are on their way.
+"""Schedules in which the placement changes while claims are in flight.
 
-Two that want the same data point meet when somebody is drained and undrained, falls ill,
-leaves or dies within the time of a hook or of a round trip: seldom by chance, so that these
-come close together, on links of every length.
+Two nodes race for a data point when a node is drained and undrained, becomes unhealthy, leaves or
+dies within the duration of a hook or a round trip. That is rare with independent random faults, so
+these schedules put such events close together, at a wide range of latencies.
 """
 
 from __future__ import annotations
@@ -10,16 +10,16 @@ from __future__ import annotations
 import random
 from typing import Any
 
-BEGIN = 7.0  # seconds: all have reached one another for long by then
-MOMENTS = 1.0  # seconds in which it happens
-REST = 2.0  # seconds after that: what comes of it
-LATENCIES = (1, 5, 20, 50, 100)  # ms, at most
-PATIENCE = 20  # times the longest latency that a probe needs, or packets count as late
-PAUSES = (0.005, 0.02, 0.05, 0.1, 0.3)  # seconds from one word to the contrary
+BEGIN = 7.0  # seconds until the first fault; the cluster has long been stable by then
+MOMENTS = 1.0  # seconds within which the faults start
+REST = 2.0  # seconds after that for their effects to play out
+LATENCIES = (1, 5, 20, 50, 100)  # maximum latencies, in ms
+PATIENCE = 20  # minimum ratio of `ping_timeout` to latency, so that packets do not count as late
+PAUSES = (0.005, 0.02, 0.05, 0.1, 0.3)  # seconds between a change and the next or opposite one
 
 
 def haste(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[str]]:
-    """How long it takes, in seconds, and the faults in any order."""
+    """Return the duration in seconds and the unordered faults of a claim race."""
     system = config["cluster"]["system"]["s"]
     holders = [id for id, server in config["servers"].items() if "systems" in server]
     latency = rng.choice(LATENCIES)

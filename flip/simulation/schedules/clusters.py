@@ -1,4 +1,4 @@
-"""Clusters at random, small ones, with what their configuration may say."""
+"""Random configurations of small clusters."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from collections.abc import Mapping
 from typing import Any
 
 SIZES = [(3, 1, 2), (3, 1, 2), (3, 1, 2), (3, 0, 2), (3, 0, 2), (4, 0, 3), (5, 0, 4)]
-ADDRESSES = 0.35  # of the clusters of ordinary systems: flip sets addresses, not hooks
-EXCLUSIVE_ADDRESSES = 0.25  # of the others, whose leases are long then
-CHECKS = 0.3  # of the clusters of ordinary systems
-PAIRS = 0.1  # of them: two servers and a witness
-SHAPES = 0.2  # of them: groups, weights, preferences, or all data on one server
-SHARED = 0.4  # of the systems whose addresses have a lease
-CROWD = 300  # addresses, more than move in one turn
+ADDRESSES = 0.35  # share of non-exclusive clusters that use the address provider, not hooks
+EXCLUSIVE_ADDRESSES = 0.25  # the same share of exclusive clusters, which then have long leases
+CHECKS = 0.3  # share of non-exclusive clusters with a health check
+PAIRS = 0.1  # share of non-exclusive clusters with two servers and a witness
+SHAPES = 0.2  # share of non-exclusive clusters with groups, weights, preferences or failover
+SHARED = 0.4  # share of the systems with leased addresses that use `shared_lease`
+CROWD = 300  # number of addresses; more than one reconciliation pass moves
 INTERFACE = "eth0"
 STATE_HOOKS = {"on_acquire": "acquire", "on_release": "release"}
 WITNESS = "10.0.0.254"
@@ -23,10 +23,11 @@ Settings = dict[str, Any]
 
 
 def cluster(rng: random.Random, *, exclusive: bool, servers: int | None = None) -> Settings:
-    """Three servers of which one is an arbiter, three alike, four, five, or two with a
-    witness; often with other settings than the defaults.
+    """Return a random cluster configuration, often with non-default settings.
 
-    :param servers: so many in place of that.
+    The cluster has three servers (with or without an arbiter), four, five, or two and a witness.
+
+    :param servers: a fixed number of servers to use instead.
     """
     count, arbiters, data = rng.choice(SIZES) if servers is None else (servers, 0, servers)
     pair = servers is None and not exclusive and rng.random() < PAIRS
@@ -68,13 +69,13 @@ def cluster(rng: random.Random, *, exclusive: bool, servers: int | None = None) 
 
 
 def share_lease(rng: random.Random, system: Settings) -> None:
-    """Let the addresses of some systems that have a lease have it in common."""
+    """Enable `shared_lease` at random if the system's addresses have a lease."""
     if (system.get("exclusive") or "kernel_lease" in system["config"]) and rng.random() < SHARED:
         system["config"]["shared_lease"] = True
 
 
 def crowded(described: Mapping[str, Any]) -> Settings:
-    """The same cluster with a crowd of addresses in its system."""
+    """Return a copy of the configuration whose system has `CROWD` addresses."""
     config = copy.deepcopy(dict(described))
     data = config["cluster"]["system"]["s"]["data"]
     data += [f"198.18.{n // 250}.{n % 250 + 1}" for n in range(CROWD - len(data))]
@@ -82,7 +83,7 @@ def crowded(described: Mapping[str, Any]) -> Settings:
 
 
 def _address(rng: random.Random, system: Settings, data: int, *, exclusive: bool) -> None:
-    """Addresses, IPv6 among them, most with a lease in the kernel."""
+    """Configure the address provider, sometimes with IPv6 and usually with a kernel lease."""
     texts = [f"192.0.2.{number + 1}" for number in range(data)]
     if rng.random() < 0.3:
         texts[-1] = "2001:db8::1"
@@ -131,7 +132,7 @@ def _ordinary(rng: random.Random, config: Settings, system: Settings, *, address
 
 
 def _shape(rng: random.Random, servers: Settings, system: Settings) -> None:
-    """Groups, weights, preferences, or all of it on one server."""
+    """Add a group, a preference, a weight or the failover topology, each at random."""
     holders = [id for id, server in servers.items() if "systems" in server]
     data: list[Any] = system["data"]
     if rng.random() < 0.5:
@@ -146,5 +147,5 @@ def _shape(rng: random.Random, servers: Settings, system: Settings) -> None:
 
 
 def _more(text: str, number: int) -> str:
-    """Another data point like one."""
+    """Return an additional data point of the same kind as `text`: an address or a name."""
     return f"192.0.2.{number + 101}" if "." in text or ":" in text else f"g{number}"

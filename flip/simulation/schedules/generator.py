@@ -1,4 +1,4 @@
-"""Schedules at random: one seed gives one cluster and what befalls it."""
+"""The random schedule generator: a seed determines a cluster and its faults."""
 
 from __future__ import annotations
 
@@ -22,30 +22,30 @@ from flip.simulation.schedules.lease_faults import (
 )
 from flip.simulation.schedules.schedule import Schedule
 
-SHORTEST, LONGEST = 3.0, 7.0  # seconds in which faults happen
-FEWEST, MOST = 2, 9  # faults
-NEAR = 0.4  # seconds: what happens at about the same time breaks more
-ORPHANS = 0.3  # of the schedules with kernel leases: an owner dies, and its lease ends
-STOPS = 0.04  # of the schedules of ordinary systems: a clean stop whose `down` does not end
-SOLITARY = 0.15  # of those with `on_isolation`: one is cut off for long
-BLACKOUTS = 0.06  # of those without a siege: power is lost, and one server is long away
-HURRIES = 0.15  # of the schedules of ordinary systems: minds change while claims cross
-SLOW_GUARDS = 0.3  # of the schedules where guards run hooks: some get no processor for long
-CROWDS = 0.05  # of the schedules of addresses: there are hundreds
-CHANGING = 1_000_000  # the first seed of those with changes: the others keep their histories
-CONSENSUS = 2_000_000  # the first seed of those whose changes go through consensus
-SIEGES = 0.4  # of the schedules of exclusive systems: the part aimed at their grants
+SHORTEST, LONGEST = 3.0, 7.0  # seconds during which faults occur
+FEWEST, MOST = 2, 9  # number of faults
+NEAR = 0.4  # seconds; faults that nearly coincide expose more bugs
+ORPHANS = 0.3  # share of kernel lease schedules: an owner fails and its lease expires
+STOPS = 0.04  # share of non-exclusive schedules: `down` fails during a graceful shutdown
+SOLITARY = 0.15  # share of `on_isolation` schedules: one node is isolated for a long time
+BLACKOUTS = 0.06  # share of non-siege schedules: a power failure, with one node slow to return
+HURRIES = 0.15  # share of non-exclusive schedules: a claim race
+SLOW_GUARDS = 0.3  # share of schedules with guards: some guards are starved of CPU
+CROWDS = 0.05  # share of address schedules: hundreds of addresses
+CHANGING = 1_000_000  # first seed with configuration changes; lower seeds are unaffected by them
+CONSENSUS = 2_000_000  # first seed whose changes go through consensus
+SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
-    """The schedule of a seed; every other one is of an exclusive system.
+    """Return the schedule for a seed; odd seeds have an exclusive system.
 
-    From seed `CHANGING` on the configuration changes as well: file by file, or from seed
-    `CONSENSUS` on by consensus.
+    From seed `CHANGING` on, the configuration also changes: by node-by-node file rollout, or from
+    seed `CONSENSUS` on by consensus.
 
-    :param servers: of the cluster; two to five if it is for chance to say.
+    :param servers: the cluster size; by default, two to five at random.
     """
-    schedule = _befallen(seed, servers)
+    schedule = _with_guard_faults(seed, servers)
     settings = schedule.config["cluster"]["system"]["s"]
     if "provider" in settings:
         share_lease(random.Random(f"{seed} anchors"), settings)
@@ -57,10 +57,10 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     return replace(changed, faults=tuple(sorted(changed.faults, key=_begin)))
 
 
-def _befallen(seed: int, servers: int | None) -> Schedule:
+def _with_guard_faults(seed: int, servers: int | None) -> Schedule:
     schedule = _generate(seed, servers)
     settings = schedule.config["cluster"]["system"]["s"]
-    # Drawn apart: whatever else befalls a cluster is the same as without it.
+    # Use a separate generator, so that these faults do not affect the choice of the others.
     rng = random.Random(f"{seed} guards")
     if not settings.get("exclusive") or "provider" in settings or rng.random() >= SLOW_GUARDS:
         return schedule
@@ -106,7 +106,7 @@ def _begin(fault: str) -> float:
 
 
 class _Draw:
-    """Draws faults that fit a cluster."""
+    """A source of random faults that are valid for one cluster."""
 
     def __init__(
         self, rng: random.Random, config: dict[str, Any], duration: float, kinds: Kinds
@@ -122,13 +122,16 @@ class _Draw:
         self._moments = [rng.uniform(0, duration) for _ in range(2)]
 
     def fault(self) -> str:
-        """The text of one."""
+        """Return one random fault in text form."""
         kind = self._rng.choice(self._kinds)
         return kind(self)
 
     def siege(self) -> list[str]:
-        """What makes the end of a lease tell: somebody who always wants everything, voters
-        that one of two cannot reach, `down` hooks as slow and clocks as far apart as allowed."""
+        """Return faults that stress the end of a lease.
+
+        These are a rival that always claims everything, a partition between it and another node, a
+        voter restart, and `down` hooks and clock drift at their allowed limits.
+        """
         rng, whole = self._rng, f"0.5-{self._duration}"
         faults = []
         if rng.random() < 0.6:
@@ -157,7 +160,7 @@ class _Draw:
         return round(min(max(at, 0.001), self._duration - 0.001), 3)
 
     def _span(self) -> str:
-        """A begin and an end, some much longer than others."""
+        """Return a random time span, with a length from a wide range."""
         begin = self._at()
         lasting = self._rng.choice((0.1, 0.5, 2.0, 6.0)) * self._rng.uniform(0.5, 1.5)
         end = round(min(begin + lasting, self._duration), 3)
@@ -223,7 +226,7 @@ class _Draw:
         return self._hook(self._rng.choice(("fail-hook", "hang-hook")), ("alive", "down"))
 
     def fail_alive(self) -> str:
-        # A `down` that fails breaks what the promise of exclusive systems stands on.
+        # The exclusivity guarantee assumes that `down` succeeds.
         return self._hook(self._rng.choice(("fail-hook", "hang-hook")), ("alive",))
 
     def slow_hook(self) -> str:
@@ -296,7 +299,7 @@ class _Draw:
         return f"freeze-guard {self._one()}@{self._span()}"
 
 
-Kinds = dict[Callable[[_Draw], str], int]  # with the weight of each
+Kinds = dict[Callable[[_Draw], str], int]  # fault generators and their weights
 
 ANY: Kinds = {
     _Draw.kill: 4,
@@ -347,7 +350,7 @@ EXCLUSIVE: Kinds = ANY | {
 
 
 def _kinds(config: dict[str, Any]) -> Kinds:
-    """What can befall a cluster."""
+    """Return the kinds of fault that apply to a cluster, with their weights."""
     system = config["cluster"]["system"]["s"]
     kinds = EXCLUSIVE if system.get("exclusive") else ORDINARY
     if "provider" in system:

@@ -1,4 +1,4 @@
-"""Plays a schedule: faults for a while, then none, then all has to be well within a bound."""
+"""Schedule playback: inject the faults, clear them, and require convergence within a bound."""
 
 from __future__ import annotations
 
@@ -23,20 +23,21 @@ from flip.simulation.invariants.truth import STRETCH
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.world import World
 
-LEAVING = 10.5  # seconds in which a clean stop ends, with or without its hooks
-SIGNAL = 0.2  # seconds after which a slow process has heard of a signal, or of a check's end
+LEAVING = 10.5  # seconds within which a graceful shutdown ends, whether or not its hooks finish
+SIGNAL = 0.2  # seconds within which a slow process handles a signal or a check result
 CHECK_FAULTS = {"fail-check", "hang-check", "flap-check"}
-STARTING = 5.0  # seconds that a node may take to settle, beyond its probes
+STARTING = 5.0  # seconds that a node may take to become ready, in addition to its probes
 
 
 @dataclass(frozen=True)
 class ScheduleResult:
-    """What a run that broke no rule was like.
+    """The measurements of a run that violated no invariant.
 
-    :ivar recovery: seconds from the last fault until everything was as it must be.
-    :ivar overlap: seconds for which two that reached each other held the same, at most.
-    :ivar unguarded: seconds of two owners in exclusive systems without flip or guard.
-    :ivar simulated: seconds in all.
+    :ivar recovery: the seconds from the end of the faults until convergence.
+    :ivar overlap: the longest time, in seconds, that two connected nodes held the same data point.
+    :ivar unguarded: the seconds for which an exclusive data point had two owners while one ran
+        neither flip nor a guard.
+    :ivar simulated: the total simulated seconds.
     """
 
     recovery: float
@@ -46,13 +47,12 @@ class ScheduleResult:
 
 
 def recovery_bound(config: Config) -> float:
-    """Seconds within which all is well once faults have stopped and all processes run.
+    """Return the seconds allowed for convergence once faults have ended and all processes run.
 
-    The longest of what a node waits for by itself (a penalty for flapping, its word
-    that it cannot run `alive`, the pause before a hook is tried again), the time for
-    which it keeps out after it was away, and its health checks; then a start: to be in
-    touch, to hear everybody out and to catch up. Voters that have lost their disk, and
-    then claimants, wait a lease each where systems are exclusive.
+    The bound covers a node's longest self-imposed wait (the flapping penalty, its ineligibility
+    after `alive` failed, or the backoff before a hook retry), its failback delay and its health
+    checks, followed by a startup: regaining quorum, the initial sync and catching up. In exclusive
+    systems, voters that lost their disk and then claimants each wait one lease.
     """
     systems = config.systems.values()
     waiting = max(LONGEST_PENALTY, LONGEST_PAUSE, *(system.retry_after for system in systems), 0.0)
@@ -68,12 +68,12 @@ def recovery_bound(config: Config) -> float:
 def play(
     schedule: Schedule, watch: Callable[[World], object] = lambda world: None
 ) -> ScheduleResult:
-    """Run a schedule to its end.
+    """Play a schedule to its end and return its measurements.
 
-    :param watch: gets the world before anything happens, to observe it.
-    :raises Violation: a rule was broken, all is not well within `recovery_bound`, or
-        a node logged an error that it did not expect.
-    :raises BadFault: it contains a fault that cannot be read.
+    :param watch: called with the world before the run starts, to attach observers.
+    :raises Violation: an invariant was violated, the cluster did not converge within
+        `recovery_bound`, or a node logged an unexpected error.
+    :raises BadFault: the schedule contains a fault that cannot be parsed.
     """
     world = schedule.world()
     invariants = Invariants(world)
@@ -87,7 +87,7 @@ def play(
             world.start()
             world.run(schedule.duration)
             mend(world, schedule.parsed)
-            world.run(_unheard(world, {fault.kind for fault in schedule.parsed}))
+            world.run(_notice_delay(world, {fault.kind for fault in schedule.parsed}))
             outcome = _recover(world, invariants)
             if failures:
                 raise world.violation(f"a node failed: {failures[0].getTraceback()}", "Error")
@@ -98,34 +98,34 @@ def play(
 
 @contextmanager
 def overheard(failures: list[Failure]) -> Iterator[None]:
-    """Gather the errors that nodes log and survive: each is a bug."""
+    """Collect the exceptions that nodes log and survive; each one is a bug."""
 
     @provider(ILogObserver)
-    def hear(event: LogEvent) -> None:
+    def observe(event: LogEvent) -> None:
         failure = event.get("log_failure")
         if failure is not None:
             failures.append(failure)
 
-    globalLogPublisher.addObserver(hear)
+    globalLogPublisher.addObserver(observe)
     try:
         yield
     finally:
-        globalLogPublisher.removeObserver(hear)
+        globalLogPublisher.removeObserver(observe)
 
 
 def mend(world: World, faults: Iterable[Fault]) -> None:
-    """Make whole again what has no end of its own; who is asked to leave still may."""
-    world.fault("no fault lasts", False)
+    """Clear the faults that have no end time; a shutdown in progress may still complete."""
+    world.fault("all faults", False)  # `LeaseExpiry` matches this text
     for fault in faults:
         if fault.span.end is None and "[-TIME]" in fault.form:
             fault.lift(world, ())
 
 
-def _unheard(world: World, kinds: set[str]) -> float:
-    """Seconds after the last fault until a process has heard of all that befell it.
+def _notice_delay(world: World, kinds: set[str]) -> float:
+    """Return the seconds after the last fault until every process has noticed its effects.
 
-    A signal is on its way to a slow one, and a check that began under a fault, even at its
-    last moment, fails only when it ends: until then all seems to be well.
+    A signal may still be queued for a slow process, and a health check that started during a fault,
+    even at its last moment, fails only when it finishes. Until then the cluster appears healthy.
     """
     signal = SIGNAL if "leave" in kinds else 0.0
     if kinds.isdisjoint(CHECK_FAULTS):
@@ -135,46 +135,46 @@ def _unheard(world: World, kinds: set[str]) -> float:
 
 
 def _recover(world: World, invariants: Invariants) -> ScheduleResult:
-    mended = world.now
+    cleared = world.now
     world.run_until(lambda: not _leaving(world), LEAVING)
-    rest = Convergence(world, invariants.neighbours)
-    recovery = _settle(world, rest, ConvergenceLimit(world, invariants.truth)) - mended
-    # Well for a moment is not enough.
+    convergence = Convergence(world, invariants.neighbours)
+    recovery = _settle(world, convergence, ConvergenceLimit(world, invariants.truth)) - cleared
+    # Convergence must also be stable.
     world.run(2 * world.base.gossip_interval)
-    if not rest.reached() and _keeps_out(world):
-        recovery = _settle(world, rest, ConvergenceLimit(world, invariants.truth)) - mended
+    if not convergence.reached() and _delays_failback(world):
+        recovery = _settle(world, convergence, ConvergenceLimit(world, invariants.truth)) - cleared
         world.run(2 * world.base.gossip_interval)
-    if not rest.reached():
-        raise rest.violated(None)
+    if not convergence.reached():
+        raise convergence.violated(None)
     return ScheduleResult(
         recovery, invariants.overlaps.longest, invariants.exclusive.unguarded, world.now
     )
 
 
-def _settle(world: World, rest: Convergence, patience: ConvergenceLimit) -> float:
-    """Let time pass until all is well; returns when."""
+def _settle(world: World, convergence: Convergence, limit: ConvergenceLimit) -> float:
+    """Run the world until it converges, and return the time at which it did."""
 
     def settled() -> bool:
         _start_all(world)
-        if rest.reached():
+        if convergence.reached():
             return True
-        assert not patience.over(), "nobody waits for anything"
+        assert not limit.over(), "not converged, and no node has a pending action"
         return False
 
     try:
         world.run_until(settled, recovery_bound(world.base))
     except AssertionError as error:
-        raise rest.violated(error) from None
+        raise convergence.violated(error) from None
     return world.now
 
 
-def _keeps_out(world: World) -> bool:
-    """Whether a node may hear late that it was away, and only then keep out of a system."""
+def _delays_failback(world: World) -> bool:
+    """Return whether `failback` is set, so a node may learn late that it was down and wait."""
     return any(system.failback for system in world.base.systems.values())
 
 
 def _start_all(world: World) -> None:
-    """Start what does not run: a process may hear of its signal to leave only now."""
+    """Start every stopped node; a process may have handled its stop signal only just now."""
     for machine in world.machines.values():
         if machine.node is None:
             machine.start()

@@ -1,4 +1,4 @@
-"""A schedule: a cluster, a seed and the faults that befall it, as one file."""
+"""The schedule: a cluster configuration, a seed and a list of faults, stored as one file."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from flip.simulation.world import World
 
 @dataclass(frozen=True)
 class Schedule:
-    """Everything that a run depends on; the same schedule gives the same run.
+    """The complete input of a run; the same schedule always produces the same run.
 
-    :ivar config: a configuration file's JSON.
-    :ivar seed: of everything that is left to chance.
-    :ivar duration: seconds after which no fault lasts any more.
-    :ivar faults: each as text.
-    :ivar description: what it shows, and why that went wrong once.
-    :ivar rule: the rule without which it ends in a violation; None when nobody knows.
-    :ivar files: other configurations, by the name that a fault `apply` has for them.
+    :ivar config: the JSON of a configuration file.
+    :ivar seed: the seed for all random choices.
+    :ivar duration: the seconds after which all faults have ended.
+    :ivar faults: the faults in text form.
+    :ivar description: the scenario, and the failure that it guards against.
+    :ivar rule: the rule without which the run ends in a violation; None if unknown.
+    :ivar files: other configurations, by the name that faults such as `apply` use for them.
     :ivar homes: the committed placement, where it differs from that of the file alone.
     """
 
@@ -50,32 +50,32 @@ class Schedule:
 
     @cached_property
     def parsed(self) -> tuple[Fault, ...]:
-        """The faults.
+        """The parsed faults.
 
-        :raises BadFault: one of them cannot be read.
+        :raises BadFault: a fault cannot be parsed.
         """
         return tuple(map(read, self.faults))
 
     @classmethod
     def load(cls, path: Path) -> Self:
-        """Read a file as `save` writes it.
+        """Read a schedule file written by `save`.
 
-        :raises BadSchedule: it cannot be read, or is none.
+        :raises BadSchedule: the file is unreadable or is not a valid schedule.
         """
         try:
             value: Any = json.loads(path.read_text())
             faults = tuple(map(str, value.pop("faults")))
             schedule = cls(**value, faults=faults)
             if not 0 < schedule.duration <= LONGEST:
-                raise ValueError(f"its duration is {schedule.duration}, not 1 to {LONGEST:.0f}")
+                raise ValueError(f"duration must be 1 to {LONGEST:.0f}, not {schedule.duration}")
             if not isinstance(schedule.seed, int):
-                raise ValueError(f"its seed is {schedule.seed!r}, no whole number")
+                raise ValueError(f"seed must be an integer, not {schedule.seed!r}")
             return schedule
         except (OSError, ValueError, TypeError, KeyError, AttributeError) as error:
             raise BadSchedule(f"({path}: {error})") from error
 
     def save(self, path: Path) -> None:
-        """Write a file that `load` reads."""
+        """Write the schedule to a file that `load` can read."""
         value = {
             "description": self.description,
             "rule": self.rule,

@@ -1,8 +1,8 @@
-"""From a long schedule that breaks a rule to a short one that breaks the same rule.
+"""The reduction of a failing schedule to a short one that violates the same invariant.
 
-Delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating
-Failure-Inducing Input", 2002) over the list of faults, then simpler faults, then
-a simpler cluster. It is deterministic, and every step keeps a schedule that fails.
+Delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002)
+reduces the list of faults; then the faults and the cluster are simplified. The process is
+deterministic, and every step keeps a failing schedule.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.world import Violation
 
-PLAYS = 600  # at most; each takes some hundredths of a second
-DIGITS = (0, 1, 2)  # that times are rounded to, the coarsest first
+PLAYS = 600  # maximum schedules to try; each takes a few hundredths of a second
+DIGITS = (0, 1, 2)  # decimal places to round times to, coarsest first
 
 
 def broken(schedule: Schedule) -> str | None:
-    """The name of the rule that a schedule breaks, None when it breaks none."""
+    """Return the name of the invariant that a schedule violates, or None."""
     try:
         play(schedule)
     except Violation as violation:
@@ -34,15 +34,16 @@ def broken(schedule: Schedule) -> str | None:
 def shrink(
     schedule: Schedule, fails: Callable[[Schedule], bool] | None = None, plays: int = PLAYS
 ) -> Schedule:
-    """The simplest schedule that could be found and fails alike.
+    """Return the simplest schedule found that fails in the same way.
 
-    :param fails: whether a schedule fails; by default, whether it breaks the same rule.
-    :param plays: how many schedules to try.
+    :param fails: returns whether a schedule fails; by default, whether it violates the same
+        invariant.
+    :param plays: the maximum number of schedules to try.
     """
     if fails is None:
         rule = broken(schedule)
         if rule is None:
-            raise ValueError("it breaks no rule")
+            raise ValueError("the schedule violates no invariant")
         fails = lambda candidate: broken(candidate) == rule  # noqa: E731
     left = plays
     current = schedule
@@ -67,13 +68,12 @@ def _fails(fails: Callable[[Schedule], bool], candidate: Schedule) -> bool:
         candidate.parsed  # noqa: B018
         return fails(candidate)
     except (BadFault, ConfigError):
-        # A time that rounding made empty, or a setting that makes no sense without
-        # the one left out.
+        # Rounding made a time span empty, or a setting depends on the one that was removed.
         return False
 
 
 def _fewer_faults(schedule: Schedule) -> Iterator[Schedule]:
-    """Half of them left out, a quarter, ... one."""
+    """Yield schedules with all faults removed, then half, a quarter, and so on down to one."""
     faults = schedule.faults
     size = len(faults)
     while size > 0:
@@ -84,7 +84,7 @@ def _fewer_faults(schedule: Schedule) -> Iterator[Schedule]:
 
 
 def _fewer_nodes(schedule: Schedule) -> Iterator[Schedule]:
-    """One node left out of a fault that names several."""
+    """Yield schedules with one node removed from a fault that names several."""
     for number, fault in enumerate(schedule.faults):
         what, _, time = fault.rpartition("@")
         kind, _, nodes = what.partition(" ")
@@ -96,7 +96,7 @@ def _fewer_nodes(schedule: Schedule) -> Iterator[Schedule]:
 
 
 def _rounder_times(schedule: Schedule) -> Iterator[Schedule]:
-    """Times with fewer digits, then an earlier end of everything."""
+    """Yield schedules with a rounded time, then schedules with a shorter duration."""
     for number, fault in enumerate(schedule.faults):
         cut = max(fault.rfind("@"), fault.rfind(" ")) + 1
         head, times = fault[:cut], fault[cut:].split("-")
@@ -114,7 +114,7 @@ def _rounder_times(schedule: Schedule) -> Iterator[Schedule]:
 
 
 def _plainer_cluster(schedule: Schedule) -> Iterator[Schedule]:
-    """A setting of a system left out, or its last data point."""
+    """Yield schedules without one of a system's settings, or without its last data point."""
     for name, system in schedule.config["cluster"]["system"].items():
         for setting in system.keys() - {"alive", "down", "data"}:
             config: dict[str, Any] = copy.deepcopy(dict(schedule.config))
