@@ -96,7 +96,7 @@ def _go_on(self: GroupCall, failure: str | None) -> None:
 
 ADDRESS_RULES: Mapping[str, Rule] = {
     "A-valid": Rule(
-        "With a kernel lease no address is there for ever.",
+        "With a kernel lease, no address is permanent.",
         [(Lifetimes, "valid", _for_ever)],
         _leased,
     ),
@@ -106,29 +106,29 @@ ADDRESS_RULES: Mapping[str, Rule] = {
         _leased,
     ),
     "A-wait": Rule(
-        "Where it is asked for, the lease of a dead owner is waited for.",
+        "With `wait_for_lease`, a dead owner's lease is waited for.",
         [(LeaseWait, "obstacle", nothing)],
         _waits,
     ),
     "A-run-out": Rule(
-        "What ran out while this process stood still is not put back by itself.",
+        "An address that expired during a stall is not simply restored.",
         [(AddressMaintainer, "has_run_out", false)],
         _leased,
     ),
     "A-repair": Rule(
-        "What somebody else removes is put back.", [(Repair, "vanished", nothing)], _ordinary
+        "An externally removed address is restored.", [(Repair, "vanished", nothing)], _ordinary
     ),
     "A-link": Rule(
-        "Whose link is down hands over.",
+        "A node whose link is down hands over.",
         [(LinkMonitor, "link_changed", nothing)],
         _ordinary,
     ),
     "A-back": Rule(
-        "When a link is up again, what went with its interface is put back, and all is announced.",
+        "When a link comes back, its addresses are restored and announced.",
         [(Repair, "link_changed", nothing)],
         _ordinary,
     ),
-    "A-announce": Rule("What is put is announced.", [(Announcer, "begin", nothing)], _address),
+    "A-announce": Rule("An added address is announced.", [(Announcer, "begin", nothing)], _address),
     "AE-valid": Rule(
         "An exclusive address does not outlive its grants.",
         [
@@ -137,37 +137,43 @@ ADDRESS_RULES: Mapping[str, Rule] = {
         ],
         _exclusive,
     ),
-    "AE-late": Rule("Nor when the kernel is late.", [(lease, "KERNEL_DELAY", 0)], _exclusive),
+    "AE-late": Rule(
+        "An exclusive address expires in time even if the kernel is late.",
+        [(lease, "KERNEL_DELAY", 0)],
+        _exclusive,
+    ),
     "AE-renew": Rule(
         "An exclusive address is renewed with its grants.",
         [(AddressMaintainer, "renew", nothing), (AddressMaintainer, "renew_together", nothing)],
         _exclusive,
     ),
     "AE-by": Rule(
-        "An order that was late on its way to the kernel ends no later for that.",
+        "A request that reaches the kernel late does not extend the lifetime.",
         [(Lifetimes, "by", nothing)],
         _exclusive,
     ),
     "H-check": Rule(
-        "A check that fails makes a node unfit.", [(HealthCheck, "_judge", _always_fit)], _checked
+        "A failing health check makes a node unhealthy.",
+        [(HealthCheck, "_judge", _always_fit)],
+        _checked,
     ),
     "H-unfit": Rule(
-        "Who is unfit gets nothing, and hands over.",
+        "An unhealthy node is assigned nothing, and hands over.",
         [(cluster_view, "candidates", _all_are_fit)],
         _checked,
     ),
     "H-stay": Rule(
-        "While nobody is fit, everything stays where it is.",
+        "While no node is healthy, resources stay where they are.",
         [(cluster_view, "candidates", _all_unfit_divide)],
         _checked,
     ),
     "H-failback": Rule(
-        "Who was away waits, if asked to.",
+        "A returning node waits if `failback` requires it.",
         [(Failback, "_keep_out", nothing)],
         _kept_out,
     ),
     "G-undo": Rule(
-        "When a member of a group fails, the others are taken away again.",
+        "When one member of a group fails, the others are rolled back.",
         [(GroupCall, "ended", _nothing_is_undone)],
         _grouped,
     ),

@@ -55,13 +55,13 @@ def _concerned(rule: str, first: int) -> Iterator[Schedule]:
 def main(arguments: list[str] | None = None) -> int:
     """Run the command; its exit status is 1 when a rule was not missed."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n\n", 1)[1])
-    parser.add_argument("rules", nargs="*", metavar="RULE", help="only these of all rules")
+    parser.add_argument("rules", nargs="*", metavar="RULE", help="test only these rules")
     parser.add_argument("--most", type=int, default=1000, help="schedules per rule (%(default)s)")
     parser.add_argument("--first", type=int, default=0, help="the first seed (%(default)s)")
-    parser.add_argument("--save", type=Path, metavar="DIR", help="shrink, and save there")
+    parser.add_argument("--save", type=Path, metavar="DIR", help="shrink and save failures in DIR")
     parser.add_argument("--workers", type=int, default=len(os.sched_getaffinity(0)))
     options = parser.parse_args(arguments)
-    table = Table("rule", "what flip does by it", "survived", "seconds", "what was broken")
+    table = Table("rule", "behaviour", "survived", "seconds", "violation")
     missed = True
     attempt = partial(_attempt, most=options.most, first=options.first, save=options.save)
     with worker_processes(options.workers) as pool:

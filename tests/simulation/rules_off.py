@@ -367,100 +367,111 @@ def _no_age(self: Claimant, datum: str) -> float | None:
 
 RULES: Mapping[str, Rule] = {
     "R1": Rule(
-        "A node acts only while it is in touch with a quorum.",
+        "A node acts only while it has quorum.",
         [(QuorumTracker, "_has_quorum", _true), (QuorumTracker, "judge", _nobody_is_silent)],
     ),
     "R1+": Rule(
-        "One that starts or is back hears everybody out first.",
+        "A node that starts or returns finishes the initial sync first.",
         [(QuorumTracker, "_has_settled", _settled_in_touch)],
     ),
     "D5": Rule(
-        "After a stall only fresh answers count.",
+        "After a stall, only fresh acks count.",
         [(Membership, "_late", _no_epoch_after_stall)],
     ),
-    "R2": Rule("Nobody takes what a present member claims.", [(ClusterView, "rivals", _no_rivals)]),
+    "R2": Rule(
+        "No node acquires a data point that a present peer claims.",
+        [(ClusterView, "rivals", _no_rivals)],
+    ),
     "R2-heard": Rule(
-        "Whoever may be taking the same is heard before `alive` runs.",
+        "Peers that may be acquiring the same data point are asked before `alive` runs.",
         [(ClaimConflictCheck, "over", _true)],
     ),
     "R2-first": Rule(
-        "Of several that have only claimed the same one goes first.",
+        "Of several nodes that have only claimed a data point, one goes first.",
         [(ClusterView, "_later", _everybody)],
     ),
     "R2-unheard": Rule(
-        "A member not heard from counts as claiming everything.",
+        "A peer with no known record counts as claiming everything.",
         [(ClusterView, "claims", _unheard_claim_nothing)],
     ),
     "R2-gone": Rule(
-        "What is claimed by nobody but the dead is taken.",
+        "A data point that only dead nodes claim is acquired.",
         [(ClusterView, "claims", _the_dead_claim)],
     ),
     "R3-first": Rule(
-        "A claim and the journal come before the hook.",
+        "The claim is journaled and published before the hook runs.",
         [(Reconciler, "_take_turn", _hooks_before_claims)],
     ),
     "R3-journal": Rule(
-        "What is being taken is in the journal before its hook runs.",
+        "An acquisition is journaled before its hook runs.",
         [(ResourceTable, "_record", _recorded_when_held)],
     ),
     "R3-down": Rule(
-        "A claim ends when `down` has ended well.",
+        "A claim ends only when `down` has succeeded.",
         [(Attempts, "_after_down", _failed_down_is_done)],
     ),
     "R4-unclean": Rule(
-        "Without a whole journal everything may be there.",
+        "With an incomplete journal, any resource may be active.",
         [(ResourceTable, "remember", _journal_complete)],
     ),
     "R4-journal": Rule(
-        "What the journal names may be there.", [(ResourceTable, "remember", _journal_forgotten)]
+        "A resource that the journal records may be active.",
+        [(ResourceTable, "remember", _journal_forgotten)],
     ),
     "K1": Rule(
-        "What is kept after a start is made live again.",
+        "`alive` runs again for a data point that is kept after a restart.",
         [(ResourceTable, "remember", _kept_without_alive)],
     ),
     "R5": Rule(
-        "With a claim left nobody says that it left.", [(flip.node, "leave", _leave_anyway)]
+        "A node that still has a claim never announces that it has left.",
+        [(flip.node, "leave", _leave_anyway)],
     ),
     "R6": Rule(
-        "Who keeps what another one held has the last word to the neighbours.",
+        "After two nodes held a data point, the remaining owner re-announces it.",
         [(Reannouncer, "heed", nothing), (Reannouncer, "repeat", nothing)],
     ),
     "R7": Rule(
-        "The higher configuration plans.",
+        "The highest-ranking configuration determines the placement.",
         [(ClusterView, "planning", _true), (ClusterView, "rank_of", _rank_like_ours)],
     ),
     "R7-heir": Rule(
-        "Nothing is let go of for who is behind, and takes nothing.",
+        "Nothing is handed over to a node with an outdated configuration.",
         [(ClusterView, "ready", _ready_though_behind)],
     ),
     "R7-deputies": Rule(
-        "What nobody has and is due to who is behind, those who plan serve.",
+        "Up-to-date nodes serve the unowned data points of an outdated node.",
         [(SystemPlacement, "_stand_in", nothing)],
     ),
     "R4-newcomer": Rule(
-        "What only a missing journal speaks for goes to whoever wants it.",
+        "A claim based only on a missing journal yields to any other node.",
         [(Situations, "_unfounded", nothing)],
     ),
     "K5": Rule(
-        "What an older configuration left is let go of.", [(OrphanedResources, "remember", nothing)]
+        "Resources of an earlier configuration are released.",
+        [(OrphanedResources, "remember", nothing)],
     ),
-    "M5": Rule("The younger of two with one id gives way.", [(OwnRecord, "_meet_double", nothing)]),
+    "M5": Rule(
+        "The younger of two processes with the same ID exits.",
+        [(OwnRecord, "_meet_double", nothing)],
+    ),
     "R8": Rule(
-        "Who flaps stays out for a growing time.",
+        "A flapping node stays ineligible for an increasing time.",
         [(flip.reconciler.eligibility, "penalty", _no_penalty)],
     ),
     "isolation": Rule(
-        "Where a system says so, an isolated node lets go.", [(Readiness, "_set", _never_isolated)]
+        "An isolated node releases the systems that are configured for that.",
+        [(Readiness, "_set", _never_isolated)],
     ),
     "merge": Rule(
-        "The higher incarnation and version stays.",
+        "The record with the higher incarnation and version wins.",
         [(flip.membership.roster, "supersedes", _outdated_record_wins)],
     ),
     "M1": Rule(
-        "Votes ahead of the record count.", [(Roster, "_merge_votes", _votes_ahead_are_lost)]
+        "Failure votes that arrive before the record count.",
+        [(Roster, "_merge_votes", _votes_ahead_are_lost)],
     ),
     "M2": Rule(
-        "Of equal stamps the greater bytes stay.",
+        "Of two records with equal stamps, the one with the greater bytes wins.",
         [(flip.membership.roster, "supersedes", _tie_stays)],
     ),
     "M3": Rule(
@@ -468,61 +479,65 @@ RULES: Mapping[str, Rule] = {
         [(Roster, "witness", nothing)],
     ),
     "M4": Rule(
-        "Who has fallen behind its own incarnation is told.",
+        "A node that is behind its own incarnation is sent its record.",
         [(GossipProtocol, "_show_its_own_record", nothing)],
     ),
     "refutation": Rule(
-        "Who hears votes against itself rises above them.",
+        "A node refutes failure votes by raising its incarnation.",
         [(OwnRecord, "_changed", _votes_are_borne)],
     ),
     "votes": Rule(
         "A vote counts against the incarnation that it names.",
         [(Member, "votes", property(_votes_of_any_life))],
     ),
-    "vote": Rule("Whose probe fails votes.", [(Detector, "_vote", nothing)]),
-    "D10": Rule("Own evidence stands against hearsay.", [(Detector, "_vote_early", nothing)]),
+    "vote": Rule("A node whose probe fails casts a failure vote.", [(Detector, "_vote", nothing)]),
+    "D10": Rule(
+        "A node's own failed probe outweighs gossip.", [(Detector, "_vote_early", nothing)]
+    ),
     "D4": Rule(
         "A vote accuses the incarnation known when the probe began.",
         [(Detector, "_vote", _accuse_present)],
     ),
-    "D3": Rule("Only who hears others accuses.", [(Detector, "_hears_others", _true)]),
+    "D3": Rule(
+        "Only a node that reaches its peers casts failure votes.",
+        [(Detector, "_hears_others", _true)],
+    ),
     "M6": Rule(
-        "An heir must have answered this node itself.",
+        "The next owner must have answered this node directly.",
         [(ClusterView, "ready", _ready_by_its_record)],
     ),
     "K7": Rule(
-        "Nobody lets go for a member of which nothing is heard, and who starts hears all out.",
+        "Nothing is handed over to a silent peer, and a starting node syncs first.",
         [(QuorumTracker, "_has_settled", _settled_in_touch), (ClusterView, "ready", _true)],
     ),
     "K8": Rule(
-        "Somebody can say that a `down` which does not end has done its work.",
+        "An operator can force the release of a data point whose `down` never succeeds.",
         [(Reconciler, "forsake", nothing)],
     ),
-    "nonce": Rule(
-        "An answer is as old as its question.", [(QuorumTracker, "acked", _ack_of_any_age)]
-    ),
+    "nonce": Rule("An ack is dated by its ping.", [(QuorumTracker, "acked", _ack_of_any_age)]),
     "S1": Rule("A sweep's own failures only widen it.", [(Sweep, "doubt", _sweep_again)]),
     "S2": Rule(
         "A probe tries six times.",
         [(flip.membership.probe, "TRIES", 3), (flip.membership.probe, "ENOUGH", 3)],
     ),
     "suspect": Rule(
-        "A suspect is told first.", [(Dissemination, "updates", _suspects_are_not_told)]
+        "A suspect is notified first.", [(Dissemination, "updates", _suspects_are_not_told)]
     ),
     "anti-entropy": Rule(
-        "Who differs for long exchanges everything.", [(AntiEntropy, "look", nothing)]
+        "Nodes whose digests keep differing exchange their full state.",
+        [(AntiEntropy, "look", nothing)],
     ),
     "E1": Rule("A voter's grants are on its disk.", [(Voter, "__init__", _grants_are_forgotten)]),
     "E1-wait": Rule(
-        "A grant is told when it would survive a power cut.",
+        "A grant is sent only once it would survive a power failure.",
         [(LeaseServer, "_award", _told_at_once)],
     ),
     "E2": Rule(
-        "An answer is as old as the sending of its question.",
+        "A response is dated by the sending of its request.",
         [(Claimant, "answered", _as_old_as_received)],
     ),
     "E2-quorum": Rule(
-        "A claim is as old as the oldest answer of its newest quorum.",
+        "A claim is dated by the oldest response of its newest quorum.",
         [(Claimant, "deadline", _no_age)],
     ),
     "E3-number": Rule(
@@ -534,18 +549,19 @@ RULES: Mapping[str, Rule] = {
         [(LeaseServer, "_requested", _records_release)],
     ),
     "E3-lease": Rule(
-        "A grant that nobody releases is kept for a lease.", [(voter, "kept", _little_of_a_lease)]
+        "A grant that is not released is kept for a whole lease.",
+        [(voter, "kept", _little_of_a_lease)],
     ),
     "E3-drift": Rule(
-        "And longer, because clocks drift.",
+        "A grant is kept for longer than the lease, because clocks drift.",
         [(voter, "kept", _no_drift), (hold_down, "kept", _no_drift)],
     ),
     "E4-start": Rule(
-        "What is on a voter's disk counts as answered when it starts.",
+        "A voter treats its stored grants as renewed when it starts.",
         [(Voter, "__init__", _grants_are_old)],
     ),
     "E4-silence": Rule(
-        "A voter without its disk is silent for a lease.",
+        "A voter that lost its disk is in hold-down for a lease.",
         [(VoterHoldDown, "__init__", _never_silent)],
     ),
     "E5": Rule(
@@ -553,44 +569,46 @@ RULES: Mapping[str, Rule] = {
         [(LeaseTerms, "permit", property(_whole_lease_permits))],
     ),
     "E5-age": Rule(
-        "What was granted is judged by the clock when it is acted upon.",
+        "A grant is checked against the clock when it is used.",
         [(Claimant, "permitted", _once_granted)],
     ),
     "E6": Rule(
         "A claim without its quorum is withdrawn.", [(Claimant, "expire", _never_withdrawn)]
     ),
-    "E7": Rule("Who is in the way is asked.", [(LeaseTransport, "query", nothing)]),
+    "E7": Rule("The node that blocks a claim is queried.", [(LeaseTransport, "query", nothing)]),
     "E8": Rule(
-        "A holder renews in time, with every voter.",
+        "An owner renews in time, with every voter.",
         [(LeaseTerms, "renewal", property(_renewed_with_the_lease))],
     ),
     "E9": Rule("A quorum is a majority.", [(lease, "majority", _one_voter_is_enough)]),
     "E9-list": Rule(
-        "Who goes by another list of voters is granted nothing.",
+        "A node with a different voter list is granted nothing.",
         [(Voter, "objection", nothing)],
     ),
-    "E10": Rule("The guard lets go by itself.", [(GuardCore, "_leave", _time_passes)]),
+    "E10": Rule(
+        "The guard releases on its own at the deadline.", [(GuardCore, "_leave", _time_passes)]
+    ),
     "E11": Rule(
-        "Where no guard lets go in time, the daemon does.",
+        "If no guard releases in time, the daemon does.",
         [(FallbackGuard, "let_go", nothing)],
         _by_hooks,
     ),
     "E11-turn": Rule(
-        "It ends a guard that let a deadline pass, to have its turn.",
+        "The daemon kills a guard that missed a deadline, to take over its lock.",
         [(GuardHandle, "dismiss", nothing)],
         _by_hooks,
     ),
     "E11-left": Rule(
-        "What a dead guard's hooks are at is waited for.",
+        "The hooks of a dead guard are waited for.",
         [(LockWaiter, "haunted", nothing)],
         _by_hooks,
     ),
     "E-start": Rule(
-        "A restarted holder runs `down` before it releases.",
+        "A restarted owner runs `down` before it returns its grants.",
         [(Claimant, "__init__", _nothing_is_left)],
     ),
     "R3-out": Rule(
-        "Who could not hold it is given nothing at the cost of those who serve it.",
+        "A node that could not hold a data point does not displace a working owner.",
         [(Quarantine, "_is_needed", _true)],
     ),
     **ADDRESS_RULES,

@@ -71,7 +71,7 @@ class AddressInvariantTests(ClusterTestCase):
         machine.kill()
         machine.stack.change(AddAddress(address(TWO), 2 * LEASE))
         self.world.run(LEASE + LATEST)
-        self.assert_broken(2 * SLACK, f"flip1 has ['{TWO}'] 4.1")
+        self.assert_broken(2 * SLACK, f"flip1 still has ['{TWO}'] 4.1")
 
     def test_lapses(self) -> None:
         """One that the kernel removes breaks nothing."""
@@ -84,7 +84,9 @@ class AddressInvariantTests(ClusterTestCase):
         self.world["flip1"].kill()
         with self.assertRaises(Violation) as caught:
             self.world["flip"].stack.change(AddAddress(address(TWO)))
-        assert_that(str(caught.exception), contains_string(f"flip takes {TWO}, which flip1 has"))
+        assert_that(
+            str(caught.exception), contains_string(f"flip acquires {TWO} while flip1 still has it")
+        )
 
     def test_cut_off_before(self) -> None:
         """One that was down before it died was waited for while it ran."""
@@ -101,14 +103,16 @@ class AddressInvariantTests(ClusterTestCase):
         assert_that(machine.served, empty())
         with self.assertRaises(Violation) as caught:
             machine.stack.change(AddAddress(address(TWO)))
-        assert_that(str(caught.exception), contains_string(f"flip1 puts {TWO} back"))
+        assert_that(str(caught.exception), contains_string(f"flip1 restores expired {TWO}"))
 
     def test_not_put_back(self) -> None:
         """An address that somebody removes, and nobody puts back."""
         self.world = self.resting()  # without a lease, whose renewal would put it back
         with patch.object(Repair, "vanished", lambda self, address: None):
             self.world["flip1"].take_away(("ip", TWO))
-            self.assert_broken(PUT_BACK + 0.1, f"flip1 says that it holds {TWO}, and does not")
+            self.assert_broken(
+                PUT_BACK + 0.1, f"flip1 claims to hold {TWO}, but the address is missing"
+            )
 
     def test_never_put_back(self) -> None:
         """One that nobody puts back after the kernel refused it for long (Upkeep tries once)."""
@@ -117,7 +121,7 @@ class AddressInvariantTests(ClusterTestCase):
             self.refuse(3.2)
             self.world["flip1"].take_away(("ip", TWO))
             self.world.run(3.2 + PUT_BACK - 0.1)
-            self.assert_broken(0.2, f"flip1 says that it holds {TWO}, and does not")
+            self.assert_broken(0.2, f"flip1 claims to hold {TWO}, but the address is missing")
 
     def test_not_put_back_unplugged(self) -> None:
         """One whose interface was away for a moment, and is there again."""
@@ -131,7 +135,9 @@ class AddressInvariantTests(ClusterTestCase):
             machine.take_away(("ip", TWO))
             machine.stack.set_link("eth0", up=False)
             machine.stack.set_link("eth0", up=True)
-            self.assert_broken(PUT_BACK + 0.1, f"flip1 says that it holds {TWO}, and does not")
+            self.assert_broken(
+                PUT_BACK + 0.1, f"flip1 claims to hold {TWO}, but the address is missing"
+            )
 
     def test_refused(self) -> None:
         """One that the kernel refuses is put back soon after that; until then nothing is broken."""
@@ -160,7 +166,7 @@ class AddressInvariantTests(ClusterTestCase):
         """All is not well where a link is down."""
         self.world["flip1"].stack.set_link("eth0", up=False)
         rest = Convergence(self.world, self.invariants.neighbours)
-        assert_that(next(rest.missing()), equal_to(f"flip1 serves a part of {TWO} of ip"))
+        assert_that(next(rest.missing()), equal_to(f"flip1 serves only part of {TWO} of ip"))
 
 
 class ExclusiveTests(ClusterTestCase):
@@ -216,7 +222,7 @@ class StandingInvariantTests(ClusterTestCase):
         self.world = world
         self.pretend(world["flip1"], EligibilityState.FIT)
         world["flip1"].stack.set_link("eth0", up=False)
-        self.assert_broken(2.0, "flip1 says that it can serve ip: FIT")
+        self.assert_broken(2.0, "flip1 is unhealthy for ip but reports FIT")
 
     def test_fails_unseen(self) -> None:
         """A check fails for long, and its node says that it is fit."""
@@ -224,13 +230,13 @@ class StandingInvariantTests(ClusterTestCase):
         self.pretend(machine, EligibilityState.FIT)
         machine.ailing.fails.add("ip")
         self.world.fault("fail-check flip1")
-        self.assert_broken(self.diagnosis + 0.1, "flip1 says that it can serve ip: FIT")
+        self.assert_broken(self.diagnosis + 0.1, "flip1 is unhealthy for ip but reports FIT")
 
     def test_well_unseen(self) -> None:
         """A check ends well for long, and its node says that it is not fit."""
         self.pretend(self.world["flip1"], EligibilityState.UNFIT)
         self.world.fault("fail-check flip1", False)
-        self.assert_broken(self.diagnosis + 0.1, "flip1 says that it cannot serve ip: UNFIT")
+        self.assert_broken(self.diagnosis + 0.1, "flip1 is healthy for ip but reports UNFIT")
 
     def without_check(self) -> Machine:
         """A machine whose check fails, and which goes by a file without one from now on."""
@@ -254,7 +260,7 @@ class StandingInvariantTests(ClusterTestCase):
     def test_unfit_without_check(self) -> None:
         """A node goes on saying what a check found that its file has no more."""
         self.pretend(self.without_check(), EligibilityState.UNFIT)
-        self.assert_broken(self.diagnosis, "flip1 says that it cannot serve ip: UNFIT")
+        self.assert_broken(self.diagnosis, "flip1 is healthy for ip but reports UNFIT")
 
     def test_seen(self) -> None:
         """A check that fails, and is well again, breaks nothing; the data moves and comes back."""
@@ -272,7 +278,7 @@ class StandingInvariantTests(ClusterTestCase):
         """Who is unfit keeps its data although another one is fit."""
         self.world.run(self.moving)
         self.pretend(self.world["flip1"], EligibilityState.UNFIT)
-        self.assert_broken(self.moving, f"flip1, which is not fit, has served {TWO}")
+        self.assert_broken(self.moving, f"{TWO} of ip has been on ineligible node flip1")
 
     def test_not_drained(self) -> None:
         """An operator drained a node, and it forgets that with its process."""
@@ -283,7 +289,7 @@ class StandingInvariantTests(ClusterTestCase):
         self.world["flip1"].kill()
         with patch.object(Failback, "start", nothing):
             self.world["flip1"].start()
-        self.assert_broken(0.3, "flip1 was told to serve nothing of ip, and says FIT")
+        self.assert_broken(0.3, "flip1 was drained for ip but reports FIT")
 
     def test_moves_in_vain(self) -> None:
         """Nobody is fit, and yet somebody lets go."""
@@ -295,7 +301,7 @@ class StandingInvariantTests(ClusterTestCase):
         self.release(machine)
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
-        assert_that(str(caught.exception), contains_string("and nobody is fit"))
+        assert_that(str(caught.exception), contains_string("while no node is healthy"))
 
     def test_takes_although_drained(self) -> None:
         """Who is drained takes something while another one is fit."""
@@ -305,7 +311,7 @@ class StandingInvariantTests(ClusterTestCase):
         stays = NoNeedlessMove(self.world, GroundTruth(self.world))
         with self.assertRaises(Violation) as caught:
             stays.hook_started(self.world["flip"], self.call("alive", TWO))
-        assert_that(str(caught.exception), contains_string("although it is drained"))
+        assert_that(str(caught.exception), contains_string("while drained or waiting for failback"))
 
     def release(self, machine: Machine) -> None:
         """What a machine holds seems to be let go of."""
@@ -333,7 +339,7 @@ class StandingInvariantTests(ClusterTestCase):
         machine = self.come_back()
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
-        told = f"flip1 lets go of {TWO} for flip, which came back 5.0"
+        told = f"flip1 releases {TWO} to flip, which returned only 5.0"
         assert_that(str(caught.exception), contains_string(told))
 
     def test_cut_later(self) -> None:
@@ -343,7 +349,7 @@ class StandingInvariantTests(ClusterTestCase):
         self.world.fault("cut flip2/flip")
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
-        assert_that(str(caught.exception), contains_string(f"lets go of {TWO} for flip"))
+        assert_that(str(caught.exception), contains_string(f"releases {TWO} to flip"))
 
     def test_not_told_yet(self) -> None:
         """An operator's command is no excuse before a process takes it."""
@@ -354,4 +360,4 @@ class StandingInvariantTests(ClusterTestCase):
         command.relieve(heir, "ip")
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
-        assert_that(str(caught.exception), contains_string(f"lets go of {TWO} for flip"))
+        assert_that(str(caught.exception), contains_string(f"releases {TWO} to flip"))

@@ -81,7 +81,7 @@ class FollowingTests(ClusterTestCase):
         self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
         with self.assertRaises(Violation) as caught:
             world.run(20)
-        assert_that(str(caught.exception), contains_string("Served: nobody has served d3"))
+        assert_that(str(caught.exception), contains_string("Served: d3 of ip has been unserved"))
 
     def test_taken_back(self) -> None:
         """A change is over that takes back one which nobody had got yet."""

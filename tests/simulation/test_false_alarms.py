@@ -80,4 +80,4 @@ class FalseAlarmTests(SynchronousTestCase):
 
         self.patch(SystemReconciler, "_consider", forgetful)
         found = self.play(20, Uniform(0.5, 1.5), 60)
-        assert_that(found, contains_string("Served: nobody has served d7 of ip"))
+        assert_that(found, contains_string("Served: d7 of ip has been unserved"))

@@ -13,6 +13,7 @@ from hamcrest import (
     empty,
     equal_to,
     greater_than_or_equal_to,
+    matches_regexp,
 )
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -66,7 +67,7 @@ class InvariantTests(ClusterTestCase):
         reconciler.holdings[TWO].phase = Phase.RELEASING
         with self.assertRaises(Violation) as caught:
             world["flip"].hook_started(self.call("down", TWO))
-        assert_that(str(caught.exception), contains_string("for flip1, which is dead"))
+        assert_that(str(caught.exception), contains_string("to flip1, which has been dead"))
 
     def test_false_down(self) -> None:
         """Two vote against somebody who answers, which is refuted at once."""
@@ -74,7 +75,7 @@ class InvariantTests(ClusterTestCase):
         roster = self.world["flip"].running_node.parts.membership.roster
         with self.assertRaises(Violation) as caught:
             roster.accuse("flip1", roster["flip1"].incarnation, ("flip", "flip2"))
-        assert_that(str(caught.exception), contains_string("FalseDown: flip1 goes down at flip"))
+        assert_that(str(caught.exception), contains_string("FalseDown: flip declares flip1 down"))
 
     def test_overlap(self) -> None:
         """Two that reach each other and serve the same, for longer than allowed."""
@@ -85,7 +86,9 @@ class InvariantTests(ClusterTestCase):
         self.world.agenda.now += 0.2
         with self.assertRaises(Violation) as caught:
             overlaps.stepped(self.world.now)
-        assert_that(str(caught.exception), contains_string("both serve 192.168.0.2 for 0.200 s"))
+        assert_that(
+            str(caught.exception), contains_string("have both served 192.168.0.2 for 0.200 s")
+        )
 
     def test_overlap_slow(self) -> None:
         """What waits in a slow machine when it comes to know of another owner has to be made."""
@@ -106,7 +109,9 @@ class InvariantTests(ClusterTestCase):
         world.agenda.now += 2 * SCHEDULING
         with self.assertRaises(Violation) as caught:
             overlaps.stepped(world.now)
-        assert_that(str(caught.exception), contains_string("both serve 192.168.0.2 and have known"))
+        assert_that(
+            str(caught.exception), matches_regexp("both serve 192.168.0.2 .* after noticing")
+        )
 
     def claim(self, phase: Phase) -> Machine:
         """Have flip claim the data point of flip1, and serve it."""
@@ -122,7 +127,9 @@ class InvariantTests(ClusterTestCase):
         self.claim(Phase.RELEASING)
         with self.assertRaises(Violation) as caught:
             self.world.run(1)
-        assert_that(str(caught.exception), contains_string("both serve 192.168.0.2 and have known"))
+        assert_that(
+            str(caught.exception), matches_regexp("both serve 192.168.0.2 .* after noticing")
+        )
 
     def test_both_begin(self) -> None:
         """To take what another one has, whatever was said to somebody a moment ago (R2)."""
@@ -132,7 +139,7 @@ class InvariantTests(ClusterTestCase):
         machine = self.claim(Phase.TAKING)
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("alive", TWO))
-        assert_that(str(caught.exception), contains_string(f"takes {TWO} although flip1 has it"))
+        assert_that(str(caught.exception), contains_string(f"acquires {TWO} while flip1 serves it"))
 
     def test_forgotten(self) -> None:
         """What only a lost journal named, and no file does any more, nobody can remember."""
@@ -149,7 +156,7 @@ class InvariantTests(ClusterTestCase):
         self.world["flip"].serve(("ip", TWO))
         with self.assertRaises(Violation) as caught:
             self.world.run(1)
-        assert_that(str(caught.exception), contains_string("serves 192.168.0.2 and does not claim"))
+        assert_that(str(caught.exception), contains_string("serves 192.168.0.2 without a claim"))
 
     def test_rest(self) -> None:
         """All is well, and yet a penalty that ends will move something."""
@@ -197,7 +204,7 @@ class InvariantTests(ClusterTestCase):
         began = self.world.now
         with self.assertRaises(Violation) as caught:
             self.world.run(20)
-        assert_that(str(caught.exception), contains_string("Isolated: flip1 is in touch"))
+        assert_that(str(caught.exception), contains_string("Isolated: flip1 reports quorum"))
         found: float = caught.exception.at
         return found - began
 
@@ -208,7 +215,7 @@ class InvariantTests(ClusterTestCase):
             machine.hook_started(self.call("alive", TWO))
         assert_that(
             str(caught.exception),
-            contains_string(f"Minority: flip1 takes {TWO} although it has not settled"),
+            contains_string(f"Minority: flip1 acquires {TWO} although it is not ready"),
         )
 
     def test_takes_left(self) -> None:
@@ -221,8 +228,8 @@ class InvariantTests(ClusterTestCase):
         world.run_until(lambda: cluster_view.claims("ip", TWO) == {"flip": Phase.HELD}, 1)
         assert_that(machine.served, equal_to({("ip", TWO)}))
         for settled, text in (
-            (False, f"takes {TWO} although it has not settled"),
-            (True, f"takes {TWO} that flip claims"),
+            (False, f"acquires {TWO} although it is not ready"),
+            (True, f"acquires {TWO}, which flip claims"),
         ):
             machine.running_node.parts.membership.quorum_tracker.settled = settled
             with self.assertRaises(Violation) as caught:
@@ -241,7 +248,7 @@ class InvariantTests(ClusterTestCase):
             lapsed(machine, ("ip", TWO))
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("alive", TWO))
-        assert_that(str(caught.exception), contains_string("although it has not settled"))
+        assert_that(str(caught.exception), contains_string("although it is not ready"))
 
     def unsettled(self, phase: Phase) -> Machine:
         """The owner of TWO, which has not settled and does not serve it."""
@@ -287,7 +294,7 @@ class LastingTests(SynchronousTestCase):
         hooks = queueing(world.base.systems["ip"], world.machines.values())
         with self.assertRaises(Violation) as caught:
             world.run(truth.settling + hooks + 4 * PACE)
-        told = f"Served: flip1 as well as flip has served {TWO}"
+        told = f"Served: {TWO} of ip has been on both flip1 and flip"
         assert_that(str(caught.exception), contains_string(told))
 
 

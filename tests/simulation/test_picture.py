@@ -63,7 +63,7 @@ class PictureTests(SynchronousTestCase):
     def test_calm(self) -> None:
         """Without faults: a lane per node, a row per data point, an axis, a legend, no trouble."""
         picture = drawn(run())
-        wanted = "no faults", "flip", "flip1", "flip2", ONE, TWO, "60 s", "node runs"
+        wanted = "no faults", "flip", "flip1", "flip2", ONE, TWO, "60 s", "running"
         assert_that(texts(picture), has_items(*wanted))
         assert_that(filled(picture, TROUBLE), equal_to([]))
 
@@ -94,8 +94,8 @@ class PictureTests(SynchronousTestCase):
         assert_that(texts(picture), has_items("kill flip1", "restart flip1", "not running"))
         assert_that(texts(picture)[0], equal_to("kill flip1@20, restart flip1@40"))
         assert_that(hovers(picture), has_item(starts_with(f"{TWO}: no live owner, 20.00 s to 2")))
-        assert_that(hovers(picture), has_item(starts_with("flip1 is down at all others, 2")))
-        assert_that(hovers(picture), has_item(starts_with(f"{TWO}: left over, 2")))
+        assert_that(hovers(picture), has_item(starts_with("flip1 is seen as down by all peers, 2")))
+        assert_that(hovers(picture), has_item(starts_with(f"{TWO}: leftover, 2")))
 
     def test_to_scale(self) -> None:
         """A time is as wide as the axis says."""
@@ -116,7 +116,7 @@ class PictureTests(SynchronousTestCase):
     def test_cut(self) -> None:
         """A cut is shaded, the cut-off node hatched, and two owners are glaring."""
         picture = drawn(run("cut flip,flip2/flip1@20-40"))
-        wanted = "cut flip,flip2/flip1", "cut off", "two owners, apart, 18 s"
+        wanted = "cut flip,flip2/flip1", "isolated", "split brain, 18 s"
         assert_that(texts(picture), has_items(*wanted))
         assert_that(len(filled(picture, "url(#apart)")), equal_to(1))
         assert_that(len(filled(picture, "url(#cut)")), greater_than(0))
@@ -167,7 +167,7 @@ class PictureTests(SynchronousTestCase):
         summary = texts(drawn(run("cut flip,flip2/flip1@20-40")))[1]
         assert_that(summary, starts_with("Longest without a live owner: 2."))
         assert_that(summary, contains_string("; longest with two owners: 17."))
-        assert_that(summary, contains_string("; 1 of 1 failure seen everywhere, within 2."))
+        assert_that(summary, contains_string("; 1 of 1 failure detected by all, within 2."))
 
     def test_word_beside_bars(self) -> None:
         """What a node suffers is written where it serves nothing, if there is such a place."""
@@ -238,7 +238,7 @@ class PictureTests(SynchronousTestCase):
         recording, answers = run()
         answers.violation = "R9 was broken\\nmore"
         picture = ET.fromstring(draw(recording, answers))
-        assert_that(texts(picture), has_item(starts_with("A SAFETY RULE WAS BROKEN: R9")))
+        assert_that(texts(picture), has_item(starts_with("SAFETY VIOLATION: R9")))
 
 
 class CrowdTests(SynchronousTestCase):
@@ -255,7 +255,7 @@ class CrowdTests(SynchronousTestCase):
         """When too many are in trouble, they are counted over time."""
         picture = drawn(run("kill n0@20", config=larger(3, 120), duration=40))
         assert_that(texts(picture), has_items("no live owner", "40"))
-        assert_that(texts(picture), has_item("Data points in trouble: how many"))
+        assert_that(texts(picture), has_item("Number of affected data points"))
         height = float(picture.get("height", "0"))
         assert_that(height, less_than(700))
 

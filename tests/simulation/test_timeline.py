@@ -97,7 +97,9 @@ class TimelineTests(ClusterTestCase):
         """A hook that fails is told with its node and data point."""
         run = HookChange(5, "flip", "alive", ("ip", ONE), False)
         self.recording.hooks += [run, run._replace(at=6, good=True)]
-        assert_that(self.told(), contains_exactly(f"5.00 s: flip cannot take {ONE}: alive fails"))
+        assert_that(
+            self.told(), contains_exactly(f"5.00 s: flip cannot acquire {ONE}: alive failed")
+        )
 
     def test_two_owners(self) -> None:
         """Two owners are told with their names, unless it was for a moment only."""
@@ -109,7 +111,10 @@ class TimelineTests(ClusterTestCase):
             sharing.set(at, how)
         (line,) = timeline(self.recording)
         assert_that(
-            line.text, equal_to(f"{TWO} has two owners that cannot hear each other: flip, flip1")
+            line.text,
+            equal_to(
+                f"{TWO} has two owners that cannot reach each other (split brain): flip, flip1"
+            ),
         )
         assert_that(line.tone, equal_to(Tone.BAD))
 
@@ -125,9 +130,9 @@ class TimelineTests(ClusterTestCase):
         world["flip2"].kill()
         recording.finish()
         told = [
-            line.text for line in timeline(recording) if "start" in line.text or "end" in line.text
+            line.text for line in timeline(recording) if "start" in line.text or "exit" in line.text
         ]
-        assert_that(told, equal_to(["flip1, flip, flip2 start", "flip2 ends by itself"]))
+        assert_that(told, equal_to(["flip1, flip, flip2 start", "flip2 exits unexpectedly"]))
 
 
 class CrowdTests(ClusterTestCase):

@@ -41,7 +41,7 @@ class TimeTests(ClusterTestCase):
         """What does not come about within the limit is told with what happened last."""
         self.world.start()
         waiting = calling(self.world.run_until).with_args(lambda: False, limit=2)
-        assert_that(waiting, raises(Violation, r"not within 2 s[\s\S]+ flip1 starts"))
+        assert_that(waiting, raises(Violation, r"condition not met within 2 s[\s\S]+ flip1 starts"))
         assert_that(self.world.now, close_to(2.0, 1e-9))
 
 
