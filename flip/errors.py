@@ -1,6 +1,6 @@
-"""Everything that flip raises on purpose, one class per cause.
+"""The exceptions that flip raises deliberately, one class per cause.
 
-The docstring of a class is the sentence its user reads before the details.
+The first line of a class docstring is shown to the user, followed by the details.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ if TYPE_CHECKING:
 
 
 class FlipError(Exception):
-    """flip cannot do this."""
+    """The operation failed."""
 
     @property
     def details(self) -> str:
-        """What this one error says beyond the sentence of its class."""
+        """The message of this instance, without the summary sentence of its class."""
         return super().__str__()
 
     def __str__(self) -> str:
@@ -26,9 +26,9 @@ class FlipError(Exception):
 
 
 class ConfigError(FlipError):
-    """The configuration cannot be used.
+    """The configuration is invalid.
 
-    :ivar problems: everything that is wrong with it.
+    :ivar problems: all validation errors.
     """
 
     def __init__(self, path: str, problems: tuple[Problem, ...]) -> None:
@@ -52,7 +52,7 @@ class MalformedPacket(WireError):
 
 
 class UnknownProtocolVersion(WireError):
-    """A packet speaks a protocol version that this node does not."""
+    """A packet uses an unsupported protocol version."""
 
 
 class UnknownSender(WireError):
@@ -60,13 +60,13 @@ class UnknownSender(WireError):
 
 
 class UnauthenticPacket(WireError):
-    """A packet was not sealed with one of the cluster's keys."""
+    """A packet was not encrypted with any of the cluster keys."""
 
 
 class RevokedKeyPacket(UnauthenticPacket):
     """A packet was encrypted with a revoked key.
 
-    :ivar sender: the node that the packet names.
+    :ivar sender: the sender ID in the packet.
     """
 
     def __init__(self, sender: str, key: bytes) -> None:
@@ -76,11 +76,11 @@ class RevokedKeyPacket(UnauthenticPacket):
 
 
 class ReplayedPacket(WireError):
-    """A packet was received before, or is too old to tell."""
+    """A packet is a duplicate, or is older than the replay window."""
 
 
 class TooManyConnections(WireError):
-    """A connection was closed to make room: too many are open."""
+    """A connection was closed because too many are open."""
 
 
 class HookNotFound(FlipError):
@@ -88,10 +88,10 @@ class HookNotFound(FlipError):
 
 
 class HookFailed(FlipError):
-    """A hook did not end well.
+    """A hook failed.
 
-    :ivar clean: whether nothing of it is left: it could not even be started, or was undone.
-    :ivar killed: whether it did not end by itself, so that nobody knows how far it came.
+    :ivar clean: whether the hook left nothing behind, because it never started or was undone.
+    :ivar killed: whether the hook was killed, so that its progress is unknown.
     """
 
     def __init__(self, details: str = "", *, clean: bool = False, killed: bool = True) -> None:
@@ -101,9 +101,9 @@ class HookFailed(FlipError):
 
 
 class AddressError(FlipError):
-    """The kernel did not do this with an address.
+    """An address operation failed.
 
-    :ivar errno: the kernel's error number, of `errno`; 0: its answer was none.
+    :ivar errno: the kernel's error number, or 0 if the kernel reported none.
     """
 
     def __init__(self, details: str, errno: int = 0) -> None:
@@ -112,23 +112,23 @@ class AddressError(FlipError):
 
 
 class CheckFailed(FlipError):
-    """A health check says that this node cannot serve."""
+    """A health check failed."""
 
 
 class MalformedMessage(FlipError):
-    """A message of the kernel cannot be parsed."""
+    """A kernel message cannot be parsed."""
 
 
 class StateDirectoryInUse(FlipError):
-    """Another live node uses this state directory."""
+    """The state directory is in use by another running node."""
 
 
 class ControlUnavailable(FlipError):
-    """The running node cannot be asked."""
+    """Cannot contact the node."""
 
 
 class UnknownAnswer(FlipError):
-    """The running node answers in a way that this flip does not know."""
+    """The node's response has an unsupported format."""
 
 
 class CannotListen(FlipError):
@@ -155,7 +155,7 @@ class TlsFileInvalid(TlsFileUnusable):
 
 
 class JournalUnreadable(FlipError):
-    """The journal on disk cannot be read."""
+    """The state database cannot be read."""
 
 
 class CannotAgree(FlipError):
@@ -186,31 +186,37 @@ class OutcomeUnknown(CannotAgree):
 
 
 class NoSuchRevision(FlipError):
-    """This server does not know that revision any more, or never did."""
+    """The revision is not in this node's history."""
 
 
 class BadRequest(FlipError):
-    """The request cannot be understood."""
+    """The request is invalid."""
 
 
 class RequestRefused(FlipError):
-    """The running node did not do this."""
+    """The node reported an error.
+
+    The details are the node's complete error message, so they are shown without a prefix.
+    """
+
+    def __str__(self) -> str:
+        return self.details or super().__str__()
 
 
 class CannotRelease(FlipError):
-    """The claim was not dropped."""
+    """The claim was not released."""
 
 
 class CannotConfirm(FlipError):
-    """No member was taken for off."""
+    """No node was confirmed down."""
 
 
 class CannotPing(FlipError):
-    """This process may not send pings."""
+    """This process is not permitted to send pings."""
 
 
 class SyncFailed(FlipError):
-    """Two nodes could not exchange their states over TCP."""
+    """State synchronization over TCP failed."""
 
 
 class OwnKeyRevoked(SyncFailed):
@@ -218,16 +224,16 @@ class OwnKeyRevoked(SyncFailed):
 
 
 class DemoFailed(FlipError):
-    """The demo did not go as the story tells."""
+    """The demo failed."""
 
 
 class BadFault(FlipError):
-    """The fault cannot be simulated:"""
+    """Invalid fault:"""
 
 
 class UnusableOption(FlipError):
-    """The options cannot be used:"""
+    """Invalid options:"""
 
 
 class BadSchedule(FlipError):
-    """This file is no schedule of faults."""
+    """The file is not a valid fault schedule."""
