@@ -1,1 +1,1 @@
-"""The README's story with real processes, sockets and hooks: what ``flip demo`` runs."""
+"""The failover scenario of ``flip demo``, run with real processes, sockets and hooks."""

@@ -1,4 +1,4 @@
-"""Three real nodes, each a ``twistd -n flip`` of its own, with relays between them."""
+"""The demo cluster: three ``twistd -n flip`` processes connected through relays."""
 
 from __future__ import annotations
 
@@ -28,20 +28,20 @@ from flip.demo.scenario import IDS, Observation
 from flip.demo.workspace import Workspace
 from flip.errors import CannotListen, ControlUnavailable, DemoFailed
 
-START_LIMIT = 60.0  # seconds from the start of a process to its first answer, on a busy machine
-STOP_LIMIT = 10.0  # seconds from SIGTERM to the end: what flip promises
-ANSWER_LIMIT = 10.0  # seconds for one answer
+START_LIMIT = 60.0  # seconds from process start to the first response, on a busy host
+STOP_LIMIT = 10.0  # seconds from SIGTERM to exit, as flip guarantees
+ANSWER_LIMIT = 10.0  # seconds per status request
 PORT_TRIES = 5
 POLL = 0.05  # seconds
 
 
 class NodeProcess(ProcessProtocol):
-    """One life of a node.
+    """One run of a node's process.
 
-    :ivar began: when it was started, in nanoseconds of the wall clock.
-    :ivar ended: fires, never fails, when the process has ended.
-    :ivar end: how it ended, in words; empty while it runs.
-    :ivar expected: the demo itself has ended it, or is about to.
+    :ivar began: start time, in wall-clock nanoseconds.
+    :ivar ended: fires when the process has exited; never fails.
+    :ivar end: a description of how the process exited; empty while it runs.
+    :ivar expected: whether the demo has stopped the process or is about to.
     """
 
     transport: Any
@@ -57,7 +57,7 @@ class NodeProcess(ProcessProtocol):
         ended = reason.value
         if isinstance(ended, ProcessTerminated) and ended.signal is not None:
             self.end = f"killed by {signal.Signals(ended.signal).name}"
-            # After a clean stop twistd lets the signal that asked for it end the process.
+            # After a clean shutdown, twistd re-raises the signal that requested it.
             self.clean = ended.signal == signal.SIGTERM
         else:
             self.end = f"exit status {getattr(ended, 'exitCode', '?')}"
@@ -65,16 +65,16 @@ class NodeProcess(ProcessProtocol):
         self.ended.callback(None)
 
     def send(self, number: signal.Signals) -> None:
-        """Send a signal, unless it has ended already."""
+        """Send a signal, unless the process has already exited."""
         with suppress(ProcessExitedAlready):
             self.transport.signalProcess(number)
 
 
 class Cluster:
-    """The nodes, and the links over which they reach each other.
+    """The demo's nodes and the links between them.
 
-    :param reactor: processes, threads, UDP, TCP and time.
-    :ivar deaths: when nodes were killed, in nanoseconds of the wall clock.
+    :param reactor: provides processes, threads, UDP, TCP and time.
+    :ivar deaths: the times at which each node was killed, in wall-clock nanoseconds.
     """
 
     def __init__(self, reactor: Any, workplace: Workspace) -> None:
@@ -91,29 +91,29 @@ class Cluster:
             link.listen()
 
     def began(self, id: str) -> int:
-        """When the node was started last, in nanoseconds of the wall clock."""
+        """Return the node's latest start time, in wall-clock nanoseconds."""
         return self._nodes[id].began
 
     async def start(self, ids: Iterable[str]) -> None:
-        """Start nodes; returns when all of them answer.
+        """Start nodes and wait until all of them respond.
 
-        :raises DemoFailed: one does not.
+        :raises DemoFailed: a node exited or did not respond in time.
         """
         await gatherResults(
             [Deferred.fromCoroutine(self._start(id)) for id in ids], consumeErrors=True
-        ).addErrback(_only_the_cause)
+        ).addErrback(_first_error)
 
     def kill(self, id: str) -> None:
-        """SIGKILL: the node cannot do or say anything any more."""
+        """Kill a node with SIGKILL, so that it cannot clean up or notify its peers."""
         node = self._nodes[id]
         node.expected = True
         self.deaths[id].append(time.time_ns())
         node.send(signal.SIGKILL)
 
     async def stop(self, id: str) -> float:
-        """SIGTERM; returns the seconds that the node took to leave.
+        """Stop a node with SIGTERM and return the seconds that it took to exit.
 
-        :raises DemoFailed: it took longer than it may, or ended in another way.
+        :raises DemoFailed: the node exceeded `STOP_LIMIT` or did not exit cleanly.
         """
         node = self._nodes[id]
         node.expected = True
@@ -127,36 +127,36 @@ class Cluster:
             if limit.active():
                 limit.cancel()
         if late:
-            raise DemoFailed(f"{id} did not end within {STOP_LIMIT:.0f} s of SIGTERM.")
+            raise DemoFailed(f"{id} did not exit within {STOP_LIMIT:.0f} s of SIGTERM.")
         if not node.clean:
             raise DemoFailed(f"{id} did not stop cleanly: {node.end}.")
         return float(self._reactor.seconds() - began)
 
     def cut(self) -> None:
-        """Nobody can talk to anybody."""
+        """Partition every node from all others."""
         for link in self.links.values():
             link.cut()
 
     def heal(self) -> None:
-        """Everybody can talk to everybody."""
+        """Restore all links."""
         for link in self.links.values():
             link.heal()
 
     async def observe(self) -> Observation:
-        """Ask all nodes, and look at their hooks' files.
+        """Collect the status of every node and the files that its hooks created.
 
-        :raises DemoFailed: a node ended by itself.
+        :raises DemoFailed: a node exited unexpectedly.
         """
         for id, node in self._nodes.items():
             if node.end and not node.expected:
-                raise DemoFailed(f"{id} ended by itself ({node.end}).")
+                raise DemoFailed(f"{id} exited unexpectedly ({node.end}).")
         asked = gatherResults([self._ask(id) for id in IDS], consumeErrors=True)
-        answers = await asked.addErrback(_only_the_cause)
+        answers = await asked.addErrback(_first_error)
         files = {id: self.workplace.files(id) for id in IDS}
         return Observation(dict(zip(IDS, answers, strict=True)), files)
 
     async def close(self) -> None:
-        """Kill what still runs, and close the links."""
+        """Kill the remaining processes and close the links."""
         running = [node for node in self._nodes.values() if not node.end]
         for node in running:
             node.expected = True
@@ -169,7 +169,7 @@ class Cluster:
             begin = self._log_size(id)
             self._choose_port(id)
             node = self._nodes[id] = self._spawn(id)
-            node.expected = True  # until it answers, its end is looked at here
+            node.expected = True  # until the node responds, this method handles its exit
             limit = self._reactor.seconds() + START_LIMIT
             while not node.end and self._reactor.seconds() < limit:
                 if await self._ask(id) is not None:
@@ -184,7 +184,7 @@ class Cluster:
         raise DemoFailed(f"{id} did not start ({node.end}).")
 
     def _choose_port(self, id: str) -> None:
-        """A port for the node, the same as in its last life if that is still free."""
+        """Assign the node a port, reusing its previous one if that is still free."""
         port = self._ports[id] = _free_port(self._ports.get(id, 0))
         for (_, receiver), link in self.links.items():
             if receiver == id:
@@ -195,7 +195,7 @@ class Cluster:
     def _spawn(self, id: str) -> NodeProcess:
         node = NodeProcess()
         directory = self.workplace.root / id
-        # -P: what lies in the user's working directory must not be imported.
+        # -P: do not import modules from the user's working directory.
         arguments = ["-P", "-m", "flip.demo.supervised"]
         arguments += ["-n", "--pidfile=", f"--rundir={directory}"]
         arguments += ["flip", "-c", str(directory / "flip.json"), "--id", id]
@@ -213,7 +213,7 @@ class Cluster:
         return node
 
     def _ask(self, id: str) -> Deferred[dict[str, Any] | None]:
-        """A node's status; None if it does not answer."""
+        """Request a node's status; the result is None if the node does not respond."""
         node = self._nodes.get(id)
         answer: Deferred[dict[str, Any] | None] = deferToThreadPool(
             self._reactor,
@@ -230,14 +230,14 @@ class Cluster:
             return 0
 
     def _could_not_listen(self, id: str, since: int) -> bool:
-        said = self.workplace.log(id).read_bytes()[since:].decode(errors="replace")
-        return (CannotListen.__doc__ or "").strip() in said
+        logged = self.workplace.log(id).read_bytes()[since:].decode(errors="replace")
+        return (CannotListen.__doc__ or "").strip() in logged
 
 
 def environment(outer: Mapping[str, str]) -> dict[str, str]:
-    """What the nodes' processes need to find this very flip, installed or a checkout.
+    """Return the environment in which node processes import this copy of flip.
 
-    And so that nobody finds them by chance, nor they others.
+    Socket discovery is disabled, so that demo nodes and real nodes cannot find each other.
     """
     inner = {name: value for name, value in outer.items() if not name.startswith("FLIP_")}
     inner[VARIABLE] = ""
@@ -245,8 +245,8 @@ def environment(outer: Mapping[str, str]) -> dict[str, str]:
         os.path.abspath(place) for place in outer.get("PYTHONPATH", "").split(os.pathsep) if place
     ]
     home = str(Path(flip.__file__).resolve().parent.parent)
-    # Site directories are searched last by themselves; before the standard
-    # library, what lies there could hide parts of it.
+    # Site directories are already searched last. On PYTHONPATH they would precede the standard
+    # library and could shadow its modules.
     if home not in {*places, *site.getsitepackages(), site.getusersitepackages()}:
         places.append(home)
     if places:
@@ -264,8 +264,8 @@ def _status(control: Path | None) -> dict[str, Any] | None:
     return answer
 
 
-def _free_port(wish: int) -> int:
-    """A port number that UDP and TCP can have now, `wish` if possible."""
+def _free_port(preferred: int) -> int:
+    """Return a port that is currently free for both UDP and TCP, preferring `preferred`."""
     while True:
         with (
             socket.socket(socket.AF_INET, socket.SOCK_STREAM) as tcp,
@@ -273,17 +273,17 @@ def _free_port(wish: int) -> int:
         ):
             tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
-                tcp.bind((HOST, wish))
+                tcp.bind((HOST, preferred))
                 port = int(tcp.getsockname()[1])
                 udp.bind((HOST, port))
             except OSError:
-                wish = 0
+                preferred = 0
                 continue
             return port
 
 
 def _shared(event: Deferred[None]) -> Deferred[None]:
-    """A Deferred of the caller's own for an event that others wait for too."""
+    """Return a new Deferred that fires with `event`, which may have other waiters."""
     mine: Deferred[None] = Deferred()
 
     def fire(_: None) -> None:
@@ -294,7 +294,7 @@ def _shared(event: Deferred[None]) -> Deferred[None]:
     return mine
 
 
-def _only_the_cause(failure: Failure) -> Failure:
-    """Of several coroutines, what went wrong first in one of them."""
+def _first_error(failure: Failure) -> Failure:
+    """Unwrap a `FirstError` from `gatherResults` to the failure that caused it."""
     error = failure.value
     return error.subFailure if isinstance(error, FirstError) else failure

@@ -1,4 +1,4 @@
-"""What the hooks wrote down: which of them ran where and when, and what follows from it."""
+"""Analysis of the records that the demo's hooks write: handovers and overlapping owners."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class HookRun(NamedTuple):
-    """One run of a hook, by its own clock; times in nanoseconds of the wall clock."""
+    """One run of a hook, with the times that it recorded in wall-clock nanoseconds."""
 
     node: str
     event: str
@@ -17,7 +17,7 @@ class HookRun(NamedTuple):
 
 
 class Handoff(NamedTuple):
-    """A data point that one node let go of and another took; `gap` in seconds."""
+    """A handover of a data point between two nodes; `gap` is the seconds without an owner."""
 
     datum: str
     source: str
@@ -26,9 +26,9 @@ class Handoff(NamedTuple):
 
 
 def parse(node: str, record: str) -> list[HookRun]:
-    """The runs in a node's record, one a line: event, datum, began, ended.
+    """Parse a node's record, which has one run per line: event, data point, start, end.
 
-    :raises ValueError: a line is something else.
+    :raises ValueError: a line is malformed.
     """
     runs = []
     for line in record.splitlines():
@@ -38,9 +38,9 @@ def parse(node: str, record: str) -> list[HookRun]:
 
 
 def handoffs(runs: Iterable[HookRun], since: int) -> list[Handoff]:
-    """Where a holder's `down` was followed by another node's `alive`, in the order of time.
+    """Return the handovers (an owner's `down`, then another node's `alive`) in time order.
 
-    :param since: only those that were completed after this, in nanoseconds.
+    :param since: include only handovers completed after this time, in nanoseconds.
     """
     found = []
     holders: dict[str, str] = {}
@@ -53,19 +53,19 @@ def handoffs(runs: Iterable[HookRun], since: int) -> list[Handoff]:
                 found.append(Handoff(run.datum, before.node, run.node, gap))
             holders[run.datum] = run.node
         elif holders.get(run.datum) == run.node:
-            # Others run `down` too, to clean up what they do not hold.
+            # Only the owner's `down` counts; other nodes run it too, as cleanup.
             released[run.datum] = run
     return found
 
 
 def overlaps(runs: Sequence[HookRun], deaths: Mapping[str, Sequence[int]]) -> list[str]:
-    """Every data point that two nodes held at once, in words.
+    """Return a description of each case in which two nodes held a data point at once.
 
-    A node counts as the holder from the first moment of its `alive` hook to the
-    last of its `down` hook: longer than it was, never shorter.
+    The check is conservative: a node counts as the owner from the start of its `alive` hook to the
+    end of its `down` hook.
 
-    :param deaths: when nodes were killed, in nanoseconds: what a killed node
-        leaves behind does not count, as nobody answers for it any more.
+    :param deaths: the times at which each node was killed, in nanoseconds. A killed node stops
+        counting as the owner of what it leaves behind.
     """
     found = []
     holders: dict[str, dict[str, int]] = {}
@@ -76,7 +76,7 @@ def overlaps(runs: Sequence[HookRun], deaths: Mapping[str, Sequence[int]]) -> li
         for run in runs
     ]
     steps += [(at, "death", node, "") for node, times in deaths.items() for at in times]
-    # At one and the same moment, what ends comes before what begins.
+    # At equal times, process releases before acquisitions.
     for at, event, node, datum in sorted(steps, key=lambda step: (step[0], step[1] == "alive")):
         if event == "death":
             for held in holders.values():
@@ -87,6 +87,6 @@ def overlaps(runs: Sequence[HookRun], deaths: Mapping[str, Sequence[int]]) -> li
             held = holders.setdefault(datum, {})
             others = [f"{other} for {(at - since) / 1e6:.1f} ms" for other, since in held.items()]
             if node not in held and others:
-                found.append(f"{node} took {datum}, then held by {' and '.join(others)}")
+                found.append(f"{node} acquired {datum}, already held by {' and '.join(others)}")
             held.setdefault(node, at)
     return found

@@ -1,4 +1,4 @@
-"""Relays on the paths between nodes, so that a path can be cut without any privilege."""
+"""Relays between the demo's nodes, which simulate a partition without privileges."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from twisted.internet.protocol import DatagramProtocol, Factory, Protocol, conne
 from twisted.python.failure import Failure
 
 HOST = "127.0.0.1"
-LARGEST_DATAGRAM = 65536  # bytes; Twisted cuts longer ones than its limit silently
-TRIES = 20  # at a port number that is free for UDP and for TCP
+LARGEST_DATAGRAM = 65536  # bytes; Twisted silently truncates datagrams above its limit
+TRIES = 20  # attempts to find a port that is free for both UDP and TCP
 
 
 class Relay:
-    """The path from one node to another: a port that forwards UDP and TCP.
+    """The link from one node to another: a port that forwards UDP and TCP.
 
-    :param reactor: UDP and TCP.
-    :ivar port: where the sender finds it, once `listen` was called.
+    :param reactor: provides UDP and TCP.
+    :ivar port: the port that the sender uses; set by `listen`.
     :ivar destination: the receiver's port.
-    :ivar passed: datagrams forwarded.
-    :ivar dropped: datagrams that came while the link was cut.
-    :ivar ends: of all connections that pass through now.
+    :ivar passed: the number of datagrams forwarded.
+    :ivar dropped: the number of datagrams dropped, normally because the link was down.
+    :ivar ends: both ends of every open relayed connection.
     """
 
     def __init__(self, reactor: Any) -> None:
@@ -41,7 +41,7 @@ class Relay:
     def listen(self) -> None:
         """Open the port.
 
-        :raises CannotListenError: no port number was free for both.
+        :raises CannotListenError: no port was free for both UDP and TCP.
         """
         for attempt in range(1, TRIES + 1):
             tcp = self._reactor.listenTCP(0, self._connections, interface=HOST)
@@ -59,11 +59,11 @@ class Relay:
                 return
 
     def cut(self) -> None:
-        """Let nothing through: packets vanish, connections stay open and silent."""
+        """Drop all traffic silently, leaving TCP connections open."""
         self.is_cut = True
 
     def heal(self) -> None:
-        """Let everything through again, except on connections that have lost something."""
+        """Resume forwarding, and abort the open connections because they may have lost data."""
         self._abort()
         self.is_cut = False
 
@@ -74,7 +74,7 @@ class Relay:
         return gatherResults([maybeDeferred(port.stopListening) for port in ports])
 
     def endpoint(self) -> TCP4ClientEndpoint:
-        """The receiver's TCP port."""
+        """Return a client endpoint for the receiver's TCP port."""
         return TCP4ClientEndpoint(self._reactor, HOST, self.destination)
 
     def _abort(self) -> None:
@@ -99,7 +99,7 @@ class _Datagrams(DatagramProtocol):
         try:
             self.transport.write(datagram, (HOST, self._link.destination))
         except OSError:
-            # A full buffer: on a real network this datagram would be lost too.
+            # The buffer is full; a real network would drop this datagram too.
             self._link.dropped += 1
 
 
@@ -125,17 +125,17 @@ class _End(Protocol):
             self.peer.transport.loseConnection()
 
     def join(self, peer: _End) -> None:
-        """Take what `peer` gets, no faster than it comes."""
+        """Forward received data to `peer`, and throttle `peer` when this end's buffer fills."""
         self.peer = peer
         self.transport.registerProducer(peer.transport, True)
 
 
 class _Incoming(_End):
-    """The end towards the sender; makes the other one."""
+    """The sender-facing end of a connection, which opens the connection to the receiver."""
 
     def connectionMade(self) -> None:
         super().connectionMade()
-        # Nothing can be passed on before there is somewhere to send it to.
+        # Do not read until the outgoing connection is established.
         self.transport.pauseProducing()
         if not self._link.is_cut:
             outgoing = _End(self._link, self)

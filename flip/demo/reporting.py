@@ -1,4 +1,4 @@
-"""To whom the story is told, and what is kept of it."""
+"""The interface for reporting the demo's progress, and its machine-readable result."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from flip.demo.scenario import Observation, Row
 
 @dataclass(frozen=True)
 class DemoEvent:
-    """Something that a node did or found out; `after` in seconds since the step began."""
+    """An action or observation of a node, `after` seconds into a step."""
 
     after: float
     node: str
@@ -19,27 +19,27 @@ class DemoEvent:
 
 
 class DemoReporter(Protocol):
-    """To whom the story is told."""
+    """A receiver of the demo's progress reports."""
 
     def step(self, title: str, text: str) -> None:
-        """A step begins: what is done, and what should come of it."""
+        """Announce a step with its action and expected result."""
 
     def waiting(self, text: str, seconds: float) -> None:
-        """Nothing to tell yet; called often while `seconds` go by."""
+        """Report that the step has been waiting for `seconds`; called repeatedly."""
 
     def moments(self, moments: list[DemoEvent]) -> None:
-        """How it came about."""
+        """Report the events that occurred during the step."""
 
     def row(self, row: Row, seen: Observation) -> None:
-        """The nodes are as they should be."""
+        """Report that the cluster has reached the expected state."""
 
     def remark(self, text: str) -> None:
-        """What else there is to see."""
+        """Report an additional observation."""
 
 
 @dataclass
 class Result:
-    """What came out, for scripts; times in seconds."""
+    """The demo's measurements for ``--json``, with times in seconds."""
 
     rows: list[dict[str, Any]] = field(default_factory=list)
     handoffs: list[dict[str, Any]] = field(default_factory=list)
@@ -47,7 +47,7 @@ class Result:
     datagrams_dropped: int = 0
 
     def note(self, row: Row, seen: Observation, seconds: float | None) -> None:
-        """Keep a row; `seconds` is what it took to get there, if that was measured."""
+        """Record a verified state, and the `seconds` needed to reach it if measured."""
         self.rows.append(
             {
                 "row": row.name,

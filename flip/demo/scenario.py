@@ -1,4 +1,4 @@
-"""The story that the README tells: its configuration, its rows, and what a row demands."""
+"""The demo scenario: its configuration and the expected cluster state after each step."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from flip.membership.sync import TIME_LIMIT
 
 SYSTEM = "ip"
 
-# As in etc/flip.json; every node's own file differs in addresses and paths only.
+# Same as etc/flip.json. The nodes' own files differ only in addresses and paths.
 CONFIGURATION: dict[str, Any] = {
     "id": "flip",
     "quorum": 2,
@@ -47,36 +47,39 @@ DATA: tuple[str, ...] = tuple(CONFIGURATION["cluster"]["system"][SYSTEM]["data"]
 PING_TIMEOUT = CONFIGURATION["ping_timeout"] / 1000  # seconds
 GOSSIP_INTERVAL = CONFIGURATION["gossip_interval"] / 1000  # seconds
 
-# A cut that outlasts every timeout proves that no timer moves anything: neither
-# a probe by a node that thinks itself slow, then the wait until a node counts
-# itself as isolated, nor an exchange over TCP.
+# The partition outlasts every timeout, to show that no timer moves a resource. The longest are the
+# probe of a node that considers itself slow plus the wait until it loses quorum, and a state
+# exchange over TCP.
 LONGEST_PROBE = (1 + WORST) * PING_TIMEOUT  # seconds
 LONGEST_TIMEOUT = max(GOSSIP_INTERVAL + LONGEST_PROBE + PING_TIMEOUT, TIME_LIMIT)  # seconds
 CUT = LONGEST_TIMEOUT + 2  # seconds
 
+# Display names for rows whose `name`, a value in the JSON output, is not shown as it is.
+LABELS = {"nobody can talk": "partitioned", "after the cut": "partition healed"}
+
 
 @dataclass(frozen=True)
 class Observation:
-    """What the three nodes show at one moment.
+    """A snapshot of the three nodes.
 
-    :ivar statuses: per node its answer to ``flip status``, None if it does not run.
-    :ivar files: per node the data points for which its hooks have made a file.
+    :ivar statuses: each node's status, or None if the node is not running.
+    :ivar files: the data points for which each node's hooks have created a file.
     """
 
     statuses: Mapping[str, Mapping[str, Any] | None]
     files: Mapping[str, frozenset[str]]
 
     def held(self, id: str) -> frozenset[str] | None:
-        """What a node says that it holds; None if it does not run."""
+        """Return the data points that a node reports holding, or None if it is not running."""
         status = self.statuses[id]
         if status is None:
             return None
         return frozenset(status["systems"].get(SYSTEM, {}).get("held", ()))
 
     def claimed(self, viewer: str, id: str) -> frozenset[str]:
-        """What one node says that another holds.
+        """Return the data points that node `id` holds according to node `viewer`.
 
-        :raises LookupError: `viewer` does not run, or does not know `id`.
+        :raises LookupError: `viewer` is not running or does not know `id`.
         """
         status = self.statuses[viewer]
         if status is None:
@@ -86,32 +89,37 @@ class Observation:
 
 @dataclass(frozen=True)
 class Row:
-    """One row of the README's table.
+    """An expected cluster state, shown as one row of the demo's table.
 
-    :ivar holds: per node what it must hold; None: it was killed.
-    :ivar connected: whether the nodes can talk; if so they must also agree.
+    :ivar holds: the data points that each node must hold; None for a killed node.
+    :ivar connected: whether the nodes can communicate; if so, their views must also agree.
     """
 
     name: str
     holds: Mapping[str, frozenset[str] | None]
     connected: bool = True
 
+    @property
+    def label(self) -> str:
+        """The name of this state in human-readable output."""
+        return LABELS.get(self.name, self.name)
+
     def differences(self, seen: Observation) -> list[str]:
-        """Everything in which the nodes, or their hooks' files, are not as this row says."""
+        """Return every way in which the observation differs from this state."""
         found = self.moved(seen)
         for id, expected in self.holds.items():
             status = seen.statuses[id]
             if expected is None or status is None:
                 continue
             if status["in_touch"] != self.connected:
-                must, does = ("must", "is not") if self.connected else ("must not", "is")
-                found.append(f"{id} {must} be in touch with a quorum, but it {does}")
+                must, does = ("must", "does not") if self.connected else ("must not", "does")
+                found.append(f"{id} {must} have quorum, but it {does}")
             elif self.connected:
                 found += self._disagreements(id, status, seen)
         return found
 
     def moved(self, seen: Observation) -> list[str]:
-        """Where something else is held than this row says, whatever the nodes think of others."""
+        """Return the differences in what each node holds, ignoring its view of its peers."""
         found = []
         for id, expected in self.holds.items():
             reported = seen.held(id)
@@ -121,29 +129,29 @@ class Row:
             elif reported is None:
                 found.append(f"{id} must hold {words(expected)}, but it does not answer")
             elif reported != expected:
-                found.append(f"{id} must hold {words(expected)}; it says {words(reported)}")
+                found.append(f"{id} must hold {words(expected)}; it reports {words(reported)}")
             if expected is not None and seen.files[id] != expected:
                 made = words(seen.files[id])
-                found.append(f"{id} must hold {words(expected)}; its hooks made the files: {made}")
+                found.append(f"{id} must hold {words(expected)}; its hooks have files for {made}")
         return found
 
     def _disagreements(self, id: str, status: Mapping[str, Any], seen: Observation) -> list[str]:
         found = []
         if not status["settled"]:
-            found.append(f"{id} has not settled")
+            found.append(f"{id} is not ready")
         for other, expected in self.holds.items():
             member = status["members"][other]
             state = "down" if expected is None else "alive"
             if member["state"] != state:
-                found.append(f"{id} must see {other} as {state}; it says {member['state']}")
+                found.append(f"{id} must see {other} as {state}; it reports {member['state']}")
             if expected is not None and seen.claimed(id, other) != expected:
                 claimed = words(seen.claimed(id, other))
-                found.append(f"{id} must see {other} hold {words(expected)}; it says {claimed}")
+                found.append(f"{id} must see {other} hold {words(expected)}; it reports {claimed}")
         return found
 
 
 def words(data: Sequence[str] | frozenset[str] | None) -> str:
-    """A set of data points as the README writes it."""
+    """Format data points as a sorted, comma-separated list, or as "nothing"."""
     return ", ".join(sorted(data or ())) or "nothing"
 
 

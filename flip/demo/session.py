@@ -1,4 +1,4 @@
-"""One performance of the demo, from an empty directory to an empty directory."""
+"""One run of the demo, including setup, signal handling and cleanup."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ STOPPED_BY = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class DemoDisplay(DemoReporter, Protocol):
-    """An audience that also sees the beginning."""
+    """A reporter that also displays the introduction."""
 
     def opening(self, root: str) -> None:
-        """The demo is about to begin, in the directory `root`."""
+        """Announce the start of the demo in the directory `root`."""
 
 
 @dataclass
 class DemoOutcome:
-    """How it ended.
+    """The outcome of a demo run.
 
-    :ivar status: the exit status: 0, 1, or 128 and the number of the signal that stopped it.
-    :ivar error: what differed from the story, empty if nothing did.
-    :ivar logs: per node the end of its log, if something differed.
-    :ivar kept: the directory, if it is still there.
-    :ivar seconds: what it took in all.
+    :ivar status: the exit status: 0, 1, or 128 plus the number of the interrupting signal.
+    :ivar error: the failure message; empty unless the demo failed.
+    :ivar logs: the last log lines of each node, if the demo failed.
+    :ivar kept: the working directory, if it was kept.
+    :ivar seconds: the total duration.
     """
 
     status: int = 0
@@ -48,7 +48,7 @@ class DemoOutcome:
     result: Result = field(default_factory=Result)
 
     def as_json(self) -> dict[str, Any]:
-        """All of it as values for JSON; times in seconds."""
+        """Return the outcome as JSON values, with times in seconds."""
         return {
             "ok": self.status == 0,
             "seconds": round(self.seconds, 3),
@@ -59,31 +59,31 @@ class DemoOutcome:
 
 
 def perform(theatre: DemoDisplay, *, keep: bool) -> DemoOutcome:
-    """Run the demo; returns when no process and, unless kept, no file of it is left.
+    """Run the demo, then stop its processes and remove its files unless they are kept.
 
     This runs the reactor, which a process can do only once.
     """
     from twisted.internet import reactor
 
-    return _Performance(reactor, theatre, keep).run()
+    return _Session(reactor, theatre, keep).run()
 
 
-class _Performance:
-    def __init__(self, reactor: Any, theatre: DemoDisplay, keep: bool) -> None:
+class _Session:
+    def __init__(self, reactor: Any, display: DemoDisplay, keep: bool) -> None:
         self._reactor = reactor
-        self._theatre = theatre
+        self._display = display
         self._keep = keep
         self._outcome = DemoOutcome()
         self._failure: Failure | None = None
-        self._story: Deferred[None] | None = None
+        self._scenario: Deferred[None] | None = None
         self._is_over = self._is_shutting_down = False
 
     def run(self) -> DemoOutcome:
         began = time.monotonic()
-        os.umask(0o077)  # whatever it was: what is made here must be ours to use
+        os.umask(0o077)  # the inherited umask might make the demo's own files unusable
         workplace = Workspace.make()
         try:
-            # A step of the wall clock must not move the timers.
+            # Wall-clock jumps must not affect the timers.
             self._reactor.seconds = time.monotonic
             self._reactor.callWhenRunning(self._begin, workplace)
             self._reactor.run()
@@ -101,8 +101,8 @@ class _Performance:
             if signal.getsignal(number) is not signal.SIG_IGN:
                 signal.signal(number, self._interrupted)
         self._reactor.addSystemEventTrigger("before", "shutdown", self._shut_down)
-        self._story = Deferred.fromCoroutine(self._tell(workplace))
-        self._story.addErrback(self._failed).addBoth(self._ended)
+        self._scenario = Deferred.fromCoroutine(self._run_scenario(workplace))
+        self._scenario.addErrback(self._failed).addBoth(self._ended)
 
     def _ended(self, _: object) -> None:
         self._is_over = True
@@ -110,41 +110,41 @@ class _Performance:
             self._reactor.stop()
 
     def _shut_down(self) -> Deferred[None] | None:
-        """Wait for the end, also where a signal came before our own handlers were there."""
+        """Delay shutdown until cleanup ends, even if a signal preceded the demo's handlers."""
         self._is_shutting_down = True
         if self._is_over:
             return None
         self._stop(signal.SIGINT)
-        return self._story
+        return self._scenario
 
     def _interrupted(self, number: int, frame: object) -> None:
         self._reactor.callFromThread(self._stop, number)
 
     def _stop(self, number: int) -> None:
-        # Once is enough: all that is left to do then is to clean up.
-        if self._story is not None and not self._outcome.status:
+        # Ignore further signals, so that they cannot interrupt the cleanup.
+        if self._scenario is not None and not self._outcome.status:
             self._outcome.status = 128 + number
-            self._story.cancel()
+            self._scenario.cancel()
 
     def _failed(self, failure: Failure) -> None:
         self._failure = failure
 
-    async def _tell(self, workplace: Workspace) -> None:
+    async def _run_scenario(self, workplace: Workspace) -> None:
         cluster = Cluster(self._reactor, workplace)
-        walk = ScenarioRunner(self._reactor, cluster, self._theatre)
-        self._outcome.result = walk.result
+        runner = ScenarioRunner(self._reactor, cluster, self._display)
+        self._outcome.result = runner.result
         try:
             try:
                 cluster.open()
             except CannotListenError as error:
-                raise DemoFailed(f"No port of this machine can be had: {error}") from error
-            self._theatre.opening(str(workplace.root))
-            await walk.all()
+                raise DemoFailed(f"Cannot open a local port: {error}") from error
+            self._display.opening(str(workplace.root))
+            await runner.all()
         finally:
             await cluster.close()
         for id in IDS:
             if workplace.has_traceback(id):
-                raise DemoFailed(f"{id} met an error in flip itself: see its log.")
+                raise DemoFailed(f"{id} had an internal error; see its log.")
 
     def _conclude(self, workplace: Workspace) -> None:
         failure, outcome = self._failure, self._outcome

@@ -1,4 +1,4 @@
-"""The way through the story: what is done to the cluster, and what must come of it."""
+"""The demo's steps: each acts on the cluster and verifies the result."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from flip.demo.reporting import DemoEvent, DemoReporter, Result
 from flip.demo.scenario import IDS, Observation, Row, words
 from flip.errors import DemoFailed
 
-ROW_LIMIT = 30.0  # seconds for the nodes to reach a row
-CALM = 3.0  # seconds, after all have settled, in which nothing may move either
-QUIET = 1.0  # seconds without a hook after which none is to be expected
-POLL = 0.1  # seconds between two looks
+ROW_LIMIT = 30.0  # seconds for the cluster to reach an expected state
+CALM = 3.0  # seconds to keep checking for moves after all nodes are ready
+QUIET = 1.0  # seconds without a hook run after which no more are expected
+POLL = 0.1  # seconds between observations
 
 NANOSECOND = 1e-9
 
 
 class ScenarioRunner:
-    """Walks the cluster through all rows, in order."""
+    """A driver that takes the cluster through all steps of the scenario."""
 
     def __init__(self, clock: IReactorTime, cluster: Cluster, audience: DemoReporter) -> None:
         self.result = Result()
         self._clock = clock
         self._cluster = cluster
-        self._audience = audience
+        self._reporter = audience
 
     async def all(self) -> None:
-        """The whole story.
+        """Run all steps in order.
 
-        :raises DemoFailed: something is not as the story tells.
+        :raises DemoFailed: the cluster did not behave as expected.
         """
         await self.start()
         await self.kill()
@@ -42,91 +42,91 @@ class ScenarioRunner:
         self._check_holders()
 
     async def start(self) -> None:
-        """Row 1."""
-        self._audience.step(
-            "All three start",
-            "A node takes nothing over before it is in touch with a quorum and has heard what the"
-            " others hold. Then it runs alive for what is its own, and down for the rest.",
+        """Start all nodes and wait for the initial placement."""
+        self._reporter.step(
+            "Start three nodes",
+            "A node acquires no resources until it has quorum and knows what its peers hold. It"
+            " then runs the alive hook for its own resources, and the down hook for the rest.",
         )
         await self._cluster.start(IDS)
         began = min(self._cluster.began(id) for id in IDS)
         await self._reach(
             scenario.ALL_ACTIVE,
             began,
-            " from the start of the processes to the end of the last hook",
+            " from process start to the end of the last hook",
         )
 
     async def kill(self) -> None:
-        """Row 2."""
-        self._audience.step(
+        """Kill flip1 and wait for the failover."""
+        self._reporter.step(
             "kill -9 flip1",
-            "It can tell nobody, so the others must find out: no answer for"
-            f" {scenario.PING_TIMEOUT:g} s (ping_timeout) is a vote, two votes are the quorum, and"
-            " then flip is the only one left that can hold the data.",
+            "flip1 cannot notify its peers, so they must detect the failure. A peer votes against"
+            f" it after {scenario.PING_TIMEOUT:g} s without a response (ping_timeout). Two votes"
+            " are a quorum, and its address fails over to flip.",
         )
         self._cluster.kill("flip1")
         killed = self._cluster.deaths["flip1"][-1]
         seen = await self._reach(
             scenario.FLIP1_KILLED,
             killed,
-            " from kill -9 until flip's alive hook had ended: a ping_timeout, after up to a"
+            " from kill -9 to the end of flip's alive hook: one ping_timeout, plus up to one"
             f" gossip_interval ({scenario.GOSSIP_INTERVAL:g} s)",
             events=True,
         )
         left = words(seen.files["flip1"])
-        self._audience.remark(
-            f"A killed process runs no hooks, so what flip1 held ({left}) is still there, as after"
-            " a crash. Its journal says so when it comes back."
+        self._reporter.remark(
+            f"A killed process runs no hooks, so flip1's address ({left}) is left behind, as after"
+            " a crash. flip1 finds it in its state database when it restarts."
         )
 
     async def restart(self) -> None:
-        """Row 3."""
-        self._audience.step(
-            "flip1 starts again",
-            "The data is divided again: flip lets go of what is flip1's (down), and only then"
-            " flip1 takes it over (alive).",
+        """Restart flip1 and wait for the failback."""
+        self._reporter.step(
+            "Restart flip1",
+            "The address fails back: flip releases it (down hook), and only then does flip1"
+            " acquire it (alive hook).",
         )
         await self._cluster.start(["flip1"])
         began = self._cluster.began("flip1")
         await self._reach(
-            scenario.FLIP1_BACK, began, " from the start of the process to the end of the last hook"
+            scenario.FLIP1_BACK, began, " from process start to the end of the last hook"
         )
-        self._tell_handoffs(began)
+        self._report_handovers(began)
 
     async def cut(self) -> None:
-        """Row 4, and what follows when the links are back."""
-        self._audience.step(
-            "All links are cut",
-            f"For {scenario.CUT:g} s every packet between the nodes is dropped. No timeout is longer"
-            f" than {scenario.LONGEST_TIMEOUT:g} s, so whatever a timer could move would move now. But"
-            " a node alone is 1 of 3, the quorum is 2: nobody can agree on anything.",
+        """Partition all nodes, then heal the partition; verify that nothing moves."""
+        self._reporter.step(
+            "Partition the network",
+            f"All packets between the nodes are dropped for {scenario.CUT:g} s, which exceeds the"
+            f" longest timeout ({scenario.LONGEST_TIMEOUT:g} s). Each node reaches only 1 of 3"
+            " and the quorum is 2, so no node may take over.",
         )
         before = await self._quiet()
         dropped = self._dropped()
         self._cluster.cut()
-        seen = await self._hold(scenario.ALL_CUT_OFF, scenario.CUT, "nobody could talk")
+        seen = await self._hold(scenario.ALL_CUT_OFF, scenario.CUT, "during the partition")
         self._expect(scenario.ALL_CUT_OFF, seen)
         runs = self._cluster.workplace.runs()
         if len(runs) != before:
-            raise DemoFailed(f"A hook ran while nobody could talk: {_told(runs[before:])}.")
+            raise DemoFailed(f"A hook ran during the partition: {_describe_runs(runs[before:])}.")
         self._show(scenario.ALL_CUT_OFF, seen, None)
         self.result.datagrams_dropped = self._dropped() - dropped
-        self._audience.remark(
+        self._reporter.remark(
             f"Nothing moved, no hook ran; {self.result.datagrams_dropped} datagrams were dropped."
         )
         await self._heal(before)
 
     async def _heal(self, before: int) -> None:
-        self._audience.step(
-            "The links are back",
-            "Everybody has doubts about everybody. Nobody acts on them before it has heard all"
-            " the others out, so nothing must move now either.",
+        self._reporter.step(
+            "Heal the partition",
+            "Every node suspects its peers, but does not act until it has synchronized with all"
+            " of them. Again, nothing may move.",
         )
         healed = self._clock.seconds()
         self._cluster.heal()
-        await self._meet()
+        await self._await_ready()
         seconds = self._clock.seconds() - healed
-        seen = await self._hold(scenario.FLIP1_BACK, CALM, "all could talk again")
+        seen = await self._hold(scenario.FLIP1_BACK, CALM, "after the partition healed")
         self._expect(scenario.FLIP1_BACK, seen)
         again = self._cluster.workplace.runs()[before:]
         moved = [
@@ -135,104 +135,109 @@ class ScenarioRunner:
             if run.event != "alive" or run.datum not in (scenario.FLIP1_BACK.holds[run.node] or ())
         ]
         if moved:
-            raise DemoFailed(f"Something moved after the links came back: {_told(moved)}.")
+            raise DemoFailed(
+                f"A resource moved after the partition healed: {_describe_runs(moved)}."
+            )
         self._show(scenario.FLIP1_BACK, seen, seconds, name="after the cut")
-        self._audience.remark(
-            f"All were in touch again after {seconds:.1f} s, and nothing moved."
+        self._reporter.remark(
+            f"All nodes regained quorum after {seconds:.1f} s, and nothing moved."
             + (
-                f" Each holder ran alive once more ({_told(again)}): its neighbours may have heard"
-                " of another one meanwhile, and the last word must be the right one."
+                f" Each owner re-announced its address ({_describe_runs(again)}), in case its"
+                " neighbours learned a different owner during the partition."
                 if again
                 else ""
             )
         )
 
     async def stop(self) -> None:
-        """The end: every node leaves in order and lets go of everything."""
-        self._audience.step(
-            "SIGTERM, one after the other",
-            "A node that stops lets go of everything and says so: nobody has to wait for a"
-            " timeout, and what it held moves at once if somebody can take it.",
+        """Stop the nodes gracefully, and verify that each releases its resources."""
+        self._reporter.step(
+            "Stop each node with SIGTERM",
+            "A stopping node releases its resources and notifies its peers. If another node can"
+            " acquire them, they move immediately, without waiting for a timeout.",
         )
         for id in ("flip1", "flip", "flip2"):
             began = self._cluster.workplace.runs()[-1].ended
             took = await self._cluster.stop(id)
             self.result.stops[id] = round(took, 3)
-            self._audience.remark(f"{id} left within {took:.1f} s.")
+            self._reporter.remark(f"{id} left within {took:.1f} s.")
             left = self._cluster.workplace.files(id)
             if left:
-                raise DemoFailed(f"{id} stopped, but did not let go of {words(left)}.")
-            self._tell_handoffs(began)
+                raise DemoFailed(f"{id} stopped, but did not release {words(left)}.")
+            self._report_handovers(began)
             if id == "flip1":
                 files = self._cluster.workplace.files("flip")
                 if files != frozenset(scenario.DATA):
                     raise DemoFailed(f"flip1 left, but flip holds {words(files)}.")
 
-    async def _reach(self, row: Row, began: int, said: str, *, events: bool = False) -> Observation:
-        """Wait until the nodes and their hooks' files are as the row says.
+    async def _reach(
+        self, row: Row, began: int, interval: str, *, events: bool = False
+    ) -> Observation:
+        """Wait until the nodes and their hooks' files match `row`.
 
-        :param began: when the step began, in nanoseconds.
-        :param said: from when to when that took so long, in words.
-        :param events: also tell what the nodes found out.
-        :raises DemoFailed: they are not within `ROW_LIMIT`.
+        :param began: the start of the step, in nanoseconds.
+        :param interval: a phrase that describes the measured interval.
+        :param events: also report the nodes' failure detection events.
+        :raises DemoFailed: the state was not reached within `ROW_LIMIT`.
         """
         asked = self._clock.seconds()
         while True:
             seen = await self._cluster.observe()
             runs = [run for run in self._cluster.workplace.runs() if run.began >= began]
             taken = max((run.ended for run in runs if run.event == "alive"), default=None)
-            # What a killed node had is still there when it comes back, before it takes it.
+            # A restarted node's old files can match before its alive hook has run.
             if taken is not None and not row.differences(seen):
                 break
             waited = self._clock.seconds() - asked
             if waited > ROW_LIMIT:
                 self._expect(row, seen)
-                raise DemoFailed(f"The row {row.name!r} is there, but no alive hook ran for it.")
-            self._audience.waiting(row.name, waited)
+                raise DemoFailed(f"State {row.label!r} was reached, but no alive hook ran.")
+            self._reporter.waiting(row.label, waited)
             await deferLater(self._clock, POLL)
         moments = [
-            DemoEvent((run.ended - began) * NANOSECOND, run.node, self._deed(run)) for run in runs
+            DemoEvent((run.ended - began) * NANOSECOND, run.node, self._describe_run(run))
+            for run in runs
         ]
         if events:
             moments += _votes(seen, began)
-        self._audience.moments(sorted(moments, key=lambda moment: moment.after))
+        self._reporter.moments(sorted(moments, key=lambda moment: moment.after))
         seconds = (taken - began) * NANOSECOND
         self._show(row, seen, seconds)
-        self._audience.remark(f"Took {seconds:.2f} s{said}.")
+        self._reporter.remark(f"Took {seconds:.2f} s{interval}.")
         return seen
 
-    def _deed(self, run: HookRun) -> str:
-        """A run in words: `down` by a node that did not hold it in this life only cleans up."""
-        life = self._cluster.began(run.node)
+    def _describe_run(self, run: HookRun) -> str:
+        """Describe a hook run; a `down` without an `alive` since the node started is cleanup."""
+        started = self._cluster.began(run.node)
         held = any(
             other.event == "alive" and (other.node, other.datum) == (run.node, run.datum)
             for other in self._cluster.workplace.runs()
-            if life <= other.began < run.began
+            if started <= other.began < run.began
         )
         cleans = run.event == "down" and not held
-        return f"{run.event} {run.datum}: done" + (", in case it was left there" if cleans else "")
+        return f"{run.event} {run.datum}: done" + (" (startup cleanup)" if cleans else "")
 
-    async def _hold(self, row: Row, seconds: float, doing: str) -> Observation:
-        """Watch for some time that every node holds what the row says, and nothing else.
+    async def _hold(self, row: Row, seconds: float, phase: str) -> Observation:
+        """Verify for `seconds` that every node holds exactly what `row` expects.
 
-        :raises DemoFailed: something moved.
+        :raises DemoFailed: a resource moved.
         """
         began = self._clock.seconds()
         while True:
             seen = await self._cluster.observe()
             moved = row.moved(seen)
             if moved:
-                raise DemoFailed(f"Something moved while {doing}:\n" + "\n".join(moved))
+                raise DemoFailed(f"A resource moved {phase}:\n" + "\n".join(moved))
             passed = self._clock.seconds() - began
             if passed >= seconds:
                 return seen
-            self._audience.waiting("nothing may move", passed)
+            self._reporter.waiting("verifying that nothing moves", passed)
             await deferLater(self._clock, POLL)
 
     async def _quiet(self) -> int:
-        """Wait until no hook runs any more, for those that clean up run last; returns how many ran.
+        """Wait until all hooks have run, including late cleanup; return the number of runs.
 
-        :raises DemoFailed: that takes longer than `ROW_LIMIT`.
+        :raises DemoFailed: hooks are still running after `ROW_LIMIT`.
         """
         began = since = self._clock.seconds()
         count = len(self._cluster.workplace.runs())
@@ -242,14 +247,14 @@ class ScenarioRunner:
             if ran != count:
                 count, since = ran, self._clock.seconds()
             if since - began > ROW_LIMIT:
-                raise DemoFailed("Hooks run again and again, though nothing has to move.")
+                raise DemoFailed("Hooks keep running although no resource needs to move.")
         return count
 
-    async def _meet(self) -> None:
-        """Wait until all nodes have settled; what they hold must not change meanwhile."""
+    async def _await_ready(self) -> None:
+        """Wait until all nodes are ready, verifying that no resource moves in the meantime."""
         began = self._clock.seconds()
         while True:
-            seen = await self._hold(scenario.FLIP1_BACK, 0, "they found each other again")
+            seen = await self._hold(scenario.FLIP1_BACK, 0, "while the nodes reconnected")
             if not scenario.FLIP1_BACK.differences(seen):
                 return
             if self._clock.seconds() - began > ROW_LIMIT:
@@ -259,34 +264,34 @@ class ScenarioRunner:
     def _expect(self, row: Row, seen: Observation) -> None:
         differences = row.differences(seen)
         if differences:
-            raise DemoFailed(f"The row {row.name!r} differs:\n" + "\n".join(differences))
+            raise DemoFailed(f"State {row.label!r} was not reached:\n" + "\n".join(differences))
 
     def _show(self, row: Row, seen: Observation, seconds: float | None, name: str = "") -> None:
         shown = Row(name or row.name, row.holds, row.connected)
         self.result.note(shown, seen, seconds)
-        self._audience.row(shown, seen)
+        self._reporter.row(shown, seen)
 
-    def _tell_handoffs(self, since: int) -> None:
+    def _report_handovers(self, since: int) -> None:
         self._check_holders()
         for handoff in handoffs(self._cluster.workplace.runs(), since):
             self.result.handoffs.append(handoff._asdict())
-            self._audience.remark(
-                f"{handoff.datum} went from {handoff.source} to {handoff.target}: held by nobody"
-                f" for {handoff.gap * 1000:.0f} ms, by two never."
+            self._reporter.remark(
+                f"{handoff.datum} moved from {handoff.source} to {handoff.target}:"
+                f" {handoff.gap * 1000:.0f} ms without an owner, and no overlap."
             )
 
     def _dropped(self) -> int:
         return sum(link.dropped for link in self._cluster.links.values())
 
     def _check_holders(self) -> None:
-        """:raises DemoFailed: a data point had two holders at one time."""
+        """Raise `DemoFailed` if a data point ever had two owners at once."""
         found = overlaps(self._cluster.workplace.runs(), self._cluster.deaths)
         if found:
             raise DemoFailed("Two nodes held the same data point:\n" + "\n".join(found))
 
 
 def _votes(seen: Observation, since: int) -> list[DemoEvent]:
-    """What the nodes say in their own words about who is down; what two of them say, once."""
+    """Return the nodes' failure detection events, keeping the first of identical ones."""
     began = since * NANOSECOND
     moments = sorted(
         (event["time"] - began, id, event["text"])
@@ -301,5 +306,5 @@ def _votes(seen: Observation, since: int) -> list[DemoEvent]:
     return list(first.values())
 
 
-def _told(runs: list[HookRun]) -> str:
+def _describe_runs(runs: list[HookRun]) -> str:
     return ", ".join(f"{run.node}: {run.event} {run.datum}" for run in runs)

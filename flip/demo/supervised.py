@@ -1,8 +1,7 @@
-"""``python -m flip.demo.supervised``: twistd in a process that ends when its parent does.
+"""``python -m flip.demo.supervised``: a twistd process that exits with its parent.
 
-Standard input is the leash: a pipe whose other end the parent keeps open. The
-kernel closes it however the parent ends, SIGKILL included, so that no node of a
-demo can outlive the demo, on any Unix.
+Standard input is a pipe whose other end the parent keeps open. The kernel closes that end however
+the parent exits, including by SIGKILL, so no node outlives the demo on any Unix.
 """
 
 from __future__ import annotations
@@ -13,20 +12,19 @@ import threading
 
 
 def run() -> None:
-    """Run twistd with this process's arguments, in a session of its own.
+    """Run twistd with this process's arguments, in a new session.
 
-    In the parent's session, Ctrl-C at the terminal would end the nodes as well,
-    while the demo is still speaking to them.
+    In the parent's session, Ctrl-C would also stop the nodes while the demo still queries them.
     """
     os.setsid()
-    threading.Thread(target=_watch, args=(0,), name="leash", daemon=True).start()
+    threading.Thread(target=_watch, args=(0,), name="parent-watch", daemon=True).start()
     from twisted.scripts import twistd
 
     twistd.run()
 
 
-def _watch(leash: int) -> None:
-    while os.read(leash, 1):
+def _watch(pipe: int) -> None:
+    while os.read(pipe, 1):
         pass
     os.kill(os.getpid(), signal.SIGKILL)
 

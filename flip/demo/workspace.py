@@ -1,10 +1,10 @@
-"""The demo's directory: its hooks, every node's configuration, and what the hooks left there.
+"""The demo's working directory: hooks, node configurations, logs and hook output.
 
-hooks/ip_up, hooks/ip_down      the hooks, for all nodes
-flip1/flip.json                 the configuration that the node flip1 runs with
-flip1/log                       what it logged
-flip1/holds/192.168.0.2         there while flip1 holds this data point
-flip1/record                    one line per hook that ran
+hooks/ip_up, hooks/ip_down      the hooks, shared by all nodes
+flip1/flip.json                 the configuration of node flip1
+flip1/log                       its log
+flip1/holds/192.168.0.2         exists while flip1 holds this data point
+flip1/record                    one line per hook run
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ from flip.demo.records import HookRun, parse
 from flip.demo.scenario import CONFIGURATION, IDS, SYSTEM
 from flip.errors import DemoFailed
 
-LAST_LINES = 8  # of a log that say enough
+LAST_LINES = 8  # log lines shown per node after a failure
 TRACEBACK = "Traceback (most recent call last):"
 
 HOOK = """\
 #!/bin/sh
-# A hook of flip can be any executable. flip runs it as "{name} DATUM CONFIG", where
+# A flip hook can be any executable. flip runs it as "{name} DATUM CONFIG", where
 # CONFIG is JSON, with FLIP_EVENT, FLIP_SYSTEM, FLIP_DATUM, FLIP_NODE and FLIP_CONFIG
-# in the environment. Exit status 0 means that it is done.
+# in the environment. Exit status 0 means success.
 #
-# flip's own {name} {deed}.
-# This one only {feat}, and writes down when it
-# began and when it ended, in nanoseconds.
+# The bundled {name} {real}.
+# This demo hook only {simulated}, and records its
+# start and end times in nanoseconds.
 set -e
 cd "${{0%/*}}/../$FLIP_NODE"
 began=$({clock})
@@ -48,7 +48,7 @@ echo "$FLIP_EVENT $1 $began $({clock})" >> record
 HOOKS = {
     "ip_up": (
         "adds the address DATUM to an interface and announces it",
-        "makes a file, which needs no privilege",
+        "creates a file, which needs no privileges",
         'touch "holds/$1"',
     ),
     "ip_down": (
@@ -60,9 +60,9 @@ HOOKS = {
 
 
 class Workspace:
-    """A directory of our own.
+    """The demo's temporary directory.
 
-    :ivar root: where it is.
+    :ivar root: the path of the directory.
     """
 
     def __init__(self, root: Path) -> None:
@@ -70,12 +70,12 @@ class Workspace:
 
     @classmethod
     def make(cls) -> Workspace:
-        """Make the directory where sockets and executable hooks can be, and write the hooks.
+        """Create a directory that supports sockets and executables, and write the hooks.
 
-        :raises DemoFailed: there is no such place.
+        :raises DemoFailed: no candidate location is usable.
         """
         refused = []
-        for base in _places():
+        for base in _candidate_directories():
             try:
                 root = Path(tempfile.mkdtemp(prefix="flip-demo-", dir=base))
             except OSError as error:
@@ -83,7 +83,7 @@ class Workspace:
                 continue
             place = cls(root)
             try:
-                reason = place._unfit() or place._write_hooks()
+                reason = place._path_problem() or place._write_hooks()
             except OSError as error:
                 reason = str(error)
             except BaseException:
@@ -94,10 +94,10 @@ class Workspace:
             place.remove()
             refused.append(f"{base}: {reason}")
         tried = "; ".join(refused)
-        raise DemoFailed(f"There is no directory that it can work in ({tried}). Set TMPDIR to one.")
+        raise DemoFailed(f"No usable temporary directory ({tried}). Set TMPDIR to a different one.")
 
     def remove(self) -> None:
-        """Remove everything; hooks that still end must not get in the way."""
+        """Remove the directory, retrying because hooks may still be writing to it."""
         for _ in range(3):
             shutil.rmtree(self.root, ignore_errors=True)
             if not self.root.exists():
@@ -105,13 +105,13 @@ class Workspace:
         shutil.rmtree(self.root)
 
     def configure(self, id: str, ports: Mapping[str, int]) -> Path:
-        """Write a node's configuration: the story's, with the ports where it finds each server."""
+        """Write a node's configuration, with the port at which it reaches each server."""
         configuration: dict[str, Any] = copy.deepcopy(CONFIGURATION)
         configuration["id"] = id
         for server, port in ports.items():
             configuration["servers"][server]["port"] = port
         system = configuration["cluster"]["system"][SYSTEM]
-        # With whole paths nothing else of that name can be run by mistake.
+        # Absolute paths ensure that the real hooks of the same name are never run.
         system["alive"] = str(self.root / "hooks" / system["alive"])
         system["down"] = str(self.root / "hooks" / system["down"])
         configuration["state_dir"] = str(self.root / id / "state")
@@ -121,19 +121,19 @@ class Workspace:
         return path
 
     def control(self, id: str) -> Path:
-        """A node's UNIX socket."""
+        """Return the path of a node's control socket."""
         return self.root / id / "control"
 
     def log(self, id: str) -> Path:
-        """A node's log."""
+        """Return the path of a node's log."""
         return self.root / id / "log"
 
     def last_lines(self, id: str) -> list[str]:
-        """The end of a node's log."""
+        """Return the last lines of a node's log."""
         return self._logged(id)[-LAST_LINES:]
 
     def has_traceback(self, id: str) -> bool:
-        """Whether a node logged an error in flip itself."""
+        """Return whether a node logged an internal error."""
         return any(line.endswith(TRACEBACK) for line in self._logged(id))
 
     def _logged(self, id: str) -> list[str]:
@@ -143,11 +143,11 @@ class Workspace:
             return []
 
     def files(self, id: str) -> frozenset[str]:
-        """The data points for which a node's hooks have made a file."""
+        """Return the data points for which a node's hooks have created a file."""
         return frozenset(path.name for path in (self.root / id / "holds").iterdir())
 
     def runs(self) -> list[HookRun]:
-        """All runs of hooks so far, in the order in which they ended."""
+        """Return all hook runs so far, ordered by end time."""
         runs = [run for id in IDS for run in self._runs(id)]
         return sorted(runs, key=lambda run: run.ended)
 
@@ -158,40 +158,43 @@ class Workspace:
             return []
 
     def _write_hooks(self) -> str:
-        """Returns why they could not be run here, or nothing."""
+        """Write the hooks; return why they cannot be executed here, or an empty string."""
         for id in IDS:
             (self.root / id / "holds").mkdir(parents=True)
         directory = self.root / "hooks"
         directory.mkdir()
-        for name, (deed, feat, command) in HOOKS.items():
+        for name, (real, simulated, command) in HOOKS.items():
             hook = directory / name
             hook.write_text(
-                HOOK.format(name=name, deed=deed, feat=feat, command=command, clock=_clock())
+                HOOK.format(
+                    name=name, real=real, simulated=simulated, command=command, clock=_clock()
+                )
             )
             hook.chmod(0o700)
             if not os.access(hook, os.X_OK):
-                return "nothing can be executed there (noexec)"
+                return "files cannot be executed there (noexec)"
         return ""
 
-    def _unfit(self) -> str:
-        """Returns why paths here cannot be what they are needed for, or nothing."""
+    def _path_problem(self) -> str:
+        """Return why the directory's path is unusable, or an empty string."""
         longest = max(len(os.fsencode(self.control(id))) for id in IDS)
         if longest > LONGEST_SOCKET:
             return "its path is too long for a UNIX socket"
         text = os.fsencode(self.root).decode("utf-8", "replace")
-        # Braces would be taken for {id}, which a configuration may have in paths.
-        return "its name cannot stand in JSON" if text != str(self.root) or "{" in text else ""
+        # Braces would be mistaken for the {id} placeholder in configured paths.
+        unusable = text != str(self.root) or "{" in text
+        return "its path cannot be used in a configuration file" if unusable else ""
 
 
-def _places() -> Iterator[str]:
-    """Directories to try: the user's choice first."""
-    with suppress(FileNotFoundError):  # none of the usual ones can be written
+def _candidate_directories() -> Iterator[str]:
+    """Yield candidate parent directories, starting with the user's temporary directory."""
+    with suppress(FileNotFoundError):  # none of the standard directories is writable
         yield tempfile.gettempdir()
     yield from ("/tmp", "/var/tmp", "/dev/shm", os.path.expanduser("~"))
 
 
 def _clock() -> str:
-    """A shell command that prints the wall clock in nanoseconds: not every date knows %N."""
+    """Return a shell command that prints the time in nanoseconds; not every date has %N."""
     try:
         printed = subprocess.run(["date", "+%s%N"], capture_output=True, check=False).stdout
     except OSError:

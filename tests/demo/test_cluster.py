@@ -87,7 +87,7 @@ class ClusterTests(SynchronousTestCase):
     def setUp(self) -> None:
         base = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, base)
-        self.patch(workspace, "_places", lambda: iter((str(base),)))
+        self.patch(workspace, "_candidate_directories", lambda: iter((str(base),)))
         self.place = Workspace.make()
         self.answering: set[str] = set(IDS)
         self.patch(module, "_status", self.status)
@@ -229,7 +229,7 @@ class ClusterTests(SynchronousTestCase):
         process = self.started("flip")
         stopping = self.stop("flip")
         self.reactor.advance(STOP_LIMIT + 1)
-        assert_that(self.reason(stopping), contains_string("flip did not end within 10 s"))
+        assert_that(self.reason(stopping), contains_string("flip did not exit within 10 s"))
         assert_that(process.ended, is_(True))
 
     def test_ended_by_itself(self) -> None:
@@ -237,7 +237,7 @@ class ClusterTests(SynchronousTestCase):
         self.started("flip").end(ProcessTerminated(exitCode=1))
         observing = Deferred.fromCoroutine(self.cluster.observe())
         said = self.reason(observing)
-        assert_that(said, contains_string("flip ended by itself (exit status 1)"))
+        assert_that(said, contains_string("flip exited unexpectedly (exit status 1)"))
 
     def test_killed(self) -> None:
         """A killed node does not answer; its death is on record."""

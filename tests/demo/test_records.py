@@ -43,7 +43,7 @@ class OverlapsTests(SynchronousTestCase):
         runs = [run("x", "alive", 0, 1), run("x", "down", 10, 12), run("y", "alive", 11, 13)]
         found = overlaps(runs, {})
         assert_that(len(found), equal_to(1))
-        assert_that(found[0], contains_string("y took a, then held by x"))
+        assert_that(found[0], contains_string("y acquired a, already held by x"))
 
     def test_never_released(self) -> None:
         """Nor may somebody take what was never let go of."""

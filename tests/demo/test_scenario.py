@@ -85,14 +85,14 @@ class DifferencesTests(SynchronousTestCase):
         """A node that says that it holds something else is named, with both."""
         seen = perfect(scenario.ALL_ACTIVE)
         status(seen, "flip")["systems"]["ip"]["held"] = ["192.168.0.2"]
-        expected = "flip must hold 192.168.0.1; it says 192.168.0.2"
+        expected = "flip must hold 192.168.0.1; it reports 192.168.0.2"
         assert_that(scenario.ALL_ACTIVE.differences(seen), contains_exactly(expected))
 
     def test_wrong_files(self) -> None:
         """So is one whose hooks did something else, whatever it says."""
         right = perfect(scenario.ALL_ACTIVE)
         seen = Observation(right.statuses, {**right.files, "flip1": frozenset()})
-        expected = "flip1 must hold 192.168.0.2; its hooks made the files: nothing"
+        expected = "flip1 must hold 192.168.0.2; its hooks have files for nothing"
         assert_that(scenario.ALL_ACTIVE.differences(seen), contains_exactly(expected))
 
     def test_arbiter(self) -> None:
@@ -121,9 +121,7 @@ class DifferencesTests(SynchronousTestCase):
         """A node that has not settled may still move something."""
         seen = perfect(scenario.ALL_ACTIVE)
         status(seen, "flip2")["settled"] = False
-        assert_that(
-            scenario.ALL_ACTIVE.differences(seen), contains_exactly("flip2 has not settled")
-        )
+        assert_that(scenario.ALL_ACTIVE.differences(seen), contains_exactly("flip2 is not ready"))
 
     def test_disagreement(self) -> None:
         """The nodes must agree about each other."""
@@ -136,6 +134,6 @@ class DifferencesTests(SynchronousTestCase):
             found,
             contains_exactly(
                 contains_string("flip2 must see flip hold 192.168.0.1, 192.168.0.2"),
-                contains_string("flip2 must see flip1 as down; it says probably_down"),
+                contains_string("flip2 must see flip1 as down; it reports probably_down"),
             ),
         )

@@ -60,7 +60,7 @@ class ScreenTests(SynchronousTestCase):
         assert_that("flip flip1 flip2" in row)
         assert_that("flip1 killed 192.168.0.1, 192.168.0.2 x (arbiter)" in row)
         assert_that("2.25 s flip alive a: done" in row)
-        assert_that(lines[-3], equal_to("All as told, in 20 s"))
+        assert_that(lines[-3], equal_to("All steps passed in 20 s"))
 
     def test_live(self) -> None:
         """On a terminal the time runs while nothing happens, and leaves no trace."""
@@ -76,7 +76,7 @@ class ScreenTests(SynchronousTestCase):
         """Ctrl-C is no success, and no failure of the story."""
         file = io.StringIO()
         Screen(file).end(DemoOutcome(status=130))
-        assert_that(file.getvalue(), equal_to("\nStopped: all its processes are ended.\n"))
+        assert_that(file.getvalue(), equal_to("\nInterrupted: all demo processes were stopped.\n"))
 
 
 class RunTests(SynchronousTestCase):
@@ -121,7 +121,7 @@ class RunTests(SynchronousTestCase):
         )
         assert_that(self.run_demo(outcome), equal_to(1))
         out, err = self.output()
-        assert_that(out, is_not(contains_string("All as told")))
+        assert_that(out, is_not(contains_string("All steps passed")))
         for words in (
             "It failed.",
             "flip must hold a; it says b",

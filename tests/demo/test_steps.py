@@ -212,7 +212,7 @@ class WalkTests(SynchronousTestCase):
         self.cluster.act["restart"] = restart
         self.successResultOf(self.go())
         texts = [moment.text for moment in self.listener.told[-3:]]
-        assert_that(texts[0], equal_to("down 192.168.0.1: done, in case it was left there"))
+        assert_that(texts[0], equal_to("down 192.168.0.1: done (startup cleanup)"))
         assert_that(texts[1], equal_to("down 192.168.0.2: done"))
 
     def test_takes_time(self) -> None:
@@ -229,7 +229,10 @@ class WalkTests(SynchronousTestCase):
             self.cluster.row = scenario.FLIP1_KILLED
 
         self.cluster.act["start"] = wrong
-        self.fails("'all active' differs", "flip must hold 192.168.0.1; it says 192.168.0.1, 192")
+        self.fails(
+            "'all active' was not reached",
+            "flip must hold 192.168.0.1; it reports 192.168.0.1, 192",
+        )
 
     def test_wrong_files(self) -> None:
         """So does one whose hooks did not do what it reports."""
@@ -239,7 +242,7 @@ class WalkTests(SynchronousTestCase):
             self.cluster.holds["flip"].discard("192.168.0.2")
 
         self.cluster.act["kill"] = wrong
-        self.fails("'flip1 killed' differs", "its hooks made the files: 192.168.0.1")
+        self.fails("'flip1 killed' was not reached", "its hooks have files for 192.168.0.1")
 
     def test_overlap(self) -> None:
         """A take-over before the holder let go fails, though the row is right in the end."""
@@ -250,12 +253,12 @@ class WalkTests(SynchronousTestCase):
             self.cluster.row = scenario.FLIP1_BACK
 
         self.cluster.act["restart"] = wrong
-        self.fails("flip1 took 192.168.0.2, then held by flip")
+        self.fails("flip1 acquired 192.168.0.2, already held by flip")
 
     def test_moved_in_the_cut(self) -> None:
         """What moves while nobody can talk fails."""
         self.cluster.act["cut"] = lambda: self.cluster.hook("flip", "alive", "192.168.0.2")
-        self.fails("Something moved while nobody could talk", "files: 192.168.0.1, 192.168.0.2")
+        self.fails("A resource moved during the partition", "files for 192.168.0.1, 192.168.0.2")
 
     def test_late_cleaning(self) -> None:
         """A hook that cleans up late is waited for, before anything is cut."""
@@ -280,12 +283,12 @@ class WalkTests(SynchronousTestCase):
             again()
 
         self.cluster.act["restart"] = restart
-        self.fails("Hooks run again and again")
+        self.fails("Hooks keep running")
 
     def test_hook_in_the_cut(self) -> None:
         """So does a hook that runs, even if it changes nothing."""
         self.cluster.act["cut"] = lambda: self.cluster.hook("flip", "alive", "192.168.0.1")
-        self.fails("A hook ran while nobody could talk: flip: alive 192.168.0.1")
+        self.fails("A hook ran during the partition: flip: alive 192.168.0.1")
 
     def test_no_cut(self) -> None:
         """A cut that nobody noticed was none."""
@@ -294,7 +297,7 @@ class WalkTests(SynchronousTestCase):
             self.cluster.row = scenario.FLIP1_BACK
 
         self.cluster.act["cut"] = connected
-        self.fails("must not be in touch")
+        self.fails("must not have quorum")
 
     def test_announcement(self) -> None:
         """A holder may run `alive` again once the links are back."""
@@ -310,17 +313,17 @@ class WalkTests(SynchronousTestCase):
             self.cluster.hook("flip1", "alive", "192.168.0.2")
 
         self.cluster.act["heal"] = wrong
-        self.fails("Something moved after the links came back: flip1: down 192.168.0.2")
+        self.fails("A resource moved after the partition healed: flip1: down 192.168.0.2")
 
     def test_never_in_touch_again(self) -> None:
         """Nodes that do not find each other again fail."""
         self.cluster.act["heal"] = lambda: setattr(self.cluster, "row", scenario.ALL_CUT_OFF)
-        self.fails("must be in touch")
+        self.fails("must have quorum")
 
     def test_left_behind(self) -> None:
         """A node that stops without letting go fails."""
         self.cluster.act["stop flip"] = lambda: None
-        self.fails("flip stopped, but did not let go of 192.168.0.1, 192.168.0.2")
+        self.fails("flip stopped, but did not release 192.168.0.1, 192.168.0.2")
 
     def test_not_taken_over(self) -> None:
         """What a leaving node held must be with the other one when it has left."""

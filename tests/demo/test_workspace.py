@@ -24,7 +24,7 @@ class WorkplaceTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.base = Path(tempfile.mkdtemp(prefix="it's here "))
         self.addCleanup(shutil.rmtree, self.base)
-        self.patch(workspace, "_places", lambda: iter((str(self.base),)))
+        self.patch(workspace, "_candidate_directories", lambda: iter((str(self.base),)))
         self.place = Workspace.make()
 
     def hook(self, name: str, node: str, datum: str) -> None:
@@ -113,7 +113,7 @@ class ChoiceTests(SynchronousTestCase):
         self.addCleanup(shutil.rmtree, self.good)
 
     def make(self, *places: str | Path) -> Workspace:
-        self.patch(workspace, "_places", lambda: map(str, places))
+        self.patch(workspace, "_candidate_directories", lambda: map(str, places))
         return Workspace.make()
 
     def passed_over(self, bad: Path) -> None:
