@@ -1,4 +1,4 @@
-"""The ``flip`` command: modules with `add` and `run`, most of them for one command."""
+"""The ``flip`` command line. Each command module provides `add` and `run`."""
 
 from __future__ import annotations
 
@@ -11,67 +11,79 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 import flip
+from flip.cli.help_text import command_list, wrapped
 from flip.cli.streams import escaped_output
 from flip.errors import FlipError
 from flip.escaping import escape_text
 
-# Each command and its module in this package, in the order of the help.
-COMMANDS = {
-    "check": "check",
-    "plan": "plan",
-    "status": "status",
-    "health": "health",
-    "events": "events",
-    "apply": "apply",
-    "diff": "apply",
-    "config": "apply",
-    "data": "edit_commands",
-    "server": "edit_commands",
-    "invite": "invite",
-    "join": "join",
-    "revert": "edit_commands",
-    "key": "key",
-    "reload": "node_commands",
-    "retry": "node_commands",
-    "drain": "node_commands",
-    "undrain": "node_commands",
-    "release": "node_commands",
-    "confirm-down": "confirm_down",
-    "keygen": "keygen",
-    "simulate": "simulate",
-    "demo": "demo",
-    "version": "version",
+# The commands by task, in the order of the help, each with its module in this package.
+GROUPS = {
+    "inspect a cluster": {
+        "status": "status",
+        "health": "health",
+        "events": "events",
+        "config": "apply",
+    },
+    "maintenance and recovery": {
+        "drain": "node_commands",
+        "undrain": "node_commands",
+        "retry": "node_commands",
+        "release": "node_commands",
+        "confirm-down": "confirm_down",
+    },
+    "change the configuration": {
+        "diff": "apply",
+        "apply": "apply",
+        "reload": "node_commands",
+        "revert": "edit_commands",
+        "data": "edit_commands",
+        "server": "edit_commands",
+        "key": "key",
+    },
+    "set up": {
+        "keygen": "keygen",
+        "check": "check",
+        "invite": "invite",
+        "join": "join",
+        "version": "version",
+    },
+    "try out": {
+        "plan": "plan",
+        "simulate": "simulate",
+        "demo": "demo",
+    },
 }
+COMMANDS = {name: module for group in GROUPS.values() for name, module in group.items()}
 
 FAILED = 1
-MISTYPED = 2  # argparse's; also of a bad configuration
-UNKNOWN = 3  # what monitoring has for that: it takes 2 for a critical state
-INTERRUPTED = 130  # as shells have it: 128 + SIGINT
+MISTYPED = 2  # argparse's usage error; also used for an invalid configuration
+UNKNOWN = 3  # UNKNOWN for monitoring plugins, where 2 means CRITICAL
+INTERRUPTED = 130  # 128 + SIGINT, by shell convention
 CLOSED = 141  # 128 + SIGPIPE
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run one command and return its exit code."""
+    """Run one command and return its exit status."""
     if isinstance(sys.stdout, io.TextIOWrapper):
-        # A name with signs that the locale does not have is no reason to fail.
+        # Escape characters that the locale cannot encode instead of failing.
         sys.stdout.reconfigure(errors="backslashreplace")
     try:
         code = _run(argv)
-        print(end="", flush=True)  # where there is no output at all, sys.stdout is None
+        print(end="", flush=True)  # unlike sys.stdout.flush(), works if sys.stdout is None
     except KeyboardInterrupt:
         return INTERRUPTED
-    except BrokenPipeError:  # whoever read the output has seen enough
+    except BrokenPipeError:  # the reader closed the pipe
         _drop_output()
         return CLOSED
-    except OSError as error:  # a full disk: what commands can expect is a FlipError
-        print(f"flip: the output cannot be written: {error}", file=sys.stderr)
+    except OSError as error:  # such as a full disk; commands raise FlipError for other failures
+        print(f"flip: cannot write output: {error}", file=sys.stderr)
         _drop_output()
         return FAILED
     return code
 
 
 def _drop_output() -> None:
-    """Keep Python from writing what is left when it ends."""
+    """Discard buffered output, so that the interpreter does not flush it at exit."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
@@ -85,7 +97,7 @@ def _run(argv: Sequence[str] | None) -> int:
             return 0
         with escaped_output():
             code: int = args.run(args)
-    except SystemExit as end:  # argparse's, and that of a bad configuration
+    except SystemExit as end:  # raised by argparse, and for an invalid configuration
         if args.command == "health" and end.code == MISTYPED:
             return UNKNOWN
         return end.code if isinstance(end.code, int) else 0
@@ -96,22 +108,29 @@ def _run(argv: Sequence[str] | None) -> int:
 
 
 class _Parser(argparse.ArgumentParser):
-    """Escapes the arguments that an error quotes; argparse may colour the rest of its output."""
+    """A parser that escapes the arguments quoted in errors; argparse may colour the rest."""
 
     def error(self, message: str) -> NoReturn:
         super().error(escape_text(message))
 
 
 def command_line() -> argparse.ArgumentParser:
-    """What may be typed."""
+    """Build the argument parser for all commands."""
     parser = _Parser(
         prog="flip",
-        description="Keeps every data point of a cluster on exactly the node that should have it.",
-        epilog="A node is run by twistd: twistd -n flip -c FILE",
+        usage="%(prog)s [-h] [--version] COMMAND ...",
+        epilog="Run 'flip COMMAND --help' for options and examples.\n"
+        "To start a node: twistd -n flip -c FILE",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--version", action="version", version=f"flip {flip.__version__}")
     parser.set_defaults(run=None)
-    subparsers = parser.add_subparsers(title="commands", metavar="COMMAND", dest="command")
+    # argparse cannot group commands, so its list is hidden and the description has its own.
+    subparsers = parser.add_subparsers(
+        prog="flip", metavar="COMMAND", dest="command", help=argparse.SUPPRESS
+    )
     for module in dict.fromkeys(COMMANDS.values()):
         importlib.import_module(f"flip.cli.{module}").add(subparsers)
+    purpose = wrapped("flip is high-availability failover for virtual IPs and other resources.")
+    parser.description = f"{purpose}\n\n{command_list(GROUPS, subparsers.choices)}"
     return parser

@@ -1,4 +1,4 @@
-"""The addresses that a node keeps itself, as ``flip status`` shows them."""
+"""The section of ``flip status`` about addresses managed by the built-in provider."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from typing import Any
 
 from flip.cli.page import Cell, Page
 
-MOST_LINES = 10  # about one system's conflicts, and missing addresses
+MOST_LINES = 10  # conflicts and missing addresses listed per system
 
 
 def show(status: Mapping[str, Any], page: Page) -> None:
-    """A line for each system with addresses, and one for each that is in trouble."""
+    """Print a summary line per system with addresses, and a line per address problem."""
     for name, system in status["systems"].items():
-        kept = system["addresses"]
-        if not kept:
+        managed = system["addresses"]
+        if not managed:
             continue
-        here = [one for one in kept.values() if one["interface"] is not None]
+        here = [one for one in managed.values() if one["interface"] is not None]
         if here:
             interfaces = ", ".join(sorted({one["interface"] for one in here}))
             left = [one["left"] for one in here if one["left"] is not None]
@@ -24,21 +24,21 @@ def show(status: Mapping[str, Any], page: Page) -> None:
             points = "1 data point" if len(here) == 1 else f"{len(here)} data points"
             text = f"addresses of {points} are on {interfaces}{lease}"
             page.paragraph(Cell(f"{name}:"), text)
-        _show_troubles(name, kept, page)
+        _show_problems(name, managed, page)
 
 
-def _show_troubles(name: str, kept: Mapping[str, Any], page: Page) -> None:
-    troubles = [
-        (datum, f"{one['conflict']} answers for it, too")
-        for datum, one in kept.items()
+def _show_problems(name: str, managed: Mapping[str, Any], page: Page) -> None:
+    problems = [
+        (datum, f"address conflict with {one['conflict']}")
+        for datum, one in managed.items()
         if one["conflict"] is not None
     ]
-    troubles += [
-        (datum, f"not there: {', '.join(one['missing'])}")
-        for datum, one in kept.items()
+    problems += [
+        (datum, f"missing: {', '.join(one['missing'])}")
+        for datum, one in managed.items()
         if one["missing"]
     ]
-    for datum, trouble in troubles[:MOST_LINES]:
-        page.paragraph(Cell(f"{name} {datum}:", "red"), trouble)
-    if len(troubles) > MOST_LINES:
-        page.line(f"{name}: {len(troubles) - MOST_LINES} more; --json shows all")
+    for datum, problem in problems[:MOST_LINES]:
+        page.paragraph(Cell(f"{name} {datum}:", "red"), problem)
+    if len(problems) > MOST_LINES:
+        page.line(f"{name}: {len(problems) - MOST_LINES} more; --json shows all")

@@ -1,4 +1,4 @@
-"""``flip apply`` and ``flip config``: what all servers go by, changed and shown by one of them."""
+"""``flip apply``, ``diff`` and ``config``: change and show the cluster configuration."""
 
 from __future__ import annotations
 
@@ -8,74 +8,85 @@ import sys
 from typing import Any
 
 from flip.cli.arguments import BAD_CONFIGURATION, add_node, control_socket, load_json
+from flip.cli.help_text import add_command
 from flip.cli.page import when
 from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
 
 REFUSED, UNKNOWN, OVERTAKEN = 1, 3, 4
-SUMMED_UP = 4  # changes of a revision, in its line
-PATIENCE = 120.0  # seconds: who is silent is asked again and again
+SUMMED_UP = 4  # changes listed per revision in the history
+PATIENCE = 120.0  # seconds; the node keeps retrying peers that do not respond
 OUTCOMES = {
-    "decided": "In force: revision {revision}. Servers that are away take it when they are back.",
-    "in force": "This is in force already.",
-    "unchanged": "Nothing has changed: too few servers answered ({missing} missing).",
-    "unknown": "Not known yet: the servers may still decide it ({missing} missing). {again}",
-    "unheard": "Not known yet: this server has ended before it could say. {again}",
-    "overtaken": "Nothing was done: somebody else has just changed it, too. The same command shows"
-    " what it changes now.",
+    "decided": "Committed revision {revision}. Offline nodes apply it when they return.",
+    "in force": "This configuration is already committed.",
+    "unchanged": "Nothing was changed: too few nodes responded (missing: {missing}).",
+    "unknown": "Outcome unknown: the change may still be committed (missing: {missing}). {again}",
+    "unheard": "Outcome unknown: contact with the node was lost before it responded. {again}",
+    "overtaken": "Nothing was changed: conflict with a concurrent change. Run the command again to"
+    " see the updated diff.",
 }
 IGNORED = "warning: {} is node-local and is not applied; set it in each node's file and reload"
-AGAIN = "Ask again with the same command, here or on another server."
-AGAIN_REVERTED = "'flip config --history' tells, here or on another server."  # not the same again
+AGAIN = "Run the same command again, on this node or another."
+# Repeating a revert that was committed would undo it.
+AGAIN_REVERTED = "Check 'flip config --history', on this node or another."
 WITHOUT_VOTE = (
-    "{}: its state directory is a new one, so it has no vote until most of the others are there and"
-    " have given it one."
+    "{}: its state directory is new, so it cannot vote until a majority of the other nodes is"
+    " online and has admitted it."
 )
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "apply",
-        help="have all servers go by a changed file",
-        description="Ask a running node to have all servers of the cluster go by FILE. First it"
-        " shows what that changes, and what moves. Whatever the change does not concern never"
-        " notices it; nothing is restarted. For the first change of a cluster all of its servers"
-        " have to be there; from then on a majority decides.",
-        epilog="exit status: 0 in force, 1 refused or unchanged, 2 a bad file, 3 not known yet,"
-        " 4 somebody else was faster",
+        help="apply a configuration file to all nodes",
+        description="Apply FILE to all nodes of the cluster, through a running node. The command"
+        " first shows the changes and the resources that would move. Unaffected resources are not"
+        " disturbed, and nothing is restarted. The first change to a cluster requires all nodes to"
+        " be online; later changes require a majority.",
+        notes=[
+            "exit status: 0 committed, 1 refused or not committed, 2 invalid file, 3 outcome"
+            " unknown, 4 conflict with a concurrent change"
+        ],
+        examples=["flip apply changed.json", "flip apply changed.json --yes --json"],
     )
     _add_file(parser)
     add_node(parser)
     add_answers(parser)
     parser.set_defaults(run=run)
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "diff",
-        help="show what a changed file would change",
-        description="Show in what FILE differs from what all servers go by, and what would move:"
-        " 'flip apply FILE' without the change. It runs the same checks on all hosts, and exits"
-        " with 1 if they would refuse it.",
+        help="preview the effect of applying a configuration file",
+        description="Show how FILE differs from the committed configuration and which resources"
+        " would move, without changing anything. Runs the same checks on all hosts as 'flip"
+        " apply', and exits with status 1 if they would refuse the change.",
+        examples=["flip diff changed.json"],
     )
     _add_file(parser)
     add_node(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=run, dry_run=True, force=False)
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "config",
-        help="show the file that all servers go by",
-        description="Show the settings that all servers share, as they are in force.",
+        help="show the committed configuration or its history",
+        description="Print the committed cluster-wide settings as JSON. The output can include"
+        " the cluster key.",
+        examples=["flip config > changed.json", "flip config --history"],
     )
     add_node(parser)
     which = parser.add_mutually_exclusive_group()
-    which.add_argument("--revision", metavar="N", type=int, help="as they were in revision N")
+    which.add_argument("--revision", metavar="N", type=int, help="show revision N")
     which.add_argument(
-        "--history", action="store_true", help="list the last revisions, and what each has changed"
+        "--history", action="store_true", help="list recent revisions and their changes"
     )
     parser.set_defaults(run=show)
 
 
 def _add_file(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "file", metavar="FILE", nargs="?", help="the changed file (default: that of -c)"
+        "file", metavar="FILE", nargs="?", help="new configuration (default: the file of -c)"
     )
 
 
@@ -83,32 +94,32 @@ def run(args: argparse.Namespace) -> int:
     changed = args.file or args.config
     if changed is None:
         example = f"flip {args.command} changed.json"
-        print(f"flip {args.command}: name the changed file: {example}", file=sys.stderr)
+        print(f"flip {args.command}: specify a configuration file: {example}", file=sys.stderr)
         return BAD_CONFIGURATION
     file = {name: value for name, value in load_json(changed).items() if name != "key_file"}
     if args.config is None and args.socket is None and ("id" in file or "control" in file):
-        args.config = changed  # it says which node is asked
+        args.config = changed  # the file identifies the node to contact
     return propose(args, file)
 
 
 def add_answers(parser: argparse.ArgumentParser) -> None:
-    """Add what a script says in advance."""
-    parser.add_argument("--dry-run", action="store_true", help="only show what it changes")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    """Add the options shared by all commands that change the configuration."""
+    parser.add_argument("--dry-run", action="store_true", help="only show the changes")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument(
-        "--force", action="store_true", help="commit it even if the checks predict an outage"
+        "--force", action="store_true", help="commit even if the checks predict an outage"
     )
-    parser.add_argument("--json", action="store_true", help="print JSON; asks nothing")
+    parser.add_argument("--json", action="store_true", help="print JSON, without prompting")
 
 
 def propose(
     args: argparse.Namespace, file: Any, seen: str | None = None, *, last: bool = True
 ) -> int:
-    """Show what a file changes, ask, and have all servers go by it.
+    """Show the changes in `file`, ask for confirmation, commit, and return the exit status.
 
-    :param seen: names the file in force that it was made of, in the node's own words: what others
-        have changed since is not undone.
-    :param last: whether no other try follows if somebody else comes in between.
+    :param seen: the node's token for the configuration that `file` was derived from, so that
+        concurrent changes are not overwritten.
+    :param last: whether this is the final attempt; if not, the caller retries after a conflict.
     """
     from flip.control.client import request
 
@@ -124,8 +135,8 @@ def propose(
     if answer.get("refusals") and not args.force:
         return _refuse(args, answer)
     if not args.dry_run and answer["outcome"] == "not asked":
-        if not (args.yes or args.json or _agreed(args.command)):
-            print("Nothing was done.", file=sys.stderr)
+        if not (args.yes or args.json or _confirmed(args.command)):
+            print("Nothing was changed.", file=sys.stderr)
             return REFUSED
         try:
             answer = request(path, "apply", seen=answer.get("seen"), **ask)
@@ -134,7 +145,7 @@ def propose(
             answer["outcome"] = "unheard"
     if answer["outcome"] == "overtaken" and not last:
         if not args.json:
-            print("Somebody else has just changed it, too. By now this means:")
+            print("Conflict with a concurrent change; retrying. Updated diff:")
         return OVERTAKEN
     return told(args, answer)
 
@@ -145,19 +156,19 @@ def _refuse(args: argparse.Namespace, answer: dict[str, Any]) -> int:
     print(f"flip {args.command}: the change is refused:", file=sys.stderr)
     for reason in answer["refusals"]:
         print(f"  {escape_line(reason)}", file=sys.stderr)
-    print("Nothing was changed. Correct it, or commit it with --force.", file=sys.stderr)
+    print("Nothing was changed. Fix the above, or override with --force.", file=sys.stderr)
     return REFUSED
 
 
 def told(args: argparse.Namespace, answer: dict[str, Any]) -> int:
-    """Say what came of a change; returns the exit status."""
+    """Print the outcome of a change and return the exit status."""
     if args.json:
         print(json.dumps(answer, indent=2))
     elif answer["outcome"] in OUTCOMES:
-        missing = ", ".join(answer.get("missing", ())) or "nobody"
+        missing = ", ".join(answer.get("missing", ())) or "none"
         again = AGAIN if args.command != "revert" else AGAIN_REVERTED
-        words = answer | {"missing": missing, "again": again}
-        print(OUTCOMES[answer["outcome"]].format(**words))
+        fields = answer | {"missing": missing, "again": again}
+        print(OUTCOMES[answer["outcome"]].format(**fields))
         _explain(answer)
     statuses = {
         "unchanged": REFUSED, "unknown": UNKNOWN, "unheard": UNKNOWN, "overtaken": OVERTAKEN
@@ -166,19 +177,19 @@ def told(args: argparse.Namespace, answer: dict[str, Any]) -> int:
 
 
 def _explain(answer: dict[str, Any]) -> None:
-    """Say why votes are missing, and what to do."""
-    complaints: dict[str, str] = answer.get("complaints", {})
+    """Print why each missing node did not vote, and the remedy."""
+    errors: dict[str, str] = answer.get("complaints", {})
     silent = []
     for id in answer.get("missing", ()):
-        if id in complaints:
-            print(f"{id}: {complaints[id]}")
+        if id in errors:
+            print(f"{id}: {errors[id]}")
         elif id in answer.get("without_vote", ()):
             print(WITHOUT_VOTE.format(id))
         else:
             silent.append(id)
     if silent and answer["outcome"] == "unchanged":
         ids = " ".join(silent)
-        print(f"Only if they are off for good: 'flip confirm-down {ids}', then this again.")
+        print(f"Only if they are permanently lost, run 'flip confirm-down {ids}' and try again.")
 
 
 def show(args: argparse.Namespace) -> int:
@@ -192,9 +203,9 @@ def show(args: argparse.Namespace) -> int:
     else:
         answer = request(control_socket(args), "config")
         file, number = answer["file"], answer["revision"]
-        if answer.get("key_file"):  # the output is then fit for version control, too
+        if answer.get("key_file"):  # omit the key, so that the output can go into version control
             file = {"key_file": answer["key_file"]} | {k: v for k, v in file.items() if k != "key"}
-        own = "no revision yet: each server goes by its own file"
+        own = "no revision yet: each node uses its own file"
         print(f"# revision {number}" if number else f"# {own}", file=sys.stderr)
     for line in json.dumps(file, indent=2, ensure_ascii=False).split("\n"):
         print(printable(line))  # JSON's own escapes, so that the output can be applied again
@@ -202,7 +213,7 @@ def show(args: argparse.Namespace) -> int:
 
 
 def earlier(args: argparse.Namespace, number: int) -> dict[str, Any]:
-    """The file that was in force with a revision, as the node remembers it."""
+    """Return the configuration of revision `number` from the node's history."""
     from flip.control.client import request
 
     answer = request(control_socket(args), "revisions", number=number, timeout=PATIENCE)
@@ -214,11 +225,11 @@ def _list(revisions: list[dict[str, Any]]) -> int:
     from flip.log import few
 
     for one in revisions:
-        learnt = when(one["time"], "%Y-%m-%d %H:%M:%S")
+        recorded = when(one["time"], "%Y-%m-%d %H:%M:%S")
         changes = escape_line(few(one["changes"], SUMMED_UP))
-        print(f"{one['number']:>4}  {learnt}  {changes or 'nothing'}")
+        print(f"{one['number']:>4}  {recorded}  {changes or 'no changes'}")
     if not revisions:
-        print("No revision yet: each server goes by its own file.", file=sys.stderr)
+        print("No revision yet: each node uses its own file.", file=sys.stderr)
     return 0
 
 
@@ -227,23 +238,23 @@ def _describe(answer: dict[str, Any]) -> None:
 
     for change in answer["changes"]:
         print(escape_line(change))
-    for doubt in answer.get("doubts", ()):
-        print(f"warning: {escape_line(doubt)}")
-    ways: dict[tuple[str, str | None, str | None], list[str]] = {}
+    for warning in answer.get("doubts", ()):
+        print(f"warning: {escape_line(warning)}")
+    moves: dict[tuple[str, str | None, str | None], list[str]] = {}
     for one in answer["moves"]:
-        ways.setdefault((one["system"], one["source"], one["target"]), []).append(one["datum"])
-    for (system, source, target), data in ways.items():
-        way = f"{source or 'nobody'} to {target or 'nobody'}"
-        print(f"{system}: {escape_line(few(data, 5))} ({len(data)}): from {way}")
+        moves.setdefault((one["system"], one["source"], one["target"]), []).append(one["datum"])
+    for (system, source, target), data in moves.items():
+        direction = f"{source or '(none)'} to {target or '(none)'}"
+        print(f"{system}: {escape_line(few(data, 5))} ({len(data)}): from {direction}")
     if not answer["moves"]:
         print("No data point moves.")
 
 
-def _agreed(command: str) -> bool:
+def _confirmed(command: str) -> bool:
     if sys.stdin is None or not sys.stdin.isatty():
-        print(f"flip {command}: say --yes where nobody can be asked", file=sys.stderr)
+        print(f"flip {command}: standard input is not a terminal; use --yes", file=sys.stderr)
         return False
     try:
-        return input("Apply this to all servers? [y/N] ").strip().lower() in ("y", "yes")
+        return input("Apply this change to all nodes? [y/N] ").strip().lower() in ("y", "yes")
     except EOFError:
         return False

@@ -1,4 +1,4 @@
-"""The options that name a configuration, shared by the commands."""
+"""Shared options that select a configuration file or a running node."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from flip.errors import ConfigError
 if TYPE_CHECKING:
     from flip.cli.committed import PlacedCluster
 
-BAD_CONFIGURATION = 2  # the exit code
+BAD_CONFIGURATION = 2  # exit status
 
 T = TypeVar("T")
 
@@ -27,31 +27,32 @@ T = TypeVar("T")
 def add_config(parser: argparse.ArgumentParser, required: bool = True) -> None:
     """Add ``-c FILE`` and ``--id ID``."""
     parser.add_argument(
-        "-c", "--config", required=required, metavar="FILE", help="the cluster's configuration"
+        "-c", "--config", required=required, metavar="FILE", help="configuration file"
     )
     parser.add_argument(
-        "--id", metavar="ID", help="which of its servers (default: FLIP_ID, then the file's id)"
+        "--id", metavar="ID", help="node ID (default: FLIP_ID, then the id in the file)"
     )
 
 
 def add_node(parser: argparse.ArgumentParser) -> None:
-    """Add what names a running node: its configuration, or its control socket.
+    """Add the options that select a running node, by configuration file or control socket.
 
-    Without any of them the node that runs here is meant.
+    Without any of them, the command uses the node that runs on this host.
     """
     add_config(parser, required=False)
     parser.add_argument(
         "--socket",
         type=Path,
         metavar="PATH",
-        help="the node's control socket, instead of -c (default: that of the node that runs here)",
+        help="control socket of the node, instead of -c (default: the node on this host)",
     )
 
 
 def control_socket(args: argparse.Namespace) -> Path:
-    """The control socket of the node that the options of `add_node` name, or of the one here.
+    """Return the control socket of the node selected by the `add_node` options.
 
-    :raises SystemExit: none or several do, or the configuration is bad; what to type is printed.
+    :raises SystemExit: no node or several nodes match, or the configuration is invalid. The error
+        has been printed.
     """
     if args.socket is not None:
         socket: Path = args.socket
@@ -69,28 +70,28 @@ def control_socket(args: argparse.Namespace) -> Path:
 
 
 def _name_server(args: argparse.Namespace) -> None:
-    """Fill in which server is meant, where nothing says so and only one of the file's runs here."""
-    if args.id or os.environ.get("FLIP_ID") or not os.path.isfile(args.config):  # a pipe, say
+    """Set ``args.id`` if no ID was given and exactly one of the file's servers runs here."""
+    if args.id or os.environ.get("FLIP_ID") or not os.path.isfile(args.config):  # e.g. a pipe
         return
     try:
         _, file = config.load_cluster(args.config)
     except ConfigError:
-        return  # whoever loads it says why
+        return  # reported when the caller loads the file
     if "id" not in file:
         ids = ids_here() & file["servers"].keys()
         args.id = ids.pop() if len(ids) == 1 else None
 
 
 def load_config(args: argparse.Namespace) -> Config:
-    """The configuration that the options name.
+    """Load the configuration of the node selected by the options.
 
-    :raises SystemExit: it cannot be used; the report is printed.
+    :raises SystemExit: the configuration is invalid. The errors have been printed.
     """
     return or_exit(lambda: config.load(args.config, id=args.id))
 
 
 def load_cluster(args: argparse.Namespace) -> Config:
-    """The same, for commands to which it does not matter whose configuration it is."""
+    """Load the configuration like `load_config`, but without requiring a node ID."""
     return or_exit(lambda: config.load_cluster(args.config, id=args.id)[0])
 
 
@@ -106,7 +107,7 @@ def add_placement(parser: argparse.ArgumentParser) -> None:
 def load_placed(args: argparse.Namespace, *, file_only: bool = False) -> PlacedCluster:
     """Return the cluster of ``-c``, with the committed placement if this host has it.
 
-    :raises ConfigError: the file cannot be used.
+    :raises ConfigError: the file is invalid.
     """
     from flip.cli.committed import FILE_ALONE, PlacedCluster, as_committed
 
@@ -117,9 +118,9 @@ def load_placed(args: argparse.Namespace, *, file_only: bool = False) -> PlacedC
 
 
 def load_json(path: str) -> Mapping[str, Any]:
-    """What a file says that one of its servers could use, and all could agree on.
+    """Return a file's settings, validated for the cluster and for the revision size limit.
 
-    :raises SystemExit: none could; the report is printed.
+    :raises SystemExit: the file is invalid. The errors have been printed.
     """
     from flip.consensus.revision import LARGEST
 
@@ -127,6 +128,7 @@ def load_json(path: str) -> Mapping[str, Any]:
 
 
 def or_exit(load: Callable[[], T]) -> T:
+    """Return the result of `load`; on `ConfigError`, print the error and exit."""
     try:
         return load()
     except ConfigError as error:

@@ -1,4 +1,4 @@
-"""``flip check``: whether a node could start with this configuration, before it has to."""
+"""``flip check``: validate a configuration before starting a node with it."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
 from flip.cli.arguments import BAD_CONFIGURATION, add_config
+from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
 from flip.config import Config, Problem, load
 from flip.config.locations import ValidationIssue
@@ -23,12 +24,14 @@ if TYPE_CHECKING:
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "check",
-        help="tell what is wrong with a configuration, hooks included",
-        description="Check a configuration, and that the hooks of one of its servers can be run."
-        " Exit code 0: it is good, perhaps with warnings; 2: it is not.",
-        epilog="example: flip check -c etc/flip.json --id flip1",
+        help="validate a configuration file and its hooks",
+        description="Validate a configuration file, and check that the hooks of one node are"
+        " executable.",
+        notes=["exit status: 0 valid, possibly with warnings; 2 invalid"],
+        examples=["flip check -c etc/flip.json --id flip1"],
     )
     add_config(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")
@@ -61,13 +64,13 @@ def run(args: argparse.Namespace) -> int:
 
             others = few([id for id in config.servers if id != config.id])
             page.line(
-                Cell(f"{args.config} is good", "bold green"),
-                f" for joining: node {config.id} asks {others} for all else",
+                Cell(f"{args.config} is valid", "bold green"),
+                f" for joining: node {config.id} fetches the cluster configuration from {others}",
             )
             return 0
         own, all = len(config.me.systems), len(config.systems)
         page.line(
-            Cell(f"{args.config} is good", "bold green"),
+            Cell(f"{args.config} is valid", "bold green"),
             f" for node {config.id}: {own} of {all} system{'s' if all != 1 else ''},"
             f" quorum {config.quorum} of {len(config.servers)}, digest {config.digest.hex()}",
         )
@@ -82,12 +85,12 @@ def _warnings(config: Config) -> list[Problem]:
             probe.bind((address, 0))
     except OSError as error:
         where = ("bind",) if config.bind else ("servers", config.id, "ip")
-        message = f"{address} cannot be bound here ({error.strerror}); on the node it must"
+        message = f"cannot bind {address} here ({error.strerror}); the node's host must have it"
         warnings.append(ValidationIssue(where, message).problem)
     else:
-        warnings += _strangers(config)
+        warnings += _unmanaged_addresses(config)
     warnings += _not_permitted(config)
-    warnings += _refused(config)
+    warnings += _ip_up_problems(config)
     with suppress(ConfigError):  # `run` reports it as an error
         warnings += _validate_tls(config)
     return warnings
@@ -122,8 +125,8 @@ def _validate_tls(config: Config) -> list[Problem]:
     return [] if problem is None else [ValidationIssue(("http", "certificate"), problem).problem]
 
 
-def _refused(config: Config) -> list[Problem]:
-    """Where flip's own hook would find no interface in what it is given, whatever is done."""
+def _ip_up_problems(config: Config) -> list[Problem]:
+    """Return a warning for each system whose config gives ``ip_up`` no valid interface."""
     from flip.hooks.failure import HookError
     from flip.hooks.request import read_interface
 
@@ -138,13 +141,13 @@ def _refused(config: Config) -> list[Problem]:
                 read_interface(json.dumps(dict(one)))
             except HookError as failure:
                 where = ("cluster", "system", name, "config")
-                found.append(ValidationIssue(where, f"ip_up cannot work: {failure}").problem)
+                found.append(ValidationIssue(where, f"ip_up will fail: {failure}").problem)
                 break
     return found
 
 
-def _strangers(config: Config) -> list[Problem]:
-    """Addresses of the data that somebody else has put on this host, where this is the node's."""
+def _unmanaged_addresses(config: Config) -> list[Problem]:
+    """Return warnings for configured VIPs that are on this host but were not added by flip."""
     from flip.addresses.unmanaged import strangers_here
     from flip.errors import AddressError
     from flip.kernel.unmanaged import complaint
@@ -155,17 +158,17 @@ def _strangers(config: Config) -> list[Problem]:
         if system.provider is None and system.alive != "ip_up":
             continue
         try:
-            strangers = strangers_here(system)
+            unmanaged = strangers_here(system)
         except AddressError:
-            continue  # the node says so itself, and why
-        if strangers:
+            continue  # the node reports this error when it starts
+        if unmanaged:
             where = ("cluster", "system", name, "data")
-            found.append(ValidationIssue(where, complaint(strangers)).problem)
+            found.append(ValidationIssue(where, complaint(unmanaged)).problem)
     return found
 
 
 def _not_permitted(config: Config) -> list[Problem]:
-    """What this user may not do here; the node's may."""
+    """Return warnings for permissions that this user lacks; the node's user may have them."""
     from flip.membership import ping
 
     unusable = preflight.complaints(config.state_dir, config.control)

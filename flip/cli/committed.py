@@ -30,7 +30,7 @@ class PlacedCluster(NamedTuple):
     """A configuration with its placement.
 
     :ivar file: the settings that `config` was built from.
-    :ivar source: says which configuration and placement these are.
+    :ivar source: a description of where the configuration and placement come from.
     """
 
     config: Config
@@ -40,27 +40,27 @@ class PlacedCluster(NamedTuple):
 
 def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
     """Combine a file with the revision of a node on this host that is in the same cluster."""
-    for id, page, own in _local_nodes(path, file):
-        revision = decode(page.document)
+    for id, state, own in _local_nodes(path, file):
+        revision = decode(state.document)
         servers = layout(revision.file).servers
         if not any(
             name in servers and servers[name].ip == one.ip for name, one in config.servers.items()
         ):
             continue
-        wanted, how = _wanted(shared(file), page, revision, own=own)
-        with suppress(ConfigError):  # the edits do not fit the committed configuration
+        wanted, how = _wanted(shared(file), state, revision, own=own)
+        with suppress(ConfigError):  # the edits are invalid for the committed configuration
             assemble(path, wanted, id=next(iter(wanted["servers"])))
             if wanted is not revision.file:
                 revision = with_file(revision, encode(revision), wanted)
-            return _cluster(path, file, revision, f"revision {page.number} as {id} has it{how}")
+            return _cluster(path, file, revision, f"revision {state.number} from node {id}{how}")
     return PlacedCluster(config, file, f"{FILE_ALONE}; no local node has a revision")
 
 
 def _wanted(
-    file: Values, page: AcceptorState, revision: Revision, *, own: bool
+    file: Values, state: AcceptorState, revision: Revision, *, own: bool
 ) -> tuple[Values, str]:
-    """Return the settings that a file stands for, and a phrase that says why."""
-    base = base_of(page)
+    """Return the settings to use for `file`, and a phrase that explains the choice."""
+    base = base_of(state)
     if equivalent(file, revision.file):
         return revision.file, ""
     if (base is None and own) or (base is not None and equivalent(file, base)):
@@ -81,7 +81,7 @@ def _cluster(path: str, file: Values, revision: Revision, source: str) -> Placed
 
 
 def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, AcceptorState, bool]]:
-    """Yield the ID and state of each node here that has a revision, and whether `path` is its."""
+    """Yield the ID and state of each local node with a revision, and whether it uses `path`."""
     running = files_here()
     candidates = [(id, path, Document(dict(file), (), OWNERS_ONLY)) for id in file["servers"]]
     for id, theirs in running.items():
@@ -93,9 +93,9 @@ def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, AcceptorState, 
         if located is None or not os.path.lexists(located[1].state_dir / AGREEMENT):
             continue
         try:
-            page = stored(theirs, located[1].state_dir, str)
+            state = stored(theirs, located[1].state_dir, str)
         except ConfigError as error:
             print(f"warning: {error.problems[0].message}", file=sys.stderr)
             continue
-        if page.number:
-            yield id, page, id in running and Path(running[id]).resolve() == Path(path).resolve()
+        if state.number:
+            yield id, state, id in running and Path(running[id]).resolve() == Path(path).resolve()

@@ -1,4 +1,4 @@
-"""``flip confirm-down``: say that servers are off, where there is no quorum to find it out."""
+"""``flip confirm-down``: declare nodes down when there is no quorum to detect it."""
 
 from __future__ import annotations
 
@@ -9,24 +9,28 @@ import sys
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket
+from flip.cli.help_text import add_command
 
 REFUSED = 1
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "confirm-down",
-        help="say that servers are off, so that the others can take over without a quorum",
-        description="Tell a running node that other servers are off, and will not come back by"
-        " themselves. That counts as a quorum of votes against them until they return, and in the"
-        " cluster's other arithmetic as if they had answered that they hold nothing: three servers"
-        " of which two have burned go on with one. If one of them is not off but cut off, it goes"
-        " on serving, and so do the others.",
-        epilog="At a terminal you are asked to type the ids once more; a script says --force.",
+        help="declare nodes down, to allow failover without a quorum",
+        description="Confirm to a running node that other nodes are down and will not restart on"
+        " their own. Until they return, this counts as a quorum of failure votes against them, and"
+        " they are treated as having reported that they hold nothing. For example, a three-node"
+        " cluster that has lost two hosts can continue on the third. If a node is only"
+        " partitioned, it keeps serving its resources while the others take them over (split"
+        " brain).",
+        notes=["On a terminal, you must retype the IDs to confirm. Scripts must use --force."],
+        examples=["flip confirm-down web2 web3"],
     )
     add_node(parser)
-    parser.add_argument("--force", action="store_true", help="yes, they are off: do not ask again")
-    parser.add_argument("ids", nargs="+", metavar="ID", help="a server that is off")
+    parser.add_argument("--force", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("ids", nargs="+", metavar="ID", help="ID of a node that is down")
     parser.set_defaults(run=run)
 
 
@@ -37,26 +41,26 @@ def run(args: argparse.Namespace) -> int:
     ids = list(dict.fromkeys(args.ids))
     force = args.force or (sys.stdin is not None and sys.stdin.isatty())
     if force and not args.force and not _confirmed(ids):
-        print("That is something else: nothing was done.", file=sys.stderr)
+        print("The IDs do not match; nothing was changed.", file=sys.stderr)
         return REFUSED
-    request(path, "confirm-down", ids=ids, force=force, by=_who())
-    print(f"{', '.join(ids)}: down until they return; flip status shows who takes over.")
+    request(path, "confirm-down", ids=ids, force=force, by=_operator_name())
+    print(f"{', '.join(ids)}: confirmed down until they return. See 'flip status' for new owners.")
     return 0
 
 
 def _confirmed(ids: list[str]) -> bool:
-    """Ask a person for the ids once more."""
-    print(f"The others take over what {', '.join(ids)} may still serve.")
-    print("If it is not off, but only cut off from here, both will serve it.")
+    """Ask the operator to retype the IDs, and return whether they match."""
+    print(f"The other nodes will take over the resources of {', '.join(ids)}.")
+    print("If a node is only partitioned, both sides will serve them (split brain).")
     try:
-        typed = input("Look at the machines, then type the ids again: ")
+        typed = input("Verify that the hosts are down, then retype the IDs: ")
     except EOFError:
         return False
     return typed.replace(",", " ").split() == ids
 
 
-def _who() -> str:
-    """Whom the log names: the user, and who was that before sudo."""
+def _operator_name() -> str:
+    """Return the operator's name for the log, including the original user under sudo."""
     try:
         name = pwd.getpwuid(os.getuid()).pw_name
     except KeyError:

@@ -1,4 +1,4 @@
-"""``flip demo``: the README's story with real processes, told while it happens."""
+"""``flip demo``: run a narrated failover scenario with real processes."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Any, TextIO
 
+from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
 from flip.cli.streams import unescaped
 
@@ -18,16 +19,18 @@ if TYPE_CHECKING:
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "demo",
-        help="show a cluster that fails over, with real processes",
-        description="Start three real nodes on this machine, kill one, bring it back, cut all of"
-        " them off from each other, and check at every step who holds what. Needs no privilege,"
-        " changes nothing, takes less than a minute.",
-        epilog="exit status: 0 all went as told, 1 something differed, 130 stopped by Ctrl-C",
+        help="demonstrate failover with three local nodes",
+        description="Start three real nodes on this host, kill one, restart it, then partition all"
+        " of them, verifying resource ownership at every step. Needs no privileges, does not change"
+        " the host, and takes less than a minute.",
+        notes=["exit status: 0 all steps passed, 1 a step failed, 130 interrupted by Ctrl-C"],
+        examples=["flip demo", "flip demo --keep"],
     )
     parser.add_argument(
-        "--keep", action="store_true", help="keep its directory: configurations, logs, hooks"
+        "--keep", action="store_true", help="keep the directory with configurations, logs and hooks"
     )
     parser.add_argument("--json", action="store_true", help="print only the result, as JSON")
     parser.set_defaults(run=run)
@@ -36,19 +39,19 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     from flip.demo.session import perform
 
-    with open(os.devnull, "w") as silence:
-        screen = Screen(silence if args.json else sys.stdout or silence)
+    with open(os.devnull, "w") as devnull:
+        screen = Screen(devnull if args.json else sys.stdout or devnull)
         outcome = perform(screen, keep=args.keep)
         screen.end(outcome)
     if args.json:
         print(json.dumps(outcome.as_json(), indent=2))
     if outcome.error:
-        _complain(outcome)
+        _print_failure(outcome)
     return outcome.status
 
 
 class Screen:
-    """Tells the story on a terminal, or as plain text."""
+    """The demo's output, on a terminal or as plain text."""
 
     def __init__(self, file: TextIO) -> None:
         self._file = unescaped(file)
@@ -58,17 +61,17 @@ class Screen:
         self._steps = 0
 
     def opening(self, root: str) -> None:
-        """Who plays, and where."""
+        """Introduce the nodes and name the working directory."""
         self._line(
             Cell("flip demo", "bold"), ": three real nodes, with real sockets and real hooks."
         )
         self._paragraph(
-            "flip and flip1 share the data of one system, two addresses. flip2 is an arbiter: it"
-            " holds nothing and votes. Each probes the others every second (gossip_interval)."
+            "flip and flip1 share one system with two virtual IPs. flip2 is an arbiter: it votes"
+            " but holds no resources. Each node probes its peers every second (gossip_interval)."
         )
         self._paragraph(
-            "The hooks only make and remove files, so this machine stays as it is. Everything is"
-            f" in {root}, and removed at the end unless you say --keep."
+            "The hooks only create and remove files, so this host is not changed. All files are"
+            f" in {root}, which is removed at the end unless you use --keep."
         )
 
     def step(self, title: str, text: str) -> None:
@@ -95,7 +98,7 @@ class Screen:
         self._page.table(
             [
                 ["  ", "", *row.holds],
-                ["  ", Cell(row.name, "bold"), *(_cell(seen, id) for id in row.holds)],
+                ["  ", Cell(row.label, "bold"), *(_cell(seen, id) for id in row.holds)],
             ]
         )
         self._file.flush()
@@ -104,16 +107,16 @@ class Screen:
         self._paragraph(text, Cell("  ok", "green"))
 
     def end(self, outcome: DemoOutcome) -> None:
-        """The last lines, whatever came before."""
+        """Print the closing summary."""
         self._line()
         if outcome.status == 0:
-            self._line(Cell(f"All as told, in {outcome.seconds:.0f} s", "bold green"))
+            self._line(Cell(f"All steps passed in {outcome.seconds:.0f} s", "bold green"))
             self._paragraph(
-                "Every row is right both by what the nodes report and by what their hooks did, and"
-                " no address ever had two holders."
+                "Every step was verified against both the nodes' status and their hooks' files."
+                " No address ever had two owners."
             )
         elif not outcome.error:
-            self._line("Stopped: all its processes are ended.")
+            self._line("Interrupted: all demo processes were stopped.")
         if outcome.kept and not outcome.error:
             self._line(f"Kept: {outcome.kept}")
 
@@ -146,7 +149,7 @@ def _cell(seen: Observation, id: str) -> Cell:
     )
 
 
-def _complain(outcome: DemoOutcome) -> None:
+def _print_failure(outcome: DemoOutcome) -> None:
     page = Page(sys.stderr)
     for line in outcome.error.splitlines():
         page.paragraph(Cell("flip demo:", "bold red"), line)
@@ -155,4 +158,4 @@ def _complain(outcome: DemoOutcome) -> None:
         for line in lines:
             page.line("  ", line)
     if outcome.kept:
-        page.line(f"All of it, logs, hooks and configurations, is in {outcome.kept}")
+        page.line(f"Logs, hooks and configurations are kept in {outcome.kept}")

@@ -1,4 +1,4 @@
-"""``flip data``, ``flip server`` and ``flip revert``: small changes of what all servers go by."""
+"""``flip data``, ``server`` and ``revert``: edit the cluster configuration without a file."""
 
 from __future__ import annotations
 
@@ -10,64 +10,81 @@ from typing import Any
 
 from flip.cli.apply import OVERTAKEN, add_answers, earlier, propose
 from flip.cli.arguments import BAD_CONFIGURATION, add_node, control_socket
+from flip.cli.help_text import add_command
 from flip.config.locations import meant, shown
 from flip.config.partial import listed
 
-TRIES = 10  # where many change something at the same time
-PORT = 2200  # of a server, where nobody says otherwise
+TRIES = 10  # attempts when concurrent changes conflict
+PORT = 2200  # default gossip port
 
 File = dict[str, Any]
 Amend = Callable[[argparse.Namespace, File], str | None]
 
 
 def add(subparsers: Any) -> None:
-    data = _group(subparsers, "data", "add data points, or take them away")
-    for name, amend, help in (
-        ("add", _add_data, "have data points served"),
-        ("remove", _remove_data, "have them let go of"),
+    add_data, remove_data = "flip data add ip 192.0.2.10", "flip data remove ip 192.0.2.10"
+    data = _group(subparsers, "data", "add or remove data points", [add_data, remove_data])
+    for name, amend, help, example in (
+        ("add", _add_data, "add data points to a system", add_data),
+        ("remove", _remove_data, "release data points and remove them from a system", remove_data),
     ):
-        parser = _command(data, name, help, amend)
-        parser.add_argument("system", metavar="SYSTEM")
-        parser.add_argument("data", metavar="DATUM", nargs="+")
-    server = _group(subparsers, "server", "add a server, or take one out")
-    add_server(_command(server, "add", "let a server come in when it runs", with_server))
-    parser = _command(server, "remove", "have a server let go of all, and leave", _remove_server)
-    parser.add_argument("server", metavar="ID")
-    parser = _command(subparsers, "revert", "go back to an earlier file", None)
+        parser = _command(data, name, help, amend, [example])
+        parser.add_argument("system", metavar="SYSTEM", help="name of the system")
+        parser.add_argument("data", metavar="DATA_POINT", nargs="+", help="such as a virtual IP")
+    add_one, remove_one = "flip server add web4 192.0.2.4 --systems ip", "flip server remove web4"
+    server = _group(subparsers, "server", "add or remove a server", [add_one, remove_one])
+    add_server(
+        _command(server, "add", "add a server, which joins when it starts", with_server, [add_one])
+    )
+    parser = _command(
+        server, "remove", "release a server's resources and remove it", _remove_server, [remove_one]
+    )
+    parser.add_argument("server", metavar="ID", help="ID of the server")
+    examples = ["flip revert", "flip revert 7 --dry-run"]
+    parser = _command(subparsers, "revert", "roll back to an earlier revision", None, examples)
     parser.add_argument(
         "revision",
         metavar="N",
         nargs="?",
         type=int,
-        help="that of revision N of 'flip config --history' (default: the one before the last"
-        " change)",
+        help="revision number from 'flip config --history' (default: undo the last change)",
     )
 
 
 def add_server(parser: argparse.ArgumentParser, *, known: bool = False) -> None:
-    """Add what says which server is meant.
+    """Add the arguments that describe a server.
 
-    :param known: whether the id may be enough.
+    :param known: whether the address is optional, because the server may already be configured.
     """
-    parser.add_argument("server", metavar="ID")
-    parser.add_argument("ip", metavar="IP", nargs="?" if known else None)
-    parser.add_argument("--port", type=int, default=PORT, help="of its gossip (2200)")
+    parser.add_argument("server", metavar="ID", help="ID of the server")
+    parser.add_argument("ip", metavar="IP", nargs="?" if known else None, help="gossip address")
+    parser.add_argument("--port", type=int, default=PORT, help=f"gossip port (default: {PORT})")
     parser.add_argument(
-        "--systems", metavar="NAME[,NAME]", default="", help="what it may serve (nothing: a voter)"
+        "--systems",
+        metavar="NAME[,NAME]",
+        default="",
+        help="systems that the server may serve (default: none, which makes it an arbiter)",
     )
 
 
-def _group(subparsers: Any, name: str, help: str) -> Any:
-    parser = subparsers.add_parser(name, help=help, description=f"{help.capitalize()}.")
+def _group(subparsers: Any, name: str, help: str, examples: list[str]) -> Any:
+    parser = add_command(
+        subparsers, name, help=help, description=f"{help.capitalize()}.", examples=examples
+    )
     parser.set_defaults(run=lambda _: parser.print_help() or BAD_CONFIGURATION)
-    return parser.add_subparsers(metavar="COMMAND")
+    return parser.add_subparsers(title="commands", metavar="COMMAND")
 
 
-def _command(subparsers: Any, name: str, help: str, amend: Amend | None) -> argparse.ArgumentParser:
-    parser: argparse.ArgumentParser = subparsers.add_parser(
+def _command(
+    subparsers: Any, name: str, help: str, amend: Amend | None, examples: list[str]
+) -> argparse.ArgumentParser:
+    parser = add_command(
+        subparsers,
         name,
         help=help,
-        description=f"{help.capitalize()}, on all servers, as 'flip apply' does with a file.",
+        description=f"{help.capitalize()}. The change is committed on all nodes, as with"
+        " 'flip apply'.",
+        examples=examples,
     )
     add_node(parser)
     add_answers(parser)
@@ -76,7 +93,7 @@ def _command(subparsers: Any, name: str, help: str, amend: Amend | None) -> argp
 
 
 def _repeat(args: argparse.Namespace, amend: Amend | None) -> int:
-    """What one more or less comes to depends on what others have just changed: look again."""
+    """Run an edit; with ``--yes``, retry on the latest configuration after a conflict."""
     for _ in range(TRIES - 1 if args.yes and amend is not None else 0):
         status = _run(args, amend, last=False)
         if status != OVERTAKEN:
@@ -89,9 +106,9 @@ def _run(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> int:
 
     answer = request(control_socket(args), "config")
     file: File = copy.deepcopy(answer["file"])
-    complaint = _revert(args, file, answer["former"]) if amend is None else amend(args, file)
-    if complaint:
-        print(f"flip {args.command}: {complaint}", file=sys.stderr)
+    problem = _revert(args, file, answer["former"]) if amend is None else amend(args, file)
+    if problem:
+        print(f"flip {args.command}: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
     status = propose(args, file, answer.get("seen"), last=last)
     if amend is with_server and status == 0 and not (args.dry_run or args.json):
@@ -100,23 +117,21 @@ def _run(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> int:
 
 
 def _revert(args: argparse.Namespace, file: File, former: File | None) -> str | None:
-    """Have a file say what an earlier one said; an old key may have been changed for a reason."""
+    """Replace `file` with an earlier revision, except the key: the old one may have leaked."""
     if args.revision is not None:
         former = earlier(args, args.revision)
     if former is None:
-        return (
-            "this server does not know the file before: 'flip config --history' has what it knows"
-        )
+        return "this node does not have the previous revision; see 'flip config --history'"
     key = file["key"]
     if former["key"] != key:
-        print("The key stays as it is now.", file=sys.stderr)
+        print("The cluster key is not reverted.", file=sys.stderr)
     file.clear()
     file.update(former | {"key": key})
     return None
 
 
 def _system(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None]:
-    """The data of the system that is named, or what is wrong."""
+    """Return the ``data`` list of the selected system, and an error message if there is none."""
     systems = file.get("cluster", {}).get("system", {})
     if args.system not in systems:
         return [], f"there is no system {shown(args.system)}{meant(args.system, systems)}"
@@ -127,26 +142,26 @@ def _system(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None
 def _add_data(args: argparse.Namespace, file: File) -> str | None:
     from flip.config.points import id_of
 
-    data, complaint = _system(args, file)
+    data, problem = _system(args, file)
     known = set(map(id_of, data))
     data += [one for one in dict.fromkeys(args.data) if one not in known]
-    return complaint
+    return problem
 
 
 def _remove_data(args: argparse.Namespace, file: File) -> str | None:
     from flip.config.points import id_of
 
-    data, complaint = _system(args, file)
+    data, problem = _system(args, file)
     known = {*map(id_of, data)}
     for datum in args.data:
-        if datum not in known and not complaint:
+        if datum not in known and not problem:
             _note_missing(args, f"data point of {args.system}", datum, known)
     data[:] = [one for one in data if id_of(one) not in args.data]
-    return complaint
+    return problem
 
 
 def with_server(args: argparse.Namespace, file: File) -> str | None:
-    """Have a file name the server that the arguments say; returns what is wrong."""
+    """Add the server given in `args` to `file`; return an error message on conflict."""
     wanted: File = {"ip": args.ip, "port": args.port}
     if args.systems:
         wanted["systems"] = args.systems.split(",")
@@ -156,22 +171,23 @@ def with_server(args: argparse.Namespace, file: File) -> str | None:
     if _described(known) == _described(wanted):
         return None
     return (
-        f"there is a server {shown(args.server)} already, {_described(known)}, not"
-        f" {_described(wanted)}. To change it: 'flip config > FILE', edit that, 'flip apply FILE'"
+        f"server {shown(args.server)} already exists as {_described(known)}, not"
+        f" {_described(wanted)}. To change it, run 'flip config > FILE', edit the file, and run"
+        " 'flip apply FILE'"
     )
 
 
 def _recount(file: File, count: int) -> None:
-    """Keep a quorum that is a majority one.
+    """Adjust a quorum that was a simple majority to the new number of servers.
 
-    :param count: how many servers there were.
+    :param count: the number of servers before the edit.
     """
     if file.get("quorum") == count // 2 + 1:
         file["quorum"] = len(file["servers"]) // 2 + 1
 
 
 def _described(server: File) -> str:
-    """What tells a server from another one of its name."""
+    """Describe a server by its address, port and systems."""
     systems = ", ".join(sorted(listed(server))) or "no systems"
     return f"{server['ip']} port {server['port']} with {systems}"
 
@@ -185,6 +201,6 @@ def _remove_server(args: argparse.Namespace, file: File) -> str | None:
 
 
 def _note_missing(args: argparse.Namespace, what: str, name: str, known: Collection[str]) -> None:
-    """What is gone already is no error, or nobody could say it twice; but it may be a slip."""
+    """Warn about an unknown name, which may be a typo. Not an error: removal is idempotent."""
     text = f"flip {args.command}: there is no {what} {shown(name)}{meant(name, known)}"
     print(text, file=sys.stderr)

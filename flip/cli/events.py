@@ -1,4 +1,4 @@
-"""``flip events``: what happened to the cluster and why, as a running node saw it."""
+"""``flip events``: show a node's log of cluster events and their causes."""
 
 from __future__ import annotations
 
@@ -12,40 +12,43 @@ from pathlib import Path
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket
+from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, when
 from flip.errors import ControlUnavailable
 
 UNITS = {"": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 604800}
-SHOWN = 50  # events, unless somebody says since when
-WAIT = 30.0  # seconds after which a node that has nothing to tell says so
-PATIENCE = 5.0  # seconds, on top of that, until it should have answered
-MILLISECONDS = 23  # letters of a time with them; Python writes microseconds
+SHOWN = 50  # events shown without --since
+WAIT = 30.0  # seconds after which a long poll returns empty
+PATIENCE = 5.0  # additional seconds before the request times out
+MILLISECONDS = 23  # length of a timestamp with milliseconds; strftime prints microseconds
 RETRY = 1.0  # seconds between attempts to reach a node that does not answer
 
 Event = Mapping[str, Any]
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "events",
-        help="tell what happened to the cluster, and why",
-        description="Tell what happened to the cluster and why, as a running node saw it: which"
-        " data moved from where to where, and what came before.",
+        help="show recent cluster events and their causes",
+        description="Show the cluster events that a running node has recorded: which resources"
+        " moved between which nodes, and why.",
+        examples=["flip events --since 1h", "flip events 192.0.2.10 --follow"],
     )
     add_node(parser)
     parser.add_argument(
-        "what", nargs="?", metavar="WHAT", help="only of this system, data point or server"
+        "what", nargs="?", metavar="NAME", help="show only this system, data point or node"
     )
     parser.add_argument(
         "--since",
         type=_seconds,
         metavar="AGE",
-        help=f"what happened in the last 90s, 30m, 1h or 2d (without it: the last {SHOWN})",
+        help=f"maximum age, such as 90s, 30m, 1h or 2d (default: the last {SHOWN} events)",
     )
     parser.add_argument(
-        "--follow", "-f", action="store_true", help="go on, and tell what happens from now on"
+        "--follow", "-f", action="store_true", help="keep running and print new events"
     )
-    parser.add_argument("--json", action="store_true", help="print a JSON object a line")
+    parser.add_argument("--json", action="store_true", help="print one JSON object per line")
     parser.set_defaults(run=run)
 
 
@@ -59,12 +62,12 @@ def run(args: argparse.Namespace) -> int:
             else:
                 at = when(event["time"], "%Y-%m-%d %H:%M:%S.%f")[:MILLISECONDS]
                 page.line(Cell(at, "dim"), f"  {event['text']}")
-        print(end="", flush=True)  # somebody may wait for it at the end of a pipe
+        print(end="", flush=True)  # output to a pipe is block-buffered
     return 0
 
 
 def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Event]]:
-    """Events as they come, a page at a time."""
+    """Yield events from the node, one page at a time."""
     from flip.control.client import request
 
     which = {"last": SHOWN} if age is None else {"since": max(time.time() - age, 0)}
@@ -85,10 +88,10 @@ def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Eve
 
 
 def _await(socket: Path, after: int) -> None:
-    """Wait for a node that is restarted, say."""
+    """Block until the node responds again, for example after a restart."""
     from flip.control.client import request
 
-    print("flip events: the node does not answer; it is asked until it does", file=sys.stderr)
+    print("flip events: the node is not responding; retrying", file=sys.stderr)
     while True:
         time.sleep(RETRY)
         try:
@@ -99,10 +102,10 @@ def _await(socket: Path, after: int) -> None:
 
 
 def _concerning(what: str | None) -> Callable[[Event], bool]:
-    """Whether an event is about a system, data point or server, or names it."""
+    """Return a filter for events that involve or mention a system, data point or node."""
     if what is None:
         return lambda event: True
-    # 10.0.0.1 is not named by a text with 10.0.0.10.
+    # Match whole names only: 10.0.0.1 must not match 10.0.0.10.
     named = re.compile(rf"(?<![\w.:/-]){re.escape(what)}(?![\w/-]|[.:]\w)")
     fields = ("system", "from", "to")
 
@@ -114,8 +117,8 @@ def _concerning(what: str | None) -> Callable[[Event], bool]:
 
 
 def _seconds(text: str) -> float:
-    """An age like 90s, 30m, 1h or 2d."""
+    """Parse a duration such as 90s, 30m, 1h or 2d into seconds."""
     match = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([a-z]*)", text)
     if match is None or match[2] not in UNITS:
-        raise argparse.ArgumentTypeError(f"{text!r} is no age like 90s, 30m, 1h or 2d")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 90s, 30m, 1h or 2d")
     return float(match[1]) * UNITS[match[2]]

@@ -1,4 +1,4 @@
-"""The part of ``flip status`` about exclusive systems: what is granted by whom, and to whom."""
+"""The section of ``flip status`` about the leases and grants of exclusive systems."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from typing import Any
 
 from flip.cli.page import Cell, Page, Row, lasted
 
-MOST_POINTS = 20  # of one system
+MOST_POINTS = 20  # data points listed per system
 
 
 def show(status: Mapping[str, Any], page: Page) -> None:
-    """Print this node's rights, then what it has granted itself."""
+    """Print the leases that this node holds, then the grants that it has issued."""
     guard = status["guard"]
     if guard is not None:
         state = f"process {guard['pid']}" if guard["ready"] else "NOT READY"
         points = "1 data point" if guard["armed"] == 1 else f"{guard['armed']} data points"
-        page.line(f"The guard ({state}) watches over {points}.")
+        page.line(f"The lease watchdog ({state}) protects {points}.")
     for name, system in status["systems"].items():
         if system["grants"] is not None:
-            _show_rights(name, system["grants"], page)
+            _show_leases(name, system["grants"], page)
     voting = status["voting"]
     for name, points in voting["granted"].items():
         _show_granted(name, points, page)
@@ -27,20 +27,20 @@ def show(status: Mapping[str, Any], page: Page) -> None:
         page.line()
 
 
-def _show_rights(name: str, grants: Mapping[str, Any], page: Page) -> None:
+def _show_leases(name: str, grants: Mapping[str, Any], page: Page) -> None:
     voters = ", ".join(grants["voters"])
     page.line(
         Cell(f"{name} is exclusive", "bold"),
-        f": {grants['quorum']} of the voters {voters} have to grant a data point"
+        f": each lease needs grants from {grants['quorum']} of {voters}"
         f" (lease {lasted(grants['lease'])})",
     )
     points = list(grants["points"].items())
     if not points:
         return
-    rows: list[Row] = [["DATA POINT", "GRANTED BY", "LEASE LEFT", "LETS GO"]]
+    rows: list[Row] = [["DATA POINT", "GRANTED BY", "LEASE LEFT", "RELEASE"]]
     for datum, point in points[:MOST_POINTS]:
-        granted = ", ".join(point["granted"]) or "nobody"
-        rows.append([datum, granted, _left(point["left"]), _lets_go(point)])
+        granted = ", ".join(point["granted"]) or "none"
+        rows.append([datum, granted, _left(point["left"]), _release_time(point)])
     page.table(rows)
     _more(len(points), page)
     page.line()
@@ -49,12 +49,12 @@ def _show_rights(name: str, grants: Mapping[str, Any], page: Page) -> None:
 def _left(seconds: float | None) -> str:
     if seconds is None:
         return "-"
-    return lasted(seconds) if seconds > 0 else "OVER"
+    return lasted(seconds) if seconds > 0 else "EXPIRED"
 
 
-def _lets_go(point: Mapping[str, Any]) -> Cell | str:
+def _release_time(point: Mapping[str, Any]) -> Cell | str:
     if point["lets_go"] is None:
-        return Cell("not permitted", "yellow")
+        return Cell("no lease", "yellow")
     if not point["permitted"]:
         return Cell("NOW", "bold red")
     return f"in {lasted(point['lets_go'])}, unless renewed"
@@ -62,9 +62,9 @@ def _lets_go(point: Mapping[str, Any]) -> Cell | str:
 
 def _show_granted(name: str, points: Mapping[str, Any], page: Page) -> None:
     if not points:
-        page.line(f"{name}: this node votes, and has granted nothing")
+        page.line(f"{name}: this node is a lease voter and has no active grants")
         return
-    rows: list[Row] = [[f"GRANTED HERE ({name})", "TO", "KEPT FOR"]]
+    rows: list[Row] = [[f"GRANTED HERE ({name})", "TO", "RESERVED FOR"]]
     for datum, grant in list(points.items())[:MOST_POINTS]:
         rows.append([datum, grant["to"], lasted(grant["kept"])])
     page.table(rows)

@@ -1,4 +1,4 @@
-"""``flip health``: whether all is well, in one line and an exit status, for monitoring."""
+"""``flip health``: a monitoring plugin that reports one line and an exit status."""
 
 from __future__ import annotations
 
@@ -9,59 +9,64 @@ from typing import Any
 
 from flip.cli import UNKNOWN
 from flip.cli.arguments import add_node, control_socket
+from flip.cli.help_text import add_command
 from flip.errors import ControlUnavailable, FlipError
 
-CRITICAL = 2  # as monitoring plugins have it
+CRITICAL = 2  # exit status, by the monitoring plugin convention
 WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "health",
-        help="tell monitoring whether all is well",
-        description="Ask a running node whether all is well, and tell it in one line, as Nagios,"
-        " Icinga and others want it.",
-        epilog="exit status: 0 all is well; 1 all data is served, but somebody has something to do;"
-        " 2 it is not, or nobody would take over what fails next, or the node does not run; 3 it"
-        " cannot be told",
+        help="report health to a monitoring system",
+        description="Query a running node and report the cluster's health in one line, in the"
+        " plugin format of Nagios and Icinga.",
+        notes=[
+            "exit status: 0 OK; 1 WARNING (all resources are served, but a problem needs"
+            " attention); 2 CRITICAL (a resource is not served, failover is not possible, or the"
+            " node is not running); 3 UNKNOWN"
+        ],
+        examples=["flip health", "flip health -c /etc/flip/flip.json --id web1"],
     )
     add_node(parser)
     parser.set_defaults(run=run)
 
 
 def run(args: argparse.Namespace) -> int:
-    code, text, figures = _judge(args)
-    # A bar would begin the figures, and a second line is another thing.
+    code, text, performance = _evaluate(args)
+    # In plugin output, "|" starts the performance data and a newline ends the summary.
     line = " ".join(text.replace("|", "/").split())
-    print(f"FLIP {WORDS[code]} - {line}{f' | {figures}' if figures else ''}")
+    print(f"FLIP {WORDS[code]} - {line}{f' | {performance}' if performance else ''}")
     return code
 
 
-def _judge(args: argparse.Namespace) -> tuple[int, str, str]:
-    """The exit code, why, and performance data."""
+def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
+    """Return the exit status, the summary and the performance data."""
     from flip.control.client import request
     from flip.monitoring.problems import headline, severity, troubles
     from flip.monitoring.status_types import read
 
-    complaint = io.StringIO()
+    errors = io.StringIO()
     try:
-        with redirect_stderr(complaint):
+        with redirect_stderr(errors):
             path = control_socket(args)
         status = read(request(path, "status"))
     except SystemExit:
-        return UNKNOWN, complaint.getvalue(), ""
+        return UNKNOWN, errors.getvalue(), ""
     except ControlUnavailable as error:
-        # That nobody answers is bad; that this user may not ask says nothing.
+        # An unresponsive node is critical. A permission error says nothing about its health.
         silent = isinstance(error.__cause__, FileNotFoundError | ConnectionError | TimeoutError)
         return CRITICAL if silent else UNKNOWN, str(error), ""
     except FlipError as error:
         return UNKNOWN, str(error), ""
     found = troubles(status)
     more = f" (and {len(found) - 1} more: flip status)" if len(found) > 1 else ""
-    return severity(found), f"{headline(status, found)}{more}", _figures(status)
+    return severity(found), f"{headline(status, found)}{more}", _performance_data(status)
 
 
-def _figures(status: Any) -> str:
+def _performance_data(status: Any) -> str:
     from flip.monitoring.problems import there
 
     data = status.get("data", {}).values()

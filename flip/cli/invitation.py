@@ -1,7 +1,7 @@
-"""The line that `flip invite` prints and `flip join` reads: what a new server starts with.
+"""The invitation: the line that `flip invite` prints and `flip join` reads.
 
-It has to survive mail programs, chats and terminals. So it is made of letters and digits that no
-program changes, whatever stands between them counts for nothing, and it says how long it is.
+It must survive email, chat and terminals. It is therefore case-insensitive base32, any other
+characters in it are ignored, and it carries its own length and checksum.
 """
 
 from __future__ import annotations
@@ -12,28 +12,28 @@ import zlib
 from collections.abc import Iterable
 from typing import Any
 
-MARK = b"flipjoin"  # with which a line begins
-HEAD = 8  # bytes, which have 13 letters: the length of the rest, and its checksum
-LONGEST = 100_000  # letters in which one is looked for
-LETTERS = b"abcdefghijklmnopqrstuvwxyz234567"  # of base32
+MARK = b"flipjoin"  # prefix of every invitation
+HEAD = 8  # header bytes (13 characters): payload length and checksum
+LONGEST = 100_000  # characters of input searched for an invitation
+LETTERS = b"abcdefghijklmnopqrstuvwxyz234567"  # the base32 alphabet
 
 _OTHERS = bytes(set(range(256)) - {*LETTERS})
 
 
 def write(content: Any) -> str:
-    """The line for a JSON value."""
+    """Encode a JSON value as an invitation."""
     packed = zlib.compress(json.dumps(content, separators=(",", ":")).encode(), 9)
     head = len(packed).to_bytes(4) + zlib.crc32(packed).to_bytes(4)
     return (MARK + _letters(head) + _letters(packed)).decode()
 
 
 def read(lines: Iterable[bytes]) -> Any:
-    """The JSON value of the first line that is whole, whatever stands around and within it.
+    """Decode the first complete invitation in `lines`, ignoring surrounding text.
 
-    :param lines: are read no further than that.
-    :raises ValueError: there is none; says why.
+    :param lines: consumed only up to the end of the invitation.
+    :raises ValueError: there is no valid invitation; the message gives the reason.
     """
-    text, problem = b"", ValueError("there is no line of 'flip invite' in it")
+    text, problem = b"", ValueError("the input contains no invitation from 'flip invite'")
     for line in lines:
         text += line.lower().translate(None, _OTHERS)
         for start in _starts(text):
@@ -47,7 +47,7 @@ def read(lines: Iterable[bytes]) -> Any:
 
 
 def _starts(text: bytes) -> Iterable[int]:
-    """Where a line may begin, behind its mark."""
+    """Yield the offset after each occurrence of `MARK`."""
     start = text.find(MARK)
     while start >= 0:
         yield start + len(MARK)
@@ -60,15 +60,15 @@ def _content(text: bytes) -> Any:
     length = _length(int.from_bytes(head[:4]))
     packed = text[size : size + length]
     if not head or len(packed) < length:
-        raise ValueError("the line was cut off: copy all of it, or send it through a pipe")
+        raise ValueError("the invitation is truncated; copy the whole line, or use a pipe")
     content = _bytes(packed)
     if zlib.crc32(content) != int.from_bytes(head[4:]):
-        raise ValueError("the line was changed on its way: copy it once more")
+        raise ValueError("the invitation is corrupted; copy it again")
     return json.loads(zlib.decompress(content))
 
 
 def _length(size: int) -> int:
-    """The letters that so many bytes take."""
+    """Return the number of base32 characters that encode `size` bytes."""
     return -(-size * 8 // 5)
 
 

@@ -1,4 +1,4 @@
-"""``flip invite``: what a new server needs, in one line, and the others' consent."""
+"""``flip invite``: add a server to the cluster and print its invitation."""
 
 from __future__ import annotations
 
@@ -12,23 +12,28 @@ from flip.cli import invitation
 from flip.cli.apply import propose
 from flip.cli.arguments import BAD_CONFIGURATION, add_node, control_socket
 from flip.cli.edit_commands import add_server, with_server
+from flip.cli.help_text import add_command
 from flip.config.locations import shown
 
-MOST_SERVERS = 20  # whose addresses are told: a terminal takes lines of 4,095 letters
+MOST_SERVERS = 20  # peers listed in an invitation; terminals limit a line to 4,095 characters
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "invite",
-        help="let a new server come in, and print the line for its 'flip join'",
-        description="Have the cluster want a new server, as 'flip server add' does, and print one"
-        " line for 'flip join' on that server. The line has the cluster's key: treat it as one.",
-        epilog="example: flip invite web4 192.0.2.4 --systems ip | ssh web4 flip join",
+        help="add a server and print an invitation for 'flip join'",
+        description="Add a server to the cluster, as 'flip server add' does, and print a one-line"
+        " invitation for 'flip join' on the new host. The invitation contains the cluster key:"
+        " keep it secret.",
+        examples=["flip invite web4 192.0.2.4 --systems ip | ssh web4 flip join"],
     )
     add_node(parser)
     add_server(parser, known=True)
-    parser.add_argument("--yes", action="store_true", help="do not ask")
-    parser.add_argument("--force", action="store_true", help="as for 'flip apply'")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument(
+        "--force", action="store_true", help="commit even if the checks predict an outage"
+    )
     parser.set_defaults(run=run, dry_run=False, json=False)
 
 
@@ -38,29 +43,29 @@ def run(args: argparse.Namespace) -> int:
     path = control_socket(args)
     answer = request(path, "config")
     file = copy.deepcopy(answer["file"])
-    complaint = None
+    problem = None
     if args.ip is not None:
-        complaint = with_server(args, file)
+        problem = with_server(args, file)
     elif args.server not in file["servers"]:
-        complaint = f"there is no server {shown(args.server)} yet: say its address, too"
-    if complaint:
-        print(f"flip invite: {complaint}", file=sys.stderr)
+        problem = f"there is no server {shown(args.server)} yet; specify its IP address too"
+    if problem:
+        print(f"flip invite: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
-    # Inviting a member again changes nothing, and must work while a quorum depends on it.
+    # Inviting an existing server changes nothing, and must work while the quorum depends on it.
     if file != answer["file"]:
-        with redirect_stdout(sys.stderr):  # the line may go to another program
+        with redirect_stdout(sys.stderr):  # stdout may be piped to `flip join`
             status = propose(args, file, answer.get("seen"))
         if status:
             return status
     answer = request(path, "config")  # the key may have changed in the meantime
     if not answer["revision"]:
         print(
-            f"flip invite: each server goes by its own file yet, and {args.server} is in it:"
-            " copy that file there, in place of this",
+            f"flip invite: the cluster has no revision yet, and {args.server} is already in this"
+            " node's configuration file; copy that file to the new host instead",
             file=sys.stderr,
         )
         return BAD_CONFIGURATION
-    print(f"For 'flip join' on {args.server}; it has the key:", file=sys.stderr)
+    print(f"Invitation for 'flip join' on {args.server} (contains the key):", file=sys.stderr)
     print(
         invitation.write(
             _needed(
@@ -74,13 +79,13 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _needed(id: str, file: dict[str, Any], witness: dict[str, Any] | None) -> dict[str, Any]:
-    """The file with which a server finds the others."""
+    """Return the minimal configuration with which a new node can contact its peers."""
     servers = file["servers"]
-    told = [id, *(one for one in servers if one != id)][: MOST_SERVERS + 1]
+    listed = [id, *(one for one in servers if one != id)][: MOST_SERVERS + 1]
     needed = {
         "id": id,
         "key": file["key"],
-        "servers": {one: {name: servers[one][name] for name in ("ip", "port")} for one in told},
+        "servers": {one: {name: servers[one][name] for name in ("ip", "port")} for one in listed},
     }
     if witness is not None:
         needed["witness"] = {"ping": [*witness["answered"]]}

@@ -1,4 +1,4 @@
-"""``flip key``: another secret for a cluster that runs."""
+"""``flip key``: rotate, revoke or show the key of a running cluster."""
 
 from __future__ import annotations
 
@@ -8,21 +8,25 @@ from typing import Any
 
 from flip.cli.apply import PATIENCE, add_answers, propose, told
 from flip.cli.arguments import add_node, control_socket
+from flip.cli.help_text import add_command
 from flip.cli.keygen import new_key
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "key",
-        help="give a running cluster another key",
-        description="Give all servers another key, without a restart. It seals what they say as"
-        " soon as all that are there know it. The one before still lets in who was away, until"
-        " --drop ends it: at once when it has leaked.",
+        help="rotate, revoke or show the cluster key",
+        description="Rotate the cluster key without a restart. Traffic is encrypted with the new"
+        " key once all online nodes have it. Nodes that were offline can rejoin with the previous"
+        " key until you revoke it with --drop. If the previous key has leaked, revoke it"
+        " immediately.",
+        examples=["flip key --rotate", "flip key --show", "flip key --drop"],
     )
     add_node(parser)
     what = parser.add_mutually_exclusive_group(required=True)
-    what.add_argument("--rotate", action="store_true", help="take a new key")
-    what.add_argument("--drop", action="store_true", help="end the one before")
+    what.add_argument("--rotate", action="store_true", help="generate and commit a new key")
+    what.add_argument("--drop", action="store_true", help="revoke the previous key")
     what.add_argument("--show", action="store_true", help="print the current key, for a key file")
     add_answers(parser)
     parser.set_defaults(run=run)
@@ -61,8 +65,8 @@ def _drop(args: argparse.Namespace) -> int:
     away = ", ".join(answer["away"])
     if away and not args.force:
         print(
-            f"flip key: {away} may know no other key, and would hear nothing any more. Wait until"
-            " it is back; or say --force, and invite it anew when it is ('flip invite')",
+            f"flip key: {away} may have only the previous key and would be locked out. Wait until"
+            " all nodes are online, or use --force and later run 'flip invite' for each of them",
             file=sys.stderr,
         )
         return 1

@@ -1,4 +1,4 @@
-"""``flip keygen``: a new secret for a cluster."""
+"""``flip keygen``: generate a cluster key."""
 
 from __future__ import annotations
 
@@ -7,18 +7,22 @@ import base64
 import secrets
 from typing import Any
 
+from flip.cli.help_text import add_command
+
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "keygen",
-        help="print a new random key for the configuration",
-        description='Print 32 random bytes in base64, for "key" in the configuration.',
+        help="generate a random cluster key",
+        description='Print 32 random bytes in base64, for the "key" setting or a key file.',
+        examples=["flip keygen"],
     )
     parser.set_defaults(run=run)
 
 
 def new_key() -> str:
-    """32 random bytes in base64."""
+    """Return 32 random bytes in base64."""
     return base64.b64encode(secrets.token_bytes(32)).decode()
 
 

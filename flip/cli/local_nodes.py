@@ -1,4 +1,4 @@
-"""The nodes that run on this host, for commands that name none."""
+"""Discovery of the nodes on this host, for commands that do not specify one."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from pathlib import Path
 
 from flip.errors import FlipError
 
-PATIENCE = 2.0  # seconds for each node to say who it is
-WAYS = "-c FILE, perhaps with --id ID, or --socket PATH"
-UNNAMED = 2  # the exit code: that of a bad command line
+PATIENCE = 2.0  # seconds to wait for each node's status
+WAYS = "-c FILE, optionally with --id ID, or --socket PATH"
+UNNAMED = 2  # exit status of a usage error
 
 
 def find(id: str | None) -> Path:
-    """The control socket of the node that runs here, or of the one with this id.
+    """Return the control socket of the only local node, or of the local node with this ID.
 
-    :raises SystemExit: there is none, or several, or others; what to type is printed.
+    :raises SystemExit: no node or several nodes match. The options to use have been printed.
     """
     from flip.control.socket_discovery import directories, look
 
@@ -26,19 +26,19 @@ def find(id: str | None) -> Path:
     answering, silent = look(directories(os.environ, user), user)
     if len(answering) == 1 and not id:
         return answering[0]
-    nodes = {control: _who(control) for control in answering}
+    nodes = {control: _identify(control) for control in answering}
     named = [control for control, (name, _) in nodes.items() if name == id]
     if id and len(named) == 1:
         return named[0]
     meant = [control for control in silent if not id or control.stem == id]
     if len(meant) == 1 and not named and (id or not answering):
-        return meant[0]  # whoever asks it is told what is the matter
+        return meant[0]  # the caller's request fails with a specific error
     if not answering:
-        print(f"{_nobody(silent, user)} Name one: {WAYS}.", file=sys.stderr)
+        print(f"{_no_node_message(silent, user)} Select a node with {WAYS}.", file=sys.stderr)
         raise SystemExit(UNNAMED)
     absent = id and not named
-    trouble = f"{id} does not run here" if absent else "Several nodes run here"
-    print(f"{trouble}. Add which one is meant:", file=sys.stderr)
+    problem = f"{id} is not running" if absent else "Several nodes are running"
+    print(f"{problem} on this host. Select a node with one of:", file=sys.stderr)
     ids = [name for name, _ in nodes.values()]
     for control, (name, file) in nodes.items():
         unique = name and ids.count(name) == 1
@@ -47,13 +47,15 @@ def find(id: str | None) -> Path:
     raise SystemExit(UNNAMED)
 
 
-def _nobody(silent: Sequence[Path], user: int) -> str:
-    """That no node answers, as far as this user can see."""
+def _no_node_message(silent: Sequence[Path], user: int) -> str:
+    """Return the message for when no local node responds to this user."""
     from flip.log import few
 
     if silent:
-        return f"No node answers here: {few([*map(str, silent)], 5)}."
-    return "No node runs here." if user == 0 else "No node runs here that this user sees: try sudo."
+        return f"No node responds on this host: {few([*map(str, silent)], 5)}."
+    if user == 0:
+        return "No node is running on this host."
+    return "No node on this host is visible to this user; try sudo."
 
 
 def ids_here() -> set[str]:
@@ -67,15 +69,15 @@ def files_here() -> dict[str, str]:
 
     user = os.geteuid()
     found: Iterable[Path] = look(directories(os.environ, user), user).answering
-    return {id: file for id, file in map(_who, found) if id}
+    return {id: file for id, file in map(_identify, found) if id}
 
 
-def _who(control: Path) -> tuple[str, str]:
-    """A running node's id and its file."""
+def _identify(control: Path) -> tuple[str, str]:
+    """Return the ID and configuration path of a running node."""
     from flip.control.client import request
 
     try:
         answer = request(control, "status", timeout=PATIENCE)
         return str(answer["id"]), str(answer["config"]["path"])
     except (FlipError, LookupError, TypeError):
-        return "", "it does not say who it is"
+        return "", "status unavailable"

@@ -1,4 +1,4 @@
-"""``flip retry``, ``drain``, ``undrain`` and ``release``: what one tells a running node to do."""
+"""``flip reload``, ``retry``, ``drain``, ``undrain`` and ``release``: commands to one node."""
 
 from __future__ import annotations
 
@@ -9,21 +9,23 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from flip.cli.arguments import add_node, control_socket
+from flip.cli.help_text import add_command
 
-REQUEST = ("system", "datum", "force")  # the arguments that are for the node
+REQUEST = ("system", "datum", "force")  # the arguments that are sent to the node
 FORGOTTEN = (
-    "But a restart of the node may undo it: its disk takes no writes. flip status says why;"
-    " repeat this when that is mended."
+    "Warning: the node cannot write to its state directory, so a restart may undo this change."
+    " See 'flip status' for the cause, fix it, and run this command again."
 )
 
 
 class NodeCommand(NamedTuple):
-    """A command whose arguments are the request.
+    """A command that sends its arguments to the node as a single request.
 
-    :ivar done: printed when the node has obeyed; may name the arguments.
-    :ivar lasts: whether the node answers with whether it will know of it after a restart.
-    :ivar told: what the node answers, in words; in place of `done`.
-    :ivar patience: seconds that the node may take.
+    :ivar done: the success message; a format string that may refer to the arguments.
+    :ivar lasts: whether the response says if the change was persisted.
+    :ivar told: formats the response for printing; replaces `done`.
+    :ivar patience: request timeout in seconds.
+    :ivar examples: command lines for the help.
     """
 
     help: str
@@ -33,81 +35,95 @@ class NodeCommand(NamedTuple):
     lasts: bool = False
     told: Callable[[Any], str] | None = None
     patience: float = 5.0
+    examples: tuple[str, ...] = ()
 
 
 def _changes(changed: list[str]) -> str:
     if not changed:
-        return "The file says nothing new."
+        return "The file has no new changes."
     return "\n".join(("Reloaded:", *(f"  {one}" for one in changed)))
 
 
 def _nothing(parser: argparse.ArgumentParser) -> None:
-    """It takes no argument of its own."""
+    """Add no arguments."""
 
 
 def _system(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("system", nargs="?", metavar="SYSTEM", help="only this one (default: all)")
+    parser.add_argument(
+        "system", nargs="?", metavar="SYSTEM", help="only this system (default: all systems)"
+    )
 
 
 def _claim(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="yes, nothing of it is left on this node (without this nothing is done)",
+        help="confirm that the resource is no longer active on this node (required)",
     )
-    parser.add_argument("system", metavar="SYSTEM")
-    parser.add_argument("datum", metavar="DATUM")
+    parser.add_argument("system", metavar="SYSTEM", help="name of the system")
+    parser.add_argument("datum", metavar="DATA_POINT", help="the data point to release")
 
 
 ORDERS = {
     "reload": NodeCommand(
-        "commit the edits in a node's file, and activate its node-local settings",
-        "Submit what was edited in the node's file since the node last accepted it, and nothing"
-        " else. Exit status 0 means that the edits are committed. If they conflict with a change"
-        " made in the cluster, or would cause an outage, nothing changes.",
+        "commit the edits in a node's configuration file",
+        "Commit the edits made to the node's file since the node last accepted it, and activate"
+        " its node-local settings. Exit status 0 means that the edits are committed. If they"
+        " conflict with a change made in the cluster, or would cause an outage, nothing changes.",
         "",
         _nothing,
         told=_changes,
         patience=120.0,
+        examples=("flip reload",),
     ),
     "retry": NodeCommand(
-        "let a running node try failed hooks again, now",
-        "Let a running node run its failed hooks again now, and be eligible again for the systems"
-        " that it gave up.",
-        "The node tries again; flip status shows what comes of it.",
+        "retry a node's failed hooks immediately",
+        "Retry a running node's failed hooks immediately, and make the node eligible again for"
+        " systems that it gave up after repeated failures.",
+        "The node is retrying; see 'flip status' for the result.",
         _system,
+        examples=("flip retry", "flip retry ip"),
     ),
     "drain": NodeCommand(
-        "let other servers take a node's data, until undrain",
-        "Let other servers take a running node's data, one hook after the other, and give it none"
-        " until 'flip undrain', over restarts too. A drained node still votes, and serves when no"
-        " other server can.",
-        "The node is drained; flip status shows what it still holds.",
+        "move a node's resources to other nodes",
+        "Hand over a running node's resources to other nodes, releasing each one before its next"
+        " owner acquires it. The node gets no resources until 'flip undrain', even after a"
+        " restart. A drained node still votes, and serves resources if no other node can.",
+        "The node is drained; 'flip status' shows what it still holds.",
         _system,
         lasts=True,
+        examples=("flip drain", "flip drain ip --id web1"),
     ),
     "undrain": NodeCommand(
-        "give data to a node that was drained, or was away (failback)",
-        "Let a running node have data again that was drained by 'flip drain', or that was down or"
-        " unfit and waits for this because of the setting failback.",
-        "The node is drained no more; flip status shows what it gets.",
+        "return a drained node to service, or trigger failback",
+        "Make a running node eligible for resources again: after 'flip drain', or after it was"
+        " down or unhealthy and is waiting because of the failback setting.",
+        "The node is no longer drained; 'flip status' shows what it acquires.",
         _system,
         lasts=True,
+        examples=("flip undrain", "flip undrain ip --id web1"),
     ),
     "release": NodeCommand(
-        "make a running node drop a claim that its down hook cannot end",
-        "A node claims a data point until its down hook has ended well, and meanwhile nobody else"
-        " may take it. When that never happens, and you made sure that nothing of it is left on"
-        " the node, this drops the claim.",
+        "force-release a resource whose down hook keeps failing",
+        "A node keeps its claim on a data point until the down hook succeeds, and no other node"
+        " can acquire it in the meantime. If the hook never succeeds, first make sure that the"
+        " resource is no longer active on the node, then use this command to drop the claim.",
         "{system}: {datum} is no longer claimed by this node.",
         _claim,
+        examples=("flip release --force ip 192.0.2.10",),
     ),
 }
 
 
 def add(subparsers: Any) -> None:
     for name, order in ORDERS.items():
-        parser = subparsers.add_parser(name, help=order.help, description=order.description)
+        parser = add_command(
+            subparsers,
+            name,
+            help=order.help,
+            description=order.description,
+            examples=order.examples,
+        )
         add_node(parser)
         order.arguments(parser)
         parser.set_defaults(run=partial(run, name))

@@ -1,4 +1,4 @@
-"""What commands print: text that fits the terminal, with colours where it has them."""
+"""Command output: text and tables that fit the terminal, in colour where supported."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from typing import NamedTuple, TextIO
 from flip.cli.streams import unescaped
 from flip.escaping import escape_line
 
-NARROWEST = 8  # columns that a table's column keeps when it is cut
+NARROWEST = 8  # minimum width of a truncated table column
 GAP = "  "
-HOME, CLEAR_LINE, CLEAR_REST = "\x1b[H", "\x1b[K", "\x1b[J"  # as all terminals have it
+HOME, CLEAR_LINE, CLEAR_REST = "\x1b[H", "\x1b[K", "\x1b[J"  # ANSI escape sequences
 
 
 class Cell(NamedTuple):
-    """A text and, in rich's words, how it looks on a good terminal.
+    """A piece of text with a rich style.
 
-    `data`: the text is this list, after `lead`, and may be abbreviated as `listed` does.
+    If `data` is set, the text is `lead` followed by that list, which `listed` may abbreviate.
     """
 
     text: str
@@ -34,34 +34,34 @@ Row = Sequence[Cell | str]
 
 
 class Page:
-    """A file to print on, plain unless it is a terminal that knows colours."""
+    """An output stream that is styled on a colour terminal and plain otherwise."""
 
     def __init__(self, file: TextIO | None = None) -> None:
-        # Also None, where there is no output at all (`>&-`): print then prints nothing.
+        # None if stdout is closed (`>&-`); print() then does nothing.
         self._file = unescaped(sys.stdout if file is None else file)
         terminal = self._file is not None and self._file.isatty()
         self._styled = terminal and os.environ.get("TERM", "dumb") != "dumb"
         self.width = shutil.get_terminal_size().columns
-        self._room: int | None = None  # lines, where what was printed before is overwritten
+        self._room: int | None = None  # lines left on the screen while redrawing
 
     def begin(self) -> None:
-        """Print over what is on the screen, as much as it has room for; elsewhere go on below."""
+        """Start redrawing the screen from the top; do nothing unless output is a terminal."""
         if self._file is None or not self._styled:
             return
         self.width, height = shutil.get_terminal_size()
         if self._room is None:
-            self._file.write("\n" * height)  # what was there before stays above
-        self._room = height - 1  # the last line is the cursor's
+            self._file.write("\n" * height)  # scroll earlier output out of the way
+        self._room = height - 1  # keep the last line for the cursor
         self._file.write(HOME)
 
     def end(self) -> None:
-        """Nothing more comes until `begin`."""
+        """Finish a redraw: clear the rest of the screen and flush."""
         if self._file is not None:
             self._file.write(CLEAR_REST if self._styled else "")
             self._file.flush()
 
     def line(self, *cells: Cell | str) -> None:
-        """Print the cells, one after the other."""
+        """Print the cells on one line."""
         if self._room is not None and self._file is not None:
             if self._room <= 0:
                 return
@@ -80,7 +80,7 @@ class Page:
             print(plain.encode(encoding, "backslashreplace").decode(encoding), file=self._file)
 
     def paragraph(self, lead: Cell, text: str) -> None:
-        """Print text that may need several lines, after and beside its lead."""
+        """Print `lead` followed by `text`, wrapped with a hanging indent."""
         indent = " " * min(len(_printable(lead).text) + 1, self.width // 2)
         text = f"{_printable(lead).text} {_printable(text).text}"
         first, *others = textwrap.wrap(
@@ -92,11 +92,11 @@ class Page:
             self.line(other)
 
     def fits(self, rows: Sequence[Row]) -> bool:
-        """Whether a table needs no cutting."""
+        """Return whether a table fits the terminal without truncation."""
         return _total(_widths(rows)) <= self.width
 
     def table(self, rows: Sequence[Row], *, header: bool = True) -> None:
-        """Print aligned columns, perhaps the first row as a header; the widest are cut to fit."""
+        """Print aligned columns with an optional header row, truncating the widest to fit."""
         widths = [min(width, self.width) for width in _widths(rows)]
         while _total(widths) > self.width and max(widths) > NARROWEST:
             widths[widths.index(max(widths))] -= 1
@@ -122,7 +122,7 @@ def _total(widths: Sequence[int]) -> int:
 
 
 def _printable(cell: Cell | str) -> Cell:
-    """Without anything that could move the cursor or break the line: hooks print what they like."""
+    """Return the cell with control characters escaped, because hook output is untrusted."""
     cell = Cell(cell) if isinstance(cell, str) else cell
     return cell if cell.text.isprintable() else cell._replace(text=escape_line(cell.text))
 
@@ -132,12 +132,12 @@ def _cut(text: str, width: int) -> str:
 
 
 def listing(data: Sequence[str], lead: str = "") -> Cell:
-    """A cell for as much of the list as fits, after `lead`."""
+    """Return a cell that shows `lead` and as much of the list as fits."""
     return Cell(lead + ", ".join(data) if data else "-", data=data, lead=lead)
 
 
 def listed(data: Sequence[str], width: int) -> str:
-    """All of it when it fits, else how many there are and the first few."""
+    """Return the whole list if it fits `width`, or else its length and first items."""
     whole = ", ".join(data)
     if len(whole) <= width:
         return whole
@@ -151,15 +151,15 @@ def listed(data: Sequence[str], width: int) -> str:
 
 
 def when(seconds: float, form: str = "%d %b %H:%M:%S") -> str:
-    """A moment by the wall clock, in local time, as `strftime` has it."""
+    """Format a Unix timestamp in local time."""
     try:
         return datetime.fromtimestamp(seconds).strftime(form)
-    except (ValueError, OverflowError, OSError):  # no calendar goes so far
+    except (ValueError, OverflowError, OSError):  # outside the range of datetime
         return "at an unknown time"
 
 
 def lasted(seconds: float) -> str:
-    """A time span in the largest unit that says enough."""
+    """Format a duration in a unit that suits its length."""
     if seconds < 10:
         return f"{seconds:.1f} s"
     for unit, length in (("s", 1), ("min", 60), ("h", 3600)):

@@ -1,4 +1,4 @@
-"""``flip plan``: who would hold what, and what would move."""
+"""``flip plan``: show the resource placement, and the moves that failures would cause."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from flip.cli.arguments import BAD_CONFIGURATION, add_config, add_placement, load_placed, or_exit
+from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, listing
 from flip.config.locations import meant, shown
 
@@ -16,11 +17,11 @@ if TYPE_CHECKING:
     from flip.allocation import Plan
     from flip.config import Config, System
 
-MOST_LINES = 20  # of a list of moves
+MOST_LINES = 20  # lines per list of moves or preferences
 
 
 class PlanScenario(NamedTuple):
-    """Some servers are down, and this is how the others divide the data."""
+    """A set of nodes that are down, and the resulting placement."""
 
     down: frozenset[str]
     plan: Plan
@@ -29,28 +30,29 @@ class PlanScenario(NamedTuple):
     def label(self) -> str:
         names = ", ".join(sorted(self.down))
         if len(names) > 20:
-            return f"{len(self.down)} servers down"
+            return f"{len(self.down)} nodes down"
         return f"{names} down" if names else "all active"
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "plan",
-        help="show who would hold what",
+        help="show resource placement, with or without failed nodes",
         description="Show which node would own each data point. If a node on this host has a"
         " revision of this cluster, its committed placement is used; the output says so.",
-        epilog="example: flip plan -c etc/flip.json --down flip1 --then-down flip2",
+        examples=["flip plan -c etc/flip.json --down flip1 --then-down flip2"],
     )
     add_config(parser)
     add_placement(parser)
     for option, meaning in (
-        ("--down", "servers that are down"),
-        ("--then-down", "servers that go down after that: show what moves"),
+        ("--down", "nodes that are down"),
+        ("--then-down", "nodes that fail next, to show what would move"),
     ):
         parser.add_argument(
             option, metavar="ID[,ID]", action="append", default=[], help=f"{meaning}; repeatable"
         )
-    parser.add_argument("--json", action="store_true", help="print JSON, nothing abbreviated")
+    parser.add_argument("--json", action="store_true", help="print the full result as JSON")
     parser.set_defaults(run=run)
 
 
@@ -78,7 +80,7 @@ def run(args: argparse.Namespace) -> int:
     for number, system in enumerate(config.systems.values()):
         if number:
             page.line()
-        _print_division(page, config, system, cases)
+        _print_placement(page, config, system, cases)
     if later:
         page.line()
         _print_moves(page, config, before, after)
@@ -104,13 +106,13 @@ def _json(config: Config, before: PlanScenario, after: PlanScenario) -> dict[str
 
 
 def _described(config: Config, plan: Plan) -> dict[str, Any]:
-    """A plan as JSON: a data point that is more than a text is an object, as in the file."""
+    """Return a plan as JSON; data points with options are objects, as in the configuration."""
     return {
         name: {
             id: [_point(config.systems[name], datum) for datum in data]
-            for id, data in division.items()
+            for id, data in placement.items()
         }
-        for name, division in plan.items()
+        for name, placement in plan.items()
     }
 
 
@@ -121,10 +123,10 @@ def _point(system: System, datum: str) -> str | dict[str, Any]:
     return {"id": point.id, "members": point.members, "prefer": point.prefer}
 
 
-def _print_division(
+def _print_placement(
     page: Page, config: Config, system: System, cases: Sequence[PlanScenario]
 ) -> None:
-    """A line per case where everything fits, as in the README; else a line per server."""
+    """Print a system's placement: a row per scenario if that fits, or else a row per node."""
     page.line(Cell(system.name, "bold"), f" ({system.type}, {len(system.data)} data points)")
     ids = sorted(config.servers)
     cells = {id: [_cell(config, system, case, id) for case in cases] for id in ids}
@@ -133,11 +135,11 @@ def _print_division(
     tall: list[Row] = [["", *(case.label for case in cases)]]
     tall += [[id, *cells[id]] for id in ids]
     page.table(wide if page.fits(wide) else tall)
-    _print_wishes(page, config, system)
+    _print_preferences(page, config, system)
 
 
-def _print_wishes(page: Page, config: Config, system: System) -> None:
-    """What makes a division other than an even one of texts."""
+def _print_preferences(page: Page, config: Config, system: System) -> None:
+    """Print a system's groups, preferred owners and weights."""
     rows: list[Row] = []
     for point in system.special.values():
         group = len(point.members) > 1 or point.members != (point.id,)
@@ -147,7 +149,7 @@ def _print_wishes(page: Page, config: Config, system: System) -> None:
             rows.append([f"  {point.id}:" if group else f"  {point.id}", members, prefers])
     page.table(rows[:MOST_LINES], header=False)
     if len(rows) > MOST_LINES:
-        page.line(f"  and {len(rows) - MOST_LINES} more such lines; --json shows all")
+        page.line(f"  and {len(rows) - MOST_LINES} more lines; --json shows all")
     weights = {id: config.servers[id].weight for id in config.servers_of(system.name)}
     if system.type == "shard" and len(set(weights.values())) > 1:
         page.line("  weights: ", ", ".join(f"{id} {weight}" for id, weight in weights.items()))
@@ -171,14 +173,14 @@ def _print_moves(page: Page, config: Config, before: PlanScenario, after: PlanSc
         ways: dict[str, list[str]] = {}
         for move in found:
             if move.system == name:
-                way = f"{move.source or '(nobody)'} -> {move.target or '(nobody)'}"
+                way = f"{move.source or '(none)'} -> {move.target or '(none)'}"
                 ways.setdefault(way, []).append(move.datum)
         count = len({datum for data in ways.values() for datum in data})
         page.line(f"{name} moves {count or 'none'} of {len(system.data)} data points")
         rows: list[Row] = [[f"  {way}", listing(data)] for way, data in ways.items()]
         page.table(rows[:MOST_LINES], header=False)
         if len(rows) > MOST_LINES:
-            page.line(f"  and {len(rows) - MOST_LINES} more such lines; --json shows all")
+            page.line(f"  and {len(rows) - MOST_LINES} more lines; --json shows all")
 
 
 def _print_note(page: Page, config: Config, case: PlanScenario) -> None:
@@ -187,6 +189,6 @@ def _print_note(page: Page, config: Config, case: PlanScenario) -> None:
         page.line()
         page.paragraph(
             Cell("Note:", "bold yellow"),
-            f"{case.label}: {active} of {servers} servers are left, and the quorum is "
-            f"{config.quorum}. Nobody could agree: nothing would move.",
+            f"{case.label}: {active} of {servers} nodes remain, but the quorum is "
+            f"{config.quorum}. Without a quorum, no resources would move.",
         )

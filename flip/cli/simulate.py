@@ -1,4 +1,4 @@
-"""``flip simulate``: rehearse faults on one's own configuration, on virtual time."""
+"""``flip simulate``: test a configuration against faults in virtual time."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from flip.cli.arguments import BAD_CONFIGURATION, add_placement
+from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
 from flip.errors import BadFault, BadSchedule, ConfigError, UnusableOption
 
@@ -24,80 +25,83 @@ VIOLATED = 1
 OWNERLESS = 3
 INTERRUPTED = 130
 
-DESCRIPTION = """\
-Run all nodes of a configuration on virtual time, break what you name, and tell what happens: when
-each failure is seen, when each data point has a live owner again, whether there were two owners or
-none, what moved in vain, and what it costs in traffic. Nothing of it is real: no socket is opened,
-no hook is run, no file of a node is written. If a node on this host has a revision of this cluster,
-the run starts from its committed placement. The same seed gives the same run."""
-
-EPILOG = """\
-NODE is an id of the configuration, TIME counts seconds from the start; the faults last until the
-second time, or for good. They may be given in any number and order.
-
-exit status: 0 all is well; 1 a safety rule was broken; 2 the input cannot be used; 3 a data point
-ends without a live owner; 130 stopped by Ctrl-C
-
-examples:
-  flip simulate -c etc/flip.json --kill flip1@20 --restart flip1@40
-  flip simulate -c etc/flip.json --cut flip,flip2/flip1@30-45 --picture cut.svg
-  flip simulate -c etc/flip.json --kill flip1@20 --repeat 1000"""
+DESCRIPTION = (
+    "Run all nodes of a configuration in virtual time, inject faults, and report the results:"
+    " failure detection times, failover times, periods with two owners or none, unnecessary moves,"
+    " and network traffic. The simulation opens no sockets, runs no hooks and writes no node"
+    " state. If a node on this host has a revision of this cluster, the run starts from its"
+    " committed placement. The same seed gives the same run."
+)
+NOTES = (
+    "NODE is a node ID from the configuration. TIME is in seconds from the start. A fault lasts"
+    " until the second TIME, or to the end of the run. Faults can be repeated and given in any"
+    " order.",
+    "exit status: 0 success, 1 a safety rule was violated, 2 invalid input, 3 a data point ends"
+    " without a live owner, 130 interrupted by Ctrl-C",
+)
+EXAMPLES = (
+    "flip simulate -c etc/flip.json --kill flip1@20 --restart flip1@40",
+    "flip simulate -c etc/flip.json --cut flip,flip2/flip1@30-45 --picture cut.svg",
+    "flip simulate -c etc/flip.json --kill flip1@20 --repeat 1000",
+)
 
 
 def add(subparsers: Any) -> None:
     from flip.simulation.faults import KINDS
 
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "simulate",
-        help="rehearse faults on a configuration, in virtual time",
+        help="test a configuration against faults in virtual time",
         description=DESCRIPTION,
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
+        notes=NOTES,
+        examples=EXAMPLES,
         usage="flip simulate -c FILE [--FAULT ...]... [options]",
     )
     option = parser.add_argument
-    option("-c", "--config", metavar="FILE", help="the cluster's configuration")
+    option("-c", "--config", metavar="FILE", help="configuration file")
     option(
         "--schedule",
         type=Path,
         metavar="FILE",
-        help="play a file of tests/schedules instead: it says the cluster, seed and faults",
+        help="replay a schedule file (see tests/schedules), which sets cluster, seed and faults",
     )
     add_placement(parser)
-    option("--seed", type=int, metavar="N", help="of everything left to chance (default: 1)")
+    option("--seed", type=int, metavar="N", help="random seed (default: 1)")
     option(
         "--duration",
         type=float,
         metavar="SECONDS",
-        help="how long to watch (default: until 30 s after the last fault, at least 60 s)",
+        help="simulated time (default: until 30 s after the last fault, at least 60 s)",
     )
-    option("--repeat", type=int, metavar="N", help="N runs with as many seeds: median, p95, max")
+    option("--repeat", type=int, metavar="N", help="run with N seeds; report median, p95 and max")
     option(
         "--workers",
         type=int,
         default=len(os.sched_getaffinity(0)),
         metavar="N",
-        help="processes for --repeat (default: as many as there are cores)",
+        help="worker processes for --repeat (default: one per CPU)",
     )
-    option("--nodes", type=int, metavar="N", help="as many servers, the new ones called n4, n5 ...")
+    option("--nodes", type=int, metavar="N", help="grow the cluster to N nodes, adding n4, n5 ...")
     option(
         "--hook-time",
         metavar="LEAST-MOSTms",
-        help="how long hooks take, such as 100-800ms (default: 5-40ms, as flip's own)",
+        help="hook duration, such as 100-800ms (default: 5-40ms, like the bundled hooks)",
     )
     option(
         "--gossip-interface",
         metavar="NAME",
-        help="what --link and --unplug take the gossip with; none: it has a network of its own"
-        " (default: the interface whose addresses are most like the servers' own)",
+        help="interface that carries gossip, so that --link and --unplug on it also isolate the"
+        " node; 'none' for a separate network (default: the interface whose addresses best match"
+        " the server addresses)",
     )
     option(
         "--picture",
         type=Path,
         metavar="FILE",
-        help="draw it: .svg or .html; with --repeat the run with the longest gap",
+        help="write a timeline chart (.svg or .html); with --repeat, of the longest outage",
     )
-    option("--json", action="store_true", help="print only JSON, with everything")
+    option("--json", action="store_true", help="print the full result as JSON")
     faults = parser.add_argument_group("faults")
     for kind, cls in KINDS.items():
         if not cls.offered:
@@ -108,13 +112,13 @@ def add(subparsers: Any) -> None:
             action="append",
             type=_Kind(kind),
             metavar=cls.form,
-            help=f"{cls.meaning} Such as {cls.example}".replace("%", "%%"),
+            help=f"{cls.meaning} Example: {cls.example}".replace("%", "%%"),
         )
     parser.set_defaults(run=run)
 
 
 class _Kind:
-    """Turns the text after an option into a fault's whole text."""
+    """An argparse type that prefixes an option's value with the fault kind."""
 
     def __init__(self, kind: str) -> None:
         self._kind = kind
@@ -173,7 +177,7 @@ def _run_often(args: argparse.Namespace, asked: SimulationInput) -> int:
     answers: list[Answers] = []
     stopped = False
     try:
-        # The processes come first: the bar has a thread.
+        # Start the worker processes first, because the progress bar starts a thread.
         with (
             repeated(asked.play, asked.schedule, args.repeat, args.workers) as runs,
             counting(args.repeat, silent=args.json) as advance,
@@ -205,9 +209,9 @@ def _run_often(args: argparse.Namespace, asked: SimulationInput) -> int:
 
 
 def _draw(path: Path, rehearsal: RecordedRun) -> None:
-    """Write the picture.
+    """Write the timeline chart as SVG or HTML.
 
-    :raises OSError: it cannot be written.
+    :raises OSError: the file cannot be written.
     """
     from flip.simulation.picture import draw, page
     from flip.simulation.report.timeline import timeline
@@ -216,11 +220,11 @@ def _draw(path: Path, rehearsal: RecordedRun) -> None:
     if path.suffix == ".html":
         picture = page(picture, timeline(rehearsal.recording))
     path.write_text(picture, encoding="utf-8")
-    print(f"Drawn: {path}", file=sys.stderr)
+    print(f"Wrote {path}", file=sys.stderr)
 
 
 def _status(answers: Sequence[Answers]) -> int:
-    """The exit code."""
+    """Return the exit status for the results of one or more runs."""
     if any(found.violation is not None for found in answers):
         return VIOLATED
     return OWNERLESS if any(found.ownerless for found in answers) else 0

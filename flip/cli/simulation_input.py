@@ -1,4 +1,4 @@
-"""From the options of ``flip simulate`` to what is to be played."""
+"""Validation of the ``flip simulate`` options, and their conversion to a schedule."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ from flip.simulation.scaling import configured, scaled, simulated
 from flip.simulation.schedules import Schedule
 
 SEED = 1
-CALM = 30.0  # seconds to watch after the last fault
+CALM = 30.0  # seconds to simulate after the last fault
 SHORTEST = 60.0
-MOST_WORK = 1e9  # servers x (seconds + data points) x runs: two weeks of one processor, or more
+MOST_WORK = 1e9  # servers x (seconds + data points) x runs: at least two weeks of CPU time
 MOST_NODES = 5000
 NO_INTERFACE = "none"
 PICTURES = (".svg", ".html")
@@ -42,9 +42,9 @@ NOT_WITH_SCHEDULE = {
 
 @dataclass(frozen=True)
 class SimulationInput:
-    """What to play, and how.
+    """A schedule and the function that runs it.
 
-    :ivar source: says which placement is used; None for a schedule file.
+    :ivar source: a description of the placement used; None for a schedule file.
     """
 
     schedule: Schedule
@@ -53,27 +53,27 @@ class SimulationInput:
 
 
 def read_input(args: argparse.Namespace) -> SimulationInput:
-    """What the options ask for.
+    """Build the simulation input from the command-line options.
 
-    :raises ConfigError: the configuration cannot be used.
-    :raises BadFault: a fault cannot be read, or befall this cluster.
-    :raises BadSchedule: the file of a schedule cannot be used.
-    :raises UnusableOption: another option is wrong.
+    :raises ConfigError: the configuration is invalid.
+    :raises BadFault: a fault cannot be parsed, or does not apply to this cluster.
+    :raises BadSchedule: the schedule file is invalid.
+    :raises UnusableOption: any other option is invalid.
     """
     _check_numbers(args)
     _check_picture(args.picture)
     if args.schedule is not None:
         return _from_schedule(args)
     if args.config is None:
-        raise UnusableOption("name the cluster, -c FILE, or a schedule, --schedule FILE")
-    # Which of its servers the file is for does not matter, nor what this host lacks.
+        raise UnusableOption("specify a configuration (-c FILE) or a schedule (--schedule FILE)")
+    # The file's node ID and this host's capabilities do not matter in a simulation.
     given, description, source = load_placed(args, file_only=args.nodes is not None)
     servers = len(description["servers"])
     if args.nodes is not None:
         if not servers <= args.nodes <= MOST_NODES:
             raise UnusableOption(
-                f"--nodes {args.nodes}: expected from {servers}, the servers of the"
-                f" configuration, to {MOST_NODES}"
+                f"--nodes {args.nodes}: expected a number from {servers} (the configured"
+                f" servers) to {MOST_NODES}"
             )
         description = scaled(description, args.nodes)
     description = simulated(description)
@@ -111,7 +111,7 @@ def _check_numbers(args: argparse.Namespace) -> None:
 
 
 def _check_picture(path: Path | None) -> None:
-    """Before anything is played: a run may take long."""
+    """Validate the ``--picture`` path up front, because a run can take a long time."""
     if path is None:
         return
     if path.suffix not in PICTURES:
@@ -123,7 +123,7 @@ def _check_picture(path: Path | None) -> None:
 def _from_schedule(args: argparse.Namespace) -> SimulationInput:
     for name, option in NOT_WITH_SCHEDULE.items():
         if getattr(args, name) is not None:
-            raise UnusableOption(f"{option} with --schedule: its file says that")
+            raise UnusableOption(f"{option} cannot be used with --schedule")
     schedule = Schedule.load(args.schedule)
     config = configured(schedule.config)
     files = {name: configured(one) for name, one in schedule.files.items()}
@@ -135,7 +135,7 @@ def _from_schedule(args: argparse.Namespace) -> SimulationInput:
 
 
 def _uplink(asked: str | None, config: Config) -> str | None:
-    """The interface that the gossip goes over, where flip sets addresses on it as well."""
+    """Return the interface that carries both gossip and VIPs, or None."""
     if asked is None:
         return uplink(config)
     known = interfaces(config)
@@ -146,7 +146,7 @@ def _uplink(asked: str | None, config: Config) -> str | None:
 
 
 def _faults(texts: Sequence[str]) -> list[Fault]:
-    """All of them, or every mistake at once."""
+    """Parse all faults, reporting every invalid one in a single `BadFault`."""
     faults, mistakes = [], []
     for text in texts:
         kind, _, rest = text.partition(" ")
@@ -162,13 +162,13 @@ def _faults(texts: Sequence[str]) -> list[Fault]:
 def _files(
     faults: Sequence[Fault], before: Config, servers: Mapping[str, Any], nodes: int | None
 ) -> dict[str, Mapping[str, Any]]:
-    """The files that the nodes are to take one after the other, by name.
+    """Load the files of the ``--apply`` faults in time order, and return them by name.
 
-    :raises ConfigError: one of them cannot be used, or could not follow the one before it.
+    :raises ConfigError: a file is invalid, or is not a permitted change from the previous one.
     """
     applied = [fault for fault in faults if isinstance(fault, Apply)]
     if applied and nodes is not None:
-        raise UnusableOption("--apply with --nodes: its file does not have the servers of --nodes")
+        raise UnusableOption("--apply cannot be used with --nodes: its file lacks the new nodes")
     files: dict[str, Mapping[str, Any]] = {}
     known = dict(servers)
     for fault in sorted(applied, key=lambda fault: fault.span.begin):
@@ -189,13 +189,13 @@ def _duration(asked: float | None, faults: Sequence[Fault]) -> float:
 
 
 def _check_work(schedule: Schedule, config: Config, runs: int) -> None:
-    """Refuse what would not end in anybody's patience."""
+    """Reject a simulation that would take weeks to run."""
     servers, data = len(config.servers), sum(len(one.data) for one in config.systems.values())
     if runs * servers * (schedule.duration + data) > MOST_WORK:
         times = f" {runs:,} times" if runs > 1 else ""
         raise UnusableOption(
             f"{servers:,} servers with {data:,} data points for {schedule.duration:,.0f} s{times}"
-            " would take weeks; ask for fewer runs, less time, or fewer servers"
+            " would take weeks; use fewer runs, a shorter duration or fewer servers"
         )
 
 

@@ -1,4 +1,4 @@
-"""What ``flip simulate`` prints for people: the story of a run, or how many runs were spread."""
+"""Human-readable output of ``flip simulate``: a single run, or statistics over many runs."""
 
 from __future__ import annotations
 
@@ -12,32 +12,32 @@ from flip.simulation.report.series import Interval, total
 from flip.simulation.report.timeline import Tone, timeline
 
 STYLES = {Tone.FAULT: "bold yellow", Tone.BAD: "red", Tone.GOOD: "green", Tone.PLAIN: ""}
-MOST_POINTS = 12  # data points in a table; the worst come first
-MOST_NODES = 10  # nodes in the table of traffic
+MOST_POINTS = 12  # data points per table; the worst are shown
+MOST_NODES = 10  # nodes in the traffic table
 MOST_FAILURES = 20
-MOST_LINES = 200  # of a timeline
-OF_LINKS = "link ", "unplug "  # the faults that may take the gossip with them
+MOST_LINES = 200  # timeline lines
+OF_LINKS = "link ", "unplug "  # faults that can also interrupt gossip
 
-ALWAYS = "NO LIVE OWNER", "NO ANSWER"  # the other times only where there are some
+ALWAYS = "NO LIVE OWNER", "NO ANSWER"  # other columns are omitted when empty
 TIMES: dict[str, Callable[[Ownership], Sequence[Interval]]] = {
     "NO LIVE OWNER": lambda point: point.gaps,
     "NO ANSWER": lambda point: point.unanswered,
-    "NOWHERE": lambda point: point.nowhere,
-    "TWO": lambda point: point.together,
-    "TWO, APART": lambda point: point.apart,
-    "LEFT OVER": lambda point: point.leftover,
+    "UNSERVED": lambda point: point.nowhere,
+    "TWO OWNERS": lambda point: point.together,
+    "SPLIT BRAIN": lambda point: point.apart,
+    "LEFTOVER": lambda point: point.leftover,
 }
 
 
 def show(page: Page, rehearsal: RecordedRun) -> None:
-    """The timeline, then the answers."""
+    """Print the timeline of a run, followed by its results."""
     answers = rehearsal.answers
     lines = timeline(rehearsal.recording)
     width = max((len(line.when) for line in lines), default=0)
     for line in lines[:MOST_LINES]:
         page.paragraph(Cell(f"{line.when:>{width}} ", STYLES[line.tone]), line.text)
     if len(lines) > MOST_LINES:
-        page.line(f"and {len(lines) - MOST_LINES} more such lines; --json shows all")
+        page.line(f"and {len(lines) - MOST_LINES} more lines; --json shows all")
     page.line()
     _show_assumption(page, rehearsal)
     _show_failures(page, answers)
@@ -47,22 +47,22 @@ def show(page: Page, rehearsal: RecordedRun) -> None:
 
 
 def _show_assumption(page: Page, rehearsal: RecordedRun) -> None:
-    """Say what a lost link was taken for."""
+    """Print whether link faults were assumed to interrupt gossip."""
     if not any(mark.text.startswith(OF_LINKS) for mark in rehearsal.recording.faults):
         return
     name = rehearsal.answers.gossip_interface
     if name is None:
-        text = "the gossip has a network of its own: a lost link cuts nobody off."
+        text = "gossip uses a separate network, so a link failure does not isolate a node."
     else:
-        text = f"the gossip goes over {name}, too: who loses that link is cut off."
-    page.paragraph(Cell("Assumed: "), f"{text} --gossip-interface says otherwise.")
+        text = f"gossip also uses {name}, so a node that loses this link is isolated."
+    page.paragraph(Cell("Assumed: "), f"{text} Override with --gossip-interface.")
     page.line()
 
 
 def _show_failures(page: Page, answers: Answers) -> None:
     if not answers.failures:
         return
-    rows: list[Row] = [["FAILURE", "VOTE", "DOWN", "EVERYWHERE", "LASTED", "BACK"]]
+    rows: list[Row] = [["FAILURE", "SUSPECTED", "DOWN", "EVERYWHERE", "LASTED", "REJOINED"]]
     for failure in answers.failures[:MOST_FAILURES]:
         times = (failure.suspected, failure.down, failure.down_everywhere, failure.lasted)
         name = f"{failure.node} {failure.how} at {failure.at:.2f} s"
@@ -81,19 +81,19 @@ def _show_data(page: Page, answers: Answers) -> None:
     columns: list[Sequence[Cell | str]] = []
     for title, times in TIMES.items():
         found = [times(point) for point in shown]
-        if any(found) or title in ALWAYS:  # what never happened needs no column
+        if any(found) or title in ALWAYS:
             columns.append([title, *map(_lengths, found)])
     columns += [["MOVES", *map(_moves, shown)], ["AT THE END", *map(_at_end, shown)]]
     _show_columns(page, ["DATA POINT", *names], columns)
     if len(answers.data) > len(shown):
-        page.line(f"and {len(answers.data) - len(shown)} more that fared no worse; --json has all")
+        page.line(f"and {len(answers.data) - len(shown)} more, none worse; --json shows all")
     page.line()
 
 
 def _show_columns(
     page: Page, names: Sequence[Cell | str], columns: Iterable[Sequence[Cell | str]]
 ) -> None:
-    """As many tables as it takes, each with the names in front."""
+    """Print the columns in as many tables as needed, repeating `names` in each."""
     table = [names]
     for column in columns:
         if len(table) > 1 and not page.fits(_rows([*table, column])):
@@ -125,11 +125,11 @@ def _at_end(point: Ownership) -> Cell:
     if point.live_at_end:
         also = f" (also {others})" if others else ""
         return Cell(", ".join(point.live_owners) + also, "green")
-    return Cell(f"no live owner (on {others})" if others else "nowhere", "bold red")
+    return Cell(f"no live owner (on {others})" if others else "unserved", "bold red")
 
 
 def _lengths(intervals: Sequence[Interval]) -> Cell:
-    """Their sum, and how many they are where there are several."""
+    """Return a cell with the total length of the intervals, and their count if above one."""
     if not intervals:
         return Cell("-", "dim")
     text = _seconds(total(intervals))
@@ -157,13 +157,13 @@ def _show_verdict(page: Page, answers: Answers) -> None:
     page.paragraph(
         Cell(f"{answers.duration:g} s, seed {answers.seed}:"),
         f"{_times(answers.moves, 'move')}, {answers.unnecessary} unnecessary; live nodes"
-        f" wrongly suspected {_times(answers.false_suspicions, 'time')}, wrongly down"
+        f" falsely suspected {_times(answers.false_suspicions, 'time')}, falsely declared down"
         f" {_times(answers.false_downs, 'time')}.",
     )
     if answers.ownerless:
         _show_ownerless(page, len(answers.ownerless))
     if answers.violation is not None:
-        page.line(Cell("A safety rule was broken, and that ended the run:", "bold red"))
+        page.line(Cell("The run was aborted because a safety rule was violated:", "bold red"))
         for line in answers.violation.splitlines():
             page.line(f"  {line}")
 
@@ -174,14 +174,14 @@ def _show_ownerless(page: Page, count: int) -> None:
 
 
 def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> None:
-    """How the answers of many runs are spread."""
+    """Print the median, p95 and maximum of each result over many runs."""
     for title, groups, questions in (
         ("FAILURE", spreads.failures, FAILURE),
         ("DATA POINT", spreads.data, DATA),
     ):
         if groups:
             _show_groups(page, title, groups, questions)
-    rows: list[Row] = [["IN A RUN", "MEDIAN", "P95", "MAX"]]
+    rows: list[Row] = [["PER RUN", "MEDIAN", "P95", "MAX"]]
     for question, name in CLUSTER.items():
         found = spreads.cluster[question]
         as_text = _seconds if question in IN_SECONDS else _count
@@ -196,7 +196,7 @@ def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> 
     broken = [run for run in runs if run.violation is not None]
     if broken:
         seeds = ", ".join(str(run.seed) for run in broken[:10])
-        page.line(Cell(f"{len(broken)} runs broke a safety rule, seeds {seeds}", "bold red"))
+        page.line(Cell(f"{len(broken)} runs violated a safety rule, seeds {seeds}", "bold red"))
     ownerless = [run for run in runs if run.ownerless]
     if ownerless:
         seeds = ", ".join(str(run.seed) for run in ownerless[:10])
@@ -207,26 +207,26 @@ def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> 
 
 
 FAILURE = {
-    "suspected": "first vote",
-    "down": "down at the first",
+    "suspected": "first suspected",
+    "down": "first down",
     "down_everywhere": "down everywhere",
-    "back": "seen back",
+    "back": "rejoined",
 }
 DATA = {
     "longest_gap": "no owner for",
     "longest_unanswered": "no answer for",
     "together": "two owners",
-    "apart": "two, apart",
-    "leftover": "left over",
+    "apart": "split brain",
+    "leftover": "leftover",
 }
 CLUSTER = {
     "longest_gap": "longest time without a live owner",
     "longest_unanswered": "longest time without an answer to clients",
-    "longest_together": "longest time with two owners that reach each other",
+    "longest_together": "longest time with two connected owners",
     "moves": "moves",
     "unnecessary": "unnecessary moves",
-    "false_suspicions": "live nodes wrongly suspected",
-    "false_downs": "live nodes wrongly down",
+    "false_suspicions": "live nodes falsely suspected",
+    "false_downs": "live nodes falsely declared down",
 }
 IN_SECONDS = ("longest_gap", "longest_unanswered", "longest_together")
 
@@ -244,13 +244,13 @@ def _show_groups(
         for question, words in questions.items():
             found = groups[name][question]
             if not found.max and question != next(iter(questions)):
-                continue  # nothing of this happened
+                continue  # never occurred in any run
             times = map(_seconds, (found.median, found.p95, found.max))
             rows.append([label, words, *times, f"{found.count} of {found.runs}"])
             label = ""
     page.table(rows)
     if len(groups) > len(worst):
-        page.line(f"and {len(groups) - len(worst)} more that fared no worse; --json has all")
+        page.line(f"and {len(groups) - len(worst)} more, none worse; --json shows all")
     page.line()
 
 
@@ -261,7 +261,7 @@ def _most(found: Iterable[AnswerDistribution]) -> float:
 def _highest(
     found: Sequence[AnswerDistribution],
 ) -> tuple[float | None, float | None, float | None]:
-    """Of the node that has the most."""
+    """Return the median, p95 and maximum of the distribution with the highest maximum."""
     highest = max(found, key=lambda spread: spread.max or 0.0)
     return highest.median, highest.p95, highest.max
 

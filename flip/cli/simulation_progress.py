@@ -1,4 +1,4 @@
-"""How far a simulation has come, on a terminal only."""
+"""Progress bars for ``flip simulate``, shown only on a terminal."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ if TYPE_CHECKING:
 
     from flip.simulation.world import World
 
-PATIENCE = 1.0  # seconds that nobody minds waiting without a bar
-PACE = 0.1  # seconds from one move of the bar to the next
-STEPS = 64  # of the simulation from one look at the real clock to the next
+PATIENCE = 1.0  # seconds before the bar appears
+PACE = 0.1  # seconds between updates of the bar
+STEPS = 64  # simulation steps between checks of the real clock
 
 
 @contextmanager
 def following(duration: float, *, silent: bool) -> Iterator[Callable[[World], None]]:
-    """Show how much of one run is over, if it takes long; yields what to call with its world.
+    """Show the progress of one long run; yield a callback that attaches to its world.
 
-    :param duration: seconds of the world's clock at which it ends.
+    :param duration: length of the run in simulated seconds.
     """
     with _bar("simulated seconds", silent) as bar:
         yield lambda world: world.observe(_Follower(bar, duration)) if not bar.disable else None
@@ -33,7 +33,7 @@ def following(duration: float, *, silent: bool) -> Iterator[Callable[[World], No
 
 @contextmanager
 def counting(total: int, *, silent: bool) -> Iterator[Callable[[], None]]:
-    """Show how many of several runs are over; yields what to call after each."""
+    """Show the number of completed runs; yield a callback to call after each run."""
     with _bar("runs", silent) as bar:
         bar.start()
         task = bar.add_task("", total=total)
@@ -42,7 +42,7 @@ def counting(total: int, *, silent: bool) -> Iterator[Callable[[], None]]:
 
 @contextmanager
 def _bar(unit: str, silent: bool) -> Iterator[Progress]:
-    """A bar on the terminal of stderr, which is gone afterwards; to be started."""
+    """Yield a transient progress bar on stderr, which the caller must start."""
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
@@ -58,7 +58,7 @@ def _bar(unit: str, silent: bool) -> Iterator[Progress]:
 
 
 class _Follower(WorldObserver):
-    """Moves a bar as a world's clock goes on."""
+    """An observer that advances a progress bar with the simulated clock."""
 
     def __init__(self, bar: Progress, duration: float) -> None:
         self._bar = bar
@@ -67,7 +67,7 @@ class _Follower(WorldObserver):
         self._next = time.monotonic() + PATIENCE
 
     def stepped(self, now: float) -> None:
-        """Look at the real clock now and then."""
+        """Update the bar, at most once per `PACE` seconds."""
         self._steps += 1
         if self._steps % STEPS or time.monotonic() < self._next:
             return

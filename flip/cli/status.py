@@ -1,4 +1,4 @@
-"""``flip status``: what a running node knows and does."""
+"""``flip status``: show the health, peers and resources of a running node."""
 
 from __future__ import annotations
 
@@ -12,33 +12,45 @@ from typing import Any
 
 from flip.cli import addresses, exclusive, ownership
 from flip.cli.arguments import add_node, control_socket
+from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.errors import ControlUnavailable
 
 STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}
-MOST_LINES = 10  # about one system's failed, and waiting, data points
+MOST_LINES = 10  # failed data points listed per system; likewise for waiting ones
 MOST_EVENTS = 5
-INTERVAL = 2.0  # seconds between two looks
-OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters, no members
+INTERVAL = 2.0  # seconds between refreshes with --watch
+OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters that are not nodes
+# Display names for the JSON values that are not shown as they are.
+LABELS = {"probably_down": "probably down", "fit": "healthy", "unfit": "unhealthy"}
 Status = Mapping[str, Any]
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "status",
-        help="ask a running node for its members, systems and troubles",
-        description="Ask a running node what it knows and does.",
+        help="show health, alarms, nodes and resource owners",
+        description="Show a running node's view of the cluster: first whether it is healthy, or"
+        " each problem with the action to take, then its nodes, systems and recent events.",
+        examples=["flip status", "flip status 192.0.2.10", "flip status --watch"],
     )
     add_node(parser)
     parser.add_argument(
         "what",
         nargs="?",
-        metavar="WHAT",
-        help="only who has this data point, since when and why; or all of a system, or a server",
+        metavar="NAME",
+        help="show only who owns this data point, since when and why; or list the data points of"
+        " this system or node",
     )
-    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+    parser.add_argument("--json", action="store_true", help="print the full status as JSON")
     parser.add_argument(
-        "--watch", action="store_true", help=f"repeat it every {INTERVAL:g} s, until Ctrl-C"
+        "--verbose",
+        action="store_true",
+        help="also show the incarnation, boot ID and configuration digest",
+    )
+    parser.add_argument(
+        "--watch", action="store_true", help=f"refresh every {INTERVAL:g} s until interrupted"
     )
     parser.set_defaults(run=run)
 
@@ -46,17 +58,17 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     path, page = control_socket(args), Page()
     if not args.watch:
-        return _tell(_ask(path, args.what), args, page)
+        return _print_response(_ask(path, args.what), args, page)
     while True:
         try:
             answer = _ask(path, args.what)
-        except ControlUnavailable as error:  # it may be restarted
+        except ControlUnavailable as error:  # the node may be restarting
             print(f"flip status: {error}", file=sys.stderr)
         else:
             if not args.json:
                 page.begin()
                 page.line(Cell(when(time.time()), "dim"))
-            _tell(answer, args, page)
+            _print_response(answer, args, page)
             page.end()
         time.sleep(INTERVAL)
 
@@ -67,24 +79,27 @@ def _ask(path: Path, what: str | None) -> Any:
     return request(path, "status") if what is None else request(path, "where", what=what)
 
 
-def _tell(answer: Any, args: argparse.Namespace, page: Page) -> int:
+def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
     from flip.monitoring.status_types import read
 
     if args.json:
-        print(json.dumps(answer, indent=None if args.watch else 2))  # watched: an answer a line
+        print(json.dumps(answer, indent=None if args.watch else 2))  # --watch: one object per line
     elif args.what is None:
-        show(read(answer), page)
+        show(read(answer), page, verbose=args.verbose)
     else:
         ownership.show(answer, page)
     return ownership.found(answer, args.what) if args.what is not None else 0
 
 
-def show(status: Status, page: Page) -> None:
-    """Print a status for people: what is wrong first, then members, systems and events."""
+def show(status: Status, page: Page, *, verbose: bool = False) -> None:
+    """Print a human-readable status: the verdict first, then nodes, systems and events.
+
+    :param verbose: also print the incarnation, boot ID and configuration digest.
+    """
     from flip.monitoring.problems import unreached
 
     _show_verdict(status, page)
-    _show_node(status, page)
+    _show_node(status, page, verbose=verbose)
     _show_members(status, unreached(status), page)
     _show_systems(status, page)
     addresses.show(status, page)
@@ -95,81 +110,90 @@ def show(status: Status, page: Page) -> None:
 
 
 def _show_verdict(status: Status, page: Page) -> None:
-    """One line that all is well; or one for each trouble, the worst first, with its cure."""
+    """Print that the cluster is healthy, or each problem with its remedy, worst first."""
     from flip.alarms import Severity
     from flip.monitoring.problems import headline, troubles
 
     found = troubles(status)
     if not found:
         page.line(Cell(headline(status, found), "green"))
-    for trouble in found:
-        critical = trouble.severity is Severity.CRITICAL
-        word = "ALARM" if critical or trouble.cure is not None else "WAIT"
-        page.paragraph(Cell(word, "bold red" if critical else "bold yellow"), trouble.line)
+    for problem in found:
+        critical = problem.severity is Severity.CRITICAL
+        marker = "ALARM" if critical or problem.cure is not None else "WAIT"
+        page.paragraph(Cell(marker, "bold red" if critical else "bold yellow"), problem.line)
     page.line()
 
 
-def _show_node(status: Status, page: Page) -> None:
-    quorum = f"quorum {status['quorum']} of {len(status['members'])}"
-    contact = Cell(f"in touch ({quorum})", "green")
+def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
+    needed = f"(needs {status['quorum']} of {len(status['members'])})"
+    quorum = Cell(f"has quorum {needed}", "green")
     if not status["in_touch"]:
-        contact = Cell(f"NOT IN TOUCH with a {quorum}: it takes nothing over", "bold red")
+        quorum = Cell(f"NO QUORUM {needed}: cannot acquire resources", "bold red")
     elif not status["settled"]:
-        contact = Cell(f"in touch ({quorum}), NOT SETTLED: waits for the others", "yellow")
-    page.line(Cell(status["id"], "bold"), f" is {status['status']}, ", contact)
+        quorum = Cell(f"has quorum {needed}, NOT SETTLED: waiting for peers", "yellow")
+    page.line(Cell(status["id"], "bold"), f" is {status['status']}, ", quorum)
     witness = status["witness"]
     if witness is not None and witness["reached"]:
         answers = [one for one, ago in witness["answered"].items() if ago is not None]
-        page.line(f"a witness answers: {', '.join(answers)}")
+        page.line(f"witness reachable: {', '.join(answers)}")
     config = status["config"]
-    version = f", config_version {config['version']}" if config["version"] else ""
-    if config.get("revision"):  # an older node knows of none
-        version = f", revision {config['revision']} of what all agree on"
+    version = f" (config_version {config['version']})" if config["version"] else ""
+    if config.get("revision"):  # older nodes do not report one
+        version = f" (revision {config['revision']})"
     page.paragraph(
         Cell(f"up for {lasted(status['uptime'])},"),
-        f"flip {status['version']}, incarnation {status['incarnation']}, boot {status['boot']}, "
-        f"{config['path']} (digest {config['digest']}{version})",
+        f"flip {status['version']}, {config['path']}{version}",
     )
+    if verbose:
+        page.paragraph(
+            Cell(f"incarnation {status['incarnation']},"),
+            f"boot ID {status['boot']}, digest {config['digest']}",
+        )
     for note in config.get("notes", ()):
         page.paragraph(Cell("note:", "yellow"), note)
     page.line()
 
 
 def _show_members(status: Status, silent: Container[str], page: Page) -> None:
-    rows: list[Row] = [["MEMBER", "STATE", "VOTES", "LAST ACK", "HOLDS"]]
-    troubles: list[tuple[str, str]] = []
+    rows: list[Row] = [["NODE", "STATE", "VOTES", "LAST ACK", "HOLDS"]]
+    problems: list[tuple[str, str]] = []
     systems = {name for member in status["members"].values() for name in member["systems"]}
     for id, member in status["members"].items():
         me = id == status["id"]
         state, votes = member["state"], member["votes"]
-        # Where it is not there, it is its last word, which counts for nothing.
-        before = "before: " if id in silent or state in ("down", "left") else ""
+        # The claims of an absent node are stale.
+        stale = "was: " if id in silent or state in ("down", "left") else ""
         style = STYLES.get(state, "")
         if id in silent and state == "alive":
-            # To call it down may take a quorum that there is not.
-            state, style = "NOT REACHED", "bold red"
-        # Nothing, before its first packet.
-        life = member["status"] or ("" if id in silent else "not heard of")
-        if life not in ("", "active", state):
-            state = f"{state}, {life}"
+            # Without a quorum an unreachable node is never declared down.
+            state, style = "UNREACHABLE", "bold red"
+        # A peer has no status until its first packet arrives.
+        lifecycle = member["status"] or ("" if id in silent else "never seen")
+        label = _label(state)
+        if lifecycle not in ("", "active", state):
+            label = f"{label}, {lifecycle}"
         rows.append(
             [
                 f"{id} (me)" if me else id,
-                Cell(state, style),
-                f"{len(votes)} of {status['quorum']}: {_spoken(votes)}" if votes else "-",
+                Cell(label, style),
+                f"{len(votes)} of {status['quorum']}: {_voter_names(votes)}" if votes else "-",
                 "-" if me else _ago(member["last_ack"]),
-                listing(_claims(member["systems"], named=len(systems) > 1), before),
+                listing(_claims(member["systems"], named=len(systems) > 1), stale),
             ]
         )
         if not me:
-            troubles += [(id, trouble) for trouble in _troubles(member)]
+            problems += [(id, problem) for problem in _member_problems(member)]
     page.table(rows)
-    for id, trouble in troubles:
-        page.paragraph(Cell(f"{id}:", "yellow"), trouble)
+    for id, problem in problems:
+        page.paragraph(Cell(f"{id}:", "yellow"), problem)
     page.line()
 
 
-def _spoken(votes: list[str]) -> str:
+def _label(value: str) -> str:
+    return LABELS.get(value, value)
+
+
+def _voter_names(votes: list[str]) -> str:
     return ", ".join(OUTSIDERS.get(voter, voter) for voter in votes)
 
 
@@ -187,23 +211,23 @@ def _ago(seconds: float | None) -> str:
     return "never" if seconds is None else f"{lasted(seconds)} ago"
 
 
-def _troubles(member: Mapping[str, Any]) -> list[str]:
-    troubles = []
+def _member_problems(member: Mapping[str, Any]) -> list[str]:
+    problems = []
     if member["config"] == "differs":
-        troubles.append("runs another configuration")
+        problems.append("runs a different configuration")
     out = [
-        f"{name} ({system['standing']})"
+        f"{name} ({_label(system['standing'])})"
         for name, system in member["systems"].items()
         if not system["eligible"]
     ]
     if out:
-        troubles.append(f"not eligible for {', '.join(out)}")
-    return troubles
+        problems.append(f"not eligible for {', '.join(out)}")
+    return problems
 
 
 def _show_systems(status: Status, page: Page) -> None:
     if not status["systems"]:
-        page.line("This node has no systems: it only votes.")
+        page.line("This node is an arbiter: it votes but has no systems.")
     else:
         rows: list[Row] = [["SYSTEM", "TYPE", "WANTED", "HELD", "FAILED", "WAITING"]]
         for name, system in status["systems"].items():
@@ -222,12 +246,12 @@ def _show_systems(status: Status, page: Page) -> None:
         page.table(rows)
     for name, system in status["systems"].items():
         if system["ineligible"]:
-            word = system["standing"].upper()
-            page.paragraph(Cell(f"{name}: {word}, NOT ELIGIBLE", "bold red"), system["ineligible"])
+            lead = f"{name}: {_label(system['standing']).upper()}, NOT ELIGIBLE:"
+            page.paragraph(Cell(lead, "bold red"), system["ineligible"])
         check = system["check"]
         if check is not None and check["reason"]:
-            fit = f"failing for {lasted(check['for'])}" if not check["fit"] else "fit so far"
-            page.paragraph(Cell(f"{name} health check ({fit}):", "red"), check["reason"])
+            health = "still healthy" if check["fit"] else f"unhealthy for {lasted(check['for'])}"
+            page.paragraph(Cell(f"{name} health check ({health}):", "red"), check["reason"])
         for word, style in (("failed", "red"), ("waiting", "yellow")):
             reasons = list(system[word].items())
             for datum, reason in reasons[:MOST_LINES]:

@@ -1,4 +1,4 @@
-"""``flip version``: which flip this is, and what it runs on."""
+"""``flip version``: print the versions of flip and its dependencies."""
 
 from __future__ import annotations
 
@@ -9,15 +9,18 @@ from importlib.metadata import version
 from typing import Any
 
 import flip
+from flip.cli.help_text import add_command
 
 LIBRARIES = ("Twisted", "cryptography", "msgspec", "jsonschema")
 
 
 def add(subparsers: Any) -> None:
-    parser = subparsers.add_parser(
+    parser = add_command(
+        subparsers,
         "version",
-        help="print flip's version and those of what it runs on",
-        description="Print the version of flip, of its protocol, and of what it runs on.",
+        help="print the versions of flip and its dependencies",
+        description="Print the versions of flip, its wire protocol, Python and the main libraries.",
+        examples=["flip version"],
     )
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=run)

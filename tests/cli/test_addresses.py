@@ -53,8 +53,8 @@ class ShowTests(SynchronousTestCase):
             "web": kept(missing=["10.0.0.2", "10.0.0.3"]),
         }
         lines = self.shown(ip=points)
-        assert_that(lines[1], equal_to("ip 10.0.0.1: 02:00:00:00:00:99 answers for it, too"))
-        assert_that(lines[2], equal_to("ip web: not there: 10.0.0.2, 10.0.0.3"))
+        assert_that(lines[1], equal_to("ip 10.0.0.1: address conflict with 02:00:00:00:00:99"))
+        assert_that(lines[2], equal_to("ip web: missing: 10.0.0.2, 10.0.0.3"))
 
     def test_many_troubles(self) -> None:
         """A thousand of them are not a thousand lines."""
@@ -89,4 +89,4 @@ class CheckTests(CommandCase):
         assert_that(self.flip("check", "-c", self.write()), equal_to(0))
         text = " ".join(self.out.getvalue().split())
         assert_that(text, contains_string('this host has no interface "nosuch0"'))
-        assert_that(text, contains_string("Until it appears this node gets nothing"))
+        assert_that(text, contains_string("ineligible for the system until the interface exists"))

@@ -36,7 +36,7 @@ class CheckTests(CommandCase):
         assert_that(self.check(), equal_to(0))
         line = self.out.getvalue()
         assert_that(
-            line, starts_with(f"{self.path} is good for node flip: 1 of 1 system, quorum 2")
+            line, starts_with(f"{self.path} is valid for node flip: 1 of 1 system, quorum 2")
         )
         assert_that(line, contains_string(" of 3, digest "))
         assert_that(line.count("\n"), equal_to(1))
@@ -56,7 +56,7 @@ class CheckTests(CommandCase):
             [line.split(": ")[:2] for line in lines[:2]],
             equal_to([["warning", "quorum"], ["warning", "key"]]),
         )
-        assert_that(lines[2], contains_string("is good"))
+        assert_that(lines[2], contains_string("is valid"))
 
     def test_not_permitted(self) -> None:
         """What this user may not do here: ping, and be real-time."""
@@ -100,7 +100,8 @@ class CheckTests(CommandCase):
         for server in self.description["servers"].values():
             server.pop("systems", None)
         assert_that(self.flip("check", "-c", self.write()), equal_to(0))
-        expected = "is good for joining: node flip asks flip1, flip2 for all else\n"
+        expected = "is valid for joining: node flip fetches the cluster configuration"
+        expected += " from flip1, flip2\n"
         assert_that(" ".join(self.out.getvalue().split()) + "\n", contains_string(expected))
 
     def test_hooks(self) -> None:
@@ -142,7 +143,7 @@ class CheckTests(CommandCase):
         self.description["cluster"]["config"] = {}
         assert_that(self.check(), equal_to(0))
         expected = (
-            'warning: cluster.system.ip.config: ip_up cannot work: the config lacks "interface"'
+            'warning: cluster.system.ip.config: ip_up will fail: the config lacks "interface"'
         )
         assert_that(self.out.getvalue(), starts_with(expected))
         system = self.description["cluster"]["system"]["ip"]
@@ -158,7 +159,7 @@ class CheckTests(CommandCase):
         for server in self.description["servers"].values():
             server["ip"] = "192.0.2.1"  # for documentation: nobody's
         assert_that(self.check(), equal_to(0))
-        expected = "warning: servers.flip.ip: 192.0.2.1 cannot be bound here ("
+        expected = "warning: servers.flip.ip: cannot bind 192.0.2.1 here ("
         assert_that(self.out.getvalue(), starts_with(expected))
         self.description["bind"] = "127.0.0.1"
         self.out.truncate(0)

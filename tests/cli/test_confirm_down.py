@@ -36,7 +36,7 @@ class ConfirmDownTests(SynchronousTestCase):
         self.addCleanup(rmtree, directory)
         self.path = directory / "control"
         self.asked: list[dict[str, Any]] = []
-        self.patch(confirm_down, "_who", lambda: "alice")
+        self.patch(confirm_down, "_operator_name", lambda: "alice")
 
     def confirm(
         self, *words: str, answer: dict[str, Any] | None = None, typed: StringIO | None = None
@@ -74,7 +74,7 @@ class ConfirmDownTests(SynchronousTestCase):
         """A script says --force, and nobody is asked; what was done is said."""
         code, out, _ = self.confirm("--force", "flip1", "flip2")
         assert_that(code, equal_to(0))
-        assert_that(out, contains_string("flip1, flip2: down until they return"))
+        assert_that(out, contains_string("flip1, flip2: confirmed down until they return"))
         assert_that(self.asked, equal_to([self.request("flip1", "flip2")]))
 
     def test_script(self) -> None:
@@ -92,7 +92,7 @@ class ConfirmDownTests(SynchronousTestCase):
             self.path.unlink(missing_ok=True)
             code, out, _ = self.confirm("flip1", "flip2", typed=Terminal(typed))
             assert_that(code, equal_to(0))
-            assert_that(out, contains_string("type the ids again: "))
+            assert_that(out, contains_string("retype the IDs: "))
             assert_that(self.asked, equal_to([self.request("flip1", "flip2")]))
 
     def test_typed_otherwise(self) -> None:
@@ -101,7 +101,7 @@ class ConfirmDownTests(SynchronousTestCase):
             self.path.unlink(missing_ok=True)
             code, _, errors = self.confirm("flip1", "flip2", typed=Terminal(typed))
             assert_that(code, equal_to(1))
-            assert_that(errors, contains_string("nothing was done"))
+            assert_that(errors, contains_string("nothing was changed"))
         assert_that(self.asked, empty())
 
     def test_named_twice(self) -> None:
@@ -117,12 +117,12 @@ class WhoTests(SynchronousTestCase):
         """The user, and who that was before sudo."""
         self.patch(os, "getuid", lambda: 0)
         self.patch(os, "environ", {})
-        assert_that(confirm_down._who(), equal_to("root"))
+        assert_that(confirm_down._operator_name(), equal_to("root"))
         self.patch(os, "environ", {"SUDO_USER": "alice"})
-        assert_that(confirm_down._who(), equal_to("alice (as root)"))
+        assert_that(confirm_down._operator_name(), equal_to("alice (as root)"))
 
     def test_nobody(self) -> None:
         """A user without a name has a number."""
         self.patch(os, "getuid", lambda: 123456)
         self.patch(os, "environ", {})
-        assert_that(confirm_down._who(), equal_to("user 123456"))
+        assert_that(confirm_down._operator_name(), equal_to("user 123456"))

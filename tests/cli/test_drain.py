@@ -56,7 +56,7 @@ class DrainTests(CommandCase):
         """What a restart of the node may undo is said to whoever gave the command, and fails."""
         self.answer({"ok": True, "result": False})
         assert_that(self.flip("drain", "--socket", str(self.socket)), equal_to(1))
-        assert_that(self.err.getvalue(), contains_string("a restart of the node may undo it"))
+        assert_that(self.err.getvalue(), contains_string("a restart may undo this change"))
 
     def test_one(self) -> None:
         """Or one system, of the node that the configuration names."""
@@ -72,6 +72,6 @@ class DrainTests(CommandCase):
         """What the node refuses is told in its words."""
         self.answer({"ok": False, "error": "This node has no system 'x', only: ip."})
         assert_that(self.flip("drain", "--socket", str(self.socket), "x"), equal_to(1))
-        expected = "flip drain: The running node did not do this. This node has no system 'x',"
+        expected = "flip drain: This node has no system 'x',"
         assert_that(self.err.getvalue(), contains_string(expected))
         assert_that(self.out.getvalue(), equal_to(""))

@@ -83,7 +83,7 @@ class AmendTests(SynchronousTestCase):
         """Nothing is asked for."""
         status, said = self.run_flip("data", "add", "pi", "v")
         assert_that(status, equal_to(2))
-        assert_that(said, contains_string('there is no system "pi"; there are ip'))
+        assert_that(said, contains_string('there is no system "pi"; available: ip'))
         assert_that(self.asked, has_length(0))
 
     def test_server(self) -> None:
@@ -100,7 +100,7 @@ class AmendTests(SynchronousTestCase):
         """To take away what is not there is no error, but it is said."""
         status, said = self.run_flip("server", "remove", "b")
         assert_that(status, equal_to(0))
-        assert_that(said, contains_string('there is no server "b"; there are a'))
+        assert_that(said, contains_string('there is no server "b"; available: a'))
         status, said = self.run_flip("data", "remove", "ip", "z")
         assert_that(said, contains_string('there is no data point of ip "z"'))
 
@@ -112,7 +112,7 @@ class AmendTests(SynchronousTestCase):
         self.overtaking, self.former = 1, {"key": "new", "servers": {}}
         status, said = self.run_flip("revert")  # that would undo what the other one did
         assert_that(status, equal_to(4))
-        assert_that(said, contains_string("somebody else"))
+        assert_that(said, contains_string("conflict with a concurrent change"))
 
     def test_one_answer(self) -> None:
         """Of a try that is made again nobody reads that nothing was done."""
@@ -130,7 +130,7 @@ class AmendTests(SynchronousTestCase):
         }
         status, said = self.run_flip("data", "add", "ip", "v")
         assert_that(status, equal_to(1))
-        for text in ("b: its disk is full", "c: its state directory is a new one", "-down d'"):
+        for text in ("b: its disk is full", "c: its state directory is new", "-down d'"):
             assert_that(said, contains_string(text))
 
     def test_dead(self) -> None:
@@ -138,9 +138,9 @@ class AmendTests(SynchronousTestCase):
         self.dies, self.former = True, {"key": "new", "servers": {}}
         status, said = self.run_flip("data", "add", "ip", "v")
         assert_that(status, equal_to(3))
-        assert_that(said, contains_string("same command, here or on another server"))
+        assert_that(said, contains_string("same command again, on this node or another"))
         status, said = self.run_flip("revert")  # the same again would undo it
-        assert_that(said, contains_string("'flip config --history' tells"))
+        assert_that(said, contains_string("Check 'flip config --history'"))
 
     def test_revert(self) -> None:
         """The file before is asked for; without one that is said."""
@@ -153,7 +153,7 @@ class AmendTests(SynchronousTestCase):
         """An earlier one comes back without its key, which may have leaked."""
         status, said = self.run_flip("revert", "2")
         assert_that(status, equal_to(0))
-        assert_that(said, contains_string("The key stays"))
+        assert_that(said, contains_string("The cluster key is not reverted"))
         assert_that(self.asked, equal_to([{"key": "new", "servers": {"b": {}}}]))
 
     def test_history(self) -> None:

@@ -87,9 +87,11 @@ class EventsTests(CommandCase):
         self.journal.note_event("kind", "a")
         self.happens = ["b", ControlUnavailable("Nobody listens."), "c"]
         assert_that(self.told("--follow", code=130), equal_to(["a", "b", "c"]))
-        assert_that(self.err.getvalue(), contains_string("the node does not answer"))
+        assert_that(self.err.getvalue(), contains_string("the node is not responding"))
 
     def test_bad_age(self) -> None:
         """An age that is none is refused, with an example."""
         assert_that(self.flip("events", "--socket", "s", "--since", "yesterday"), equal_to(2))
-        assert_that(self.err.getvalue(), contains_string("'yesterday' is no age like 90s"))
+        assert_that(
+            self.err.getvalue(), contains_string("'yesterday' is not a duration such as 90s")
+        )

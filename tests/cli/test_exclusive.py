@@ -69,7 +69,7 @@ class ShowTests(SynchronousTestCase):
         assert_that(
             shown[0],
             equal_to(
-                "ip is exclusive: 2 of the voters flip, flip1, flip2 have to grant a data point"
+                "ip is exclusive: each lease needs grants from 2 of flip, flip1, flip2"
                 " (lease 5.0 s)"
             ),
         )
@@ -84,16 +84,18 @@ class ShowTests(SynchronousTestCase):
                 "over": POINT | {"permitted": False, "left": -1.0, "lets_go": -2.3},
             }
         )
-        assert_that(shown, has_item("asked nobody - not permitted"))
+        assert_that(shown, has_item("asked none - no lease"))
         assert_that(shown, has_item("late flip, flip2 1.2 s NOW"))
-        assert_that(shown, has_item("over flip, flip2 OVER NOW"))
+        assert_that(shown, has_item("over flip, flip2 EXPIRED NOW"))
 
     def test_voter(self) -> None:
         """What this node has granted, to whom, and for how long it keeps that."""
         grant = {"to": "flip1", "number": [5, 1], "answered": 0.4, "kept": 5.1}
         shown = self.shown({}, {"192.168.0.2": grant})
         assert_that(shown, has_item("192.168.0.2 flip1 5.1 s"))
-        assert_that(self.shown({}, {}), has_item("ip: this node votes, and has granted nothing"))
+        assert_that(
+            self.shown({}, {}), has_item("ip: this node is a lease voter and has no active grants")
+        )
 
     def test_many(self) -> None:
         """A long list is cut, and says so."""
@@ -106,9 +108,9 @@ class ShowTests(SynchronousTestCase):
         """The guard, and whether it is there."""
         guard = {"pid": 77, "ready": True, "armed": 3, "restarts": 0, "trouble": None}
         shown = self.shown({}, guard=guard)
-        assert_that(shown[0], equal_to("The guard (process 77) watches over 3 data points."))
+        assert_that(shown[0], equal_to("The lease watchdog (process 77) protects 3 data points."))
         shown = self.shown({}, guard=guard | {"armed": 1})
-        assert_that(shown[0], equal_to("The guard (process 77) watches over 1 data point."))
+        assert_that(shown[0], equal_to("The lease watchdog (process 77) protects 1 data point."))
         shown = self.shown({}, guard=guard | {"ready": False, "pid": None})
         assert_that(shown[0], contains_string("NOT READY"))
         assert_that(shown[0], is_not(contains_string("None")))

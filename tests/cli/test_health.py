@@ -9,7 +9,7 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from typing import Any
 
-from hamcrest import assert_that, contains_string, equal_to, has_length, starts_with
+from hamcrest import assert_that, contains_string, equal_to, has_length, matches_regexp, starts_with
 
 import flip.control.client
 from flip.errors import RequestRefused
@@ -41,7 +41,7 @@ class HealthTests(CommandCase):
     def test_well(self) -> None:
         """0, with figures."""
         line = (
-            "FLIP OK - all is well: 3 of 3 servers are there, and all 2 data points are served"
+            "FLIP OK - healthy: 3 of 3 nodes online, all 2 data points served"
             " | servers=3;;;0;3 unserved=0;;;0;2\n"
         )
         assert_that(self.answered(0), equal_to(line))
@@ -57,7 +57,7 @@ class HealthTests(CommandCase):
         """2, when some is not."""
         self.status["data"]["ip"]["unserved"] = ["192.168.0.1"]
         line = self.answered(2)
-        assert_that(line, starts_with("FLIP CRITICAL - ip: nobody serves 192.168.0.1. "))
+        assert_that(line, starts_with("FLIP CRITICAL - ip: no node serves 192.168.0.1. "))
         assert_that(line, contains_string("unserved=1;;;0;2"))
 
     def test_killed(self) -> None:
@@ -65,7 +65,7 @@ class HealthTests(CommandCase):
         directory = Path(mkdtemp())  # short, as a socket's path must be
         self.addCleanup(rmtree, directory)
         path = directory / "control"
-        for reason in ("There is no", "the node was killed"):
+        for reason in ("does not exist", "the node was killed"):
             line = self.told("--socket", str(path), code=2)
             assert_that(line, all_of(starts_with("FLIP CRITICAL - "), contains_string(reason)))
             with socket.socket(socket.AF_UNIX) as dead:
@@ -74,7 +74,8 @@ class HealthTests(CommandCase):
 
     def test_unknown(self) -> None:
         """3, when it cannot be told."""
-        assert_that(self.told(code=3), starts_with("FLIP UNKNOWN - No node runs here"))
+        expected = "^FLIP UNKNOWN - No node (is running )?on this host"
+        assert_that(self.told(code=3), matches_regexp(expected))
         assert_that(self.told("-c", "/nowhere", code=3), starts_with("FLIP UNKNOWN - "))
 
         def refuse(path: Path, command: str) -> None:

@@ -74,12 +74,12 @@ class InvitationTests(SynchronousTestCase):
         """What is missing or wrong is said, wherever it is."""
         line, start = self.line, len(invitation.MARK)
         for at in range(start, len(line)):
-            assert_that(calling(self.read).with_args(line[:at]), raises(ValueError, "was cut off"))
+            assert_that(calling(self.read).with_args(line[:at]), raises(ValueError, "is truncated"))
             other = "b" if line[at] == "a" else "a"
             changed = f"{line[:at]}{other}{line[at + 1 :]}"
             assert_that(calling(self.read).with_args(changed), raises(ValueError, "copy"))
         for text in ("", "web4", line[1:]):
-            assert_that(calling(self.read).with_args(text), raises(ValueError, "no line of"))
+            assert_that(calling(self.read).with_args(text), raises(ValueError, "no invitation"))
 
 
 class JoinTests(CommandCase):
@@ -120,14 +120,14 @@ class JoinTests(CommandCase):
         self.patch(terminal, "isatty", lambda: True)
         self.patch(sys, "stdin", terminal)
         assert_that(self.flip("join", "-c", str(self.path)), equal_to(2))
-        assert_that(self.err.getvalue(), contains_string("was cut off"))
+        assert_that(self.err.getvalue(), contains_string("is truncated"))
         assert_that(typed.read(), equal_to(b"the shell's"))
 
     def test_another_file(self) -> None:
         """Nothing is overwritten."""
         self.write()
         assert_that(self.join(invitation.write(CONTENT)), equal_to(1))
-        assert_that(self.err.getvalue(), contains_string("says something else"))
+        assert_that(self.err.getvalue(), contains_string("exists with different content"))
         assert_that(json.loads(self.path.read_text()), equal_to(GOOD))
 
     def test_no_place(self) -> None:
@@ -140,7 +140,7 @@ class JoinTests(CommandCase):
         """The line is no argument, and is not repeated."""
         line = invitation.write(CONTENT)
         assert_that(self.join("", line), equal_to(2))
-        assert_that(self.err.getvalue(), contains_string("by every user"))
+        assert_that(self.err.getvalue(), contains_string("visible to all users"))
         assert_that(line in self.err.getvalue(), equal_to(False))
 
 
@@ -203,10 +203,12 @@ class InviteTests(CommandCase):
         assert_that(self.invite("flip1"), equal_to(0))
         assert_that(self.invited()["id"], equal_to("flip1"))
         assert_that(self.invite("flip1", "192.0.2.4"), equal_to(2))
-        expected = 'a server "flip1" already, 127.0.0.1 port 2201 with ip, not 192.0.2.4 port 2200'
+        expected = (
+            'server "flip1" already exists as 127.0.0.1 port 2201 with ip, not 192.0.2.4 port 2200'
+        )
         assert_that(self.err.getvalue(), contains_string(expected))
         assert_that(self.invite("web4"), equal_to(2))
-        assert_that(self.err.getvalue(), contains_string("say its address, too"))
+        assert_that(self.err.getvalue(), contains_string("specify its IP address too"))
         assert_that(self.out.getvalue(), empty())
 
     def test_by_files(self) -> None:

@@ -55,6 +55,6 @@ class KeyTests(CommandCase):
         self.away, self.orders = ("web3",), []
         status, said = self.key("--drop")
         assert_that((status, self.orders), equal_to((1, [])))
-        assert_that(said, contains_string("web3 may know no other key"))
+        assert_that(said, contains_string("web3 may have only the previous key"))
         assert_that(self.key("--drop", "--force")[0], equal_to(0))
         assert_that(self.orders, not_(empty()))

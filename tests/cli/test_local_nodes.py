@@ -9,7 +9,7 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from typing import Any
 
-from hamcrest import assert_that, contains_string, equal_to
+from hamcrest import assert_that, contains_string, equal_to, matches_regexp
 
 import flip.control.client
 from flip.control.socket_discovery import VARIABLE
@@ -55,7 +55,7 @@ class RunningTests(CommandCase):
     def test_none(self) -> None:
         """That there is none is said with what to do."""
         assert_that(self.flip("retry"), equal_to(2))
-        assert_that(self.err.getvalue(), contains_string("No node runs here"))
+        assert_that(self.err.getvalue(), matches_regexp("^No node (is running )?on this host"))
         assert_that(self.err.getvalue(), contains_string("-c FILE"))
 
     def test_several(self) -> None:
@@ -64,10 +64,12 @@ class RunningTests(CommandCase):
             self.run_node(name, id)
         assert_that(self.flip("retry"), equal_to(2))
         said = self.err.getvalue()
-        assert_that(said, contains_string("Several nodes run here"))
+        assert_that(said, contains_string("Several nodes are running on this host"))
         assert_that(said, contains_string("  --id web1    (/etc/a.sock.json)"))
         assert_that(said, contains_string(f"  --socket {self.directory}/c.sock    (/etc/c"))
-        assert_that(said, contains_string(f"  --socket {self.directory}/d.sock    (it does not"))
+        assert_that(
+            said, contains_string(f"  --socket {self.directory}/d.sock    (status unavailable)")
+        )
         assert_that(self.flip("retry", "--id", "web1"), equal_to(0))
         os.environ["FLIP_ID"] = "web1"
         assert_that(self.flip("retry"), equal_to(0))
@@ -77,7 +79,7 @@ class RunningTests(CommandCase):
         """Who is named and does not run here is not taken for the one that does."""
         self.run_node("a", "web1")
         assert_that(self.flip("retry", "--id", "web9"), equal_to(2))
-        assert_that(self.err.getvalue(), contains_string("web9 does not run here"))
+        assert_that(self.err.getvalue(), contains_string("web9 is not running on this host"))
         assert_that(self.asked, equal_to([]))
 
     def test_killed(self) -> None:

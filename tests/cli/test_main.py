@@ -33,8 +33,7 @@ class HelpTests(CommandCase):
         assert_that(self.flip("--help"), equal_to(0))
         lines = self.out.getvalue().splitlines()
         for command in COMMANDS:
-            # Beside a long name argparse leaves no room for the text.
-            assert_that([f"{line} " for line in lines], has_item(starts_with(f"    {command} ")))
+            assert_that(lines, has_item(starts_with(f"  {command}  ")))
         assert_that(max(map(len, lines)), less_than(81))
 
     def test_commands(self) -> None:
@@ -63,7 +62,7 @@ class FailureTests(CommandCase):
     def test_flip_error(self) -> None:
         """An error of flip's own is one line."""
         assert_that(self.fail_with(HookFailed("(exit status 1)")), equal_to(1))
-        expected = "flip keygen: A hook did not end well. (exit status 1)\n"
+        expected = "flip keygen: A hook failed. (exit status 1)\n"
         assert_that(self.err.getvalue(), equal_to(expected))
 
     def test_locale(self) -> None:
@@ -141,7 +140,7 @@ class ProcessTests(CommandCase):
         with open("/dev/full", "w") as full:
             code, text = self.run_flip("version", stdout=full.fileno())
         assert_that(code, equal_to(1))
-        expected = "flip: the output cannot be written: [Errno 28] No space left on device\n"
+        expected = "flip: cannot write output: [Errno 28] No space left on device\n"
         assert_that(text, equal_to(expected))
 
     def test_light(self) -> None:

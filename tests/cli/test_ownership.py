@@ -43,7 +43,7 @@ class WhatTests(CommandCase):
         first, *others = self.told()
         assert_that(first, starts_with("10.0.0.1 (ip) is on web1, since "))
         assert_that(first, contains_string("(2 h)"))
-        assert_that(others, equal_to(["why: it was moved", "next: web2"]))
+        assert_that(others, equal_to(["reason: it was moved", "next owner: web2"]))
         self.point["since"]["time"] = 1e18  # by a clock that was wrong
         assert_that(self.told()[0], contains_string("since at an unknown time"))
 
@@ -54,14 +54,19 @@ class WhatTests(CommandCase):
         assert_that(
             self.told(),
             contains_exactly(
-                "10.0.0.1 (ip) is on web1 (NOT REACHED)", starts_with("next: nobody, for there is")
+                "10.0.0.1 (ip) is on web1 (UNREACHABLE)",
+                starts_with("next owner: none, because there is"),
             ),
         )
 
     def test_nobody(self) -> None:
         """What nobody has is told with the reason."""
         self.point |= {"servers": {}, "why": "its hook fails"}
-        expected = ["10.0.0.1 (ip) is served by NOBODY", "here: its hook fails", "next: web2"]
+        expected = [
+            "10.0.0.1 (ip) has NO OWNER",
+            "on this node: its hook fails",
+            "next owner: web2",
+        ]
         assert_that(self.told(), equal_to(expected))
 
     def test_all(self) -> None:
@@ -69,7 +74,7 @@ class WhatTests(CommandCase):
         self.answer["points"].append(POINT | {"datum": "10.0.0.2", "servers": {}})
         self.answer["more"] = 7
         rows = [line.split() for line in self.told()[1:3]]
-        assert_that(rows, equal_to([["10.0.0.1", "ip", "web1"], ["10.0.0.2", "ip", "NOBODY"]]))
+        assert_that(rows, equal_to([["10.0.0.1", "ip", "web1"], ["10.0.0.2", "ip", "NONE"]]))
         assert_that(self.told()[-1], equal_to("and 7 more"))
 
     def test_none(self) -> None:

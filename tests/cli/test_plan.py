@@ -113,9 +113,9 @@ class PlanTests(SynchronousTestCase):
     def test_no_quorum(self) -> None:
         """With too many down it says that this would not happen."""
         text = " ".join(" ".join(self.lines("--down", "flip1,flip2")).split())
-        note = "Note: flip1, flip2 down: 1 of 3 servers are left, and the quorum is 2."
+        note = "Note: flip1, flip2 down: 1 of 3 nodes remain, but the quorum is 2."
         assert_that(text, contains_string(note))
-        assert_that(text, contains_string("Nobody could agree: nothing would move."))
+        assert_that(text, contains_string("Without a quorum, no resources would move."))
 
     def test_quorum(self) -> None:
         """And only then."""
@@ -194,7 +194,7 @@ class PlanTests(SynchronousTestCase):
         data = [[f"10.0.{n}.{m}" for m in range(30)] for n in range(30)]
         self.description["cluster"]["system"]["ip"]["data"] = data
         lines = self.lines()
-        assert_that(lines, has_item("  and 10 more such lines; --json shows all"))
+        assert_that(lines, has_item("  and 10 more lines; --json shows all"))
         assert_that(lines, has_item(starts_with("  10.0.0.0:   30: 10.0.0.0, 10.0.0.1,")))
 
     def test_failover(self) -> None:
@@ -218,7 +218,7 @@ class PlanTests(SynchronousTestCase):
         assert_that(self.out.getvalue(), equal_to(""))
         expected = [
             'flip plan: there is no server "flp1"; did you mean "flip1"?',
-            'flip plan: there is no server "x"; there are flip1, flip, flip2',
+            'flip plan: there is no server "x"; available: flip1, flip, flip2',
         ]
         assert_that(self.err.getvalue().splitlines(), equal_to(expected))
 
@@ -253,9 +253,9 @@ class PlanTests(SynchronousTestCase):
                 "server03  56: 10.0.0.3, ...       x                       x",
                 starts_with("server18  (arbiter)"),
                 "server19",
-                contains_string("server05 -> (nobody)  a, b"),
+                contains_string("server05 -> (none)  a, b"),
                 "  server05 -> server12  10.0.0.113, 10.0.1.169, 10.0.2.225",
-                "  and 1 more such lines; --json shows all",
+                "  and 1 more lines; --json shows all",
             ),
         )
         assert_that(len(lines), less_than(80))

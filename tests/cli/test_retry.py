@@ -60,7 +60,7 @@ class RetryTests(CommandCase):
         """What the node refuses is told in its words."""
         self.answer({"ok": False, "error": "This node has no system 'x', only: ip."})
         assert_that(self.flip("retry", "--socket", str(self.socket), "x"), equal_to(1))
-        expected = "flip retry: The running node did not do this. This node has no system 'x',"
+        expected = "flip retry: This node has no system 'x',"
         assert_that(self.err.getvalue(), contains_string(expected))
         assert_that(self.out.getvalue(), equal_to(""))
 

@@ -118,9 +118,9 @@ class ApplyTests(SimulateCase):
             description["quorum"] = 3
 
         for options, words in (
-            ((f"{self.changed('five.json', change)}@20",), "could each decide without the other"),
+            ((f"{self.changed('five.json', change)}@20",), "could form separate quorums"),
             (("nonesuch.json@20",), 'there is no file "nonesuch.json"'),
-            ((f"{self.more()}@20", "--nodes", "5"), "--apply with --nodes"),
+            ((f"{self.more()}@20", "--nodes", "5"), "--apply cannot be used with --nodes"),
         ):
             assert_that(self.simulate("--apply", *options), equal_to(2))
             assert_that(self.err.getvalue(), contains_string(words))
@@ -214,7 +214,7 @@ class OneRunTests(SimulateCase):
         assert_that(
             lines,
             has_items(
-                "A safety rule was broken, and that ended the run:",
+                "The run was aborted because a safety rule was violated:",
                 "  seed 1, 5.000 s: Minority: flip took",
             ),
         )
@@ -254,8 +254,8 @@ class OneRunTests(SimulateCase):
         self.description = self.addresses()
         config = self.write()
         for option, words in (
-            ((), "goes over eth0, too"),
-            (("--gossip-interface", "none"), "has a network of its own"),
+            ((), "gossip also uses eth0"),
+            (("--gossip-interface", "none"), "uses a separate network"),
         ):
             self.out.truncate(0)
             self.simulate("--link", "flip1@20", "--duration", "30", *option, config=config)
@@ -310,7 +310,7 @@ class PictureTests(SimulateCase):
         path = Path(self.mktemp() + ".svg")
         self.lines("--kill", "flip1@20", "--picture", str(path))
         assert_that(ET.parse(path).getroot().tag, contains_string("svg"))
-        assert_that(self.err.getvalue(), equal_to(f"Drawn: {path}\n"))
+        assert_that(self.err.getvalue(), equal_to(f"Wrote {path}\n"))
 
     def test_html(self) -> None:
         """The run as a page, with the story below the picture."""
@@ -326,7 +326,7 @@ class RepeatTests(SimulateCase):
     def test_table(self) -> None:
         """Median, p95 and maximum for every question."""
         lines = self.lines("--kill", "flip1@20", "--repeat", "3", "--workers", "1")
-        wanted = "flip1 killed at 20.0 s", "ip 192.168.0.2", "IN A RUN", "moves", "bytes a node"
+        wanted = "flip1 killed at 20.0 s", "ip 192.168.0.2", "PER RUN", "moves", "bytes a node"
         for words in wanted:
             assert_that(lines, has_item(starts_with(words)))
         assert_that(lines[-1], equal_to("3 runs of 60 s, seeds 1 to 3."))
@@ -390,7 +390,7 @@ class ScheduleTests(SimulateCase):
         """It says the rest by itself."""
         path = self.write_schedule()
         assert_that(self.simulate("--schedule", path), equal_to(2))
-        assert_that(self.err.getvalue(), contains_string("-c with --schedule"))
+        assert_that(self.err.getvalue(), contains_string("-c cannot be used with --schedule"))
 
     def test_unreadable(self) -> None:
         """A file that is no schedule is refused."""
@@ -410,13 +410,11 @@ class MistakeTests(SimulateCase):
 
     def test_faults(self) -> None:
         """Faults that cannot be read, or that cannot befall this cluster."""
-        self.assert_refused("--kill", "flip1", says='"kill flip1": it says no time')
+        self.assert_refused("--kill", "flip1", says='"kill flip1": the time is missing')
         self.assert_refused("--kill", "flp1@5", says='no server "flp1"; did you mean "flip1"?')
-        self.assert_refused("--cut", "flip/flip1@9-5", says="does not come after its start")
-        self.assert_refused("--loss", "20@5", says='"20" is no percentage')
-        self.assert_refused(
-            "--kill", "flip@90", "--duration", "60", says="90 s comes after the end"
-        )
+        self.assert_refused("--cut", "flip/flip1@9-5", says="must be after the start time")
+        self.assert_refused("--loss", "20@5", says='"20" is not a percentage')
+        self.assert_refused("--kill", "flip@90", "--duration", "60", says="90 s is after the end")
         self.assert_refused("--kill-guard", "flip@5", says="lists no exclusive system")
 
     def test_all_at_once(self) -> None:
@@ -426,7 +424,7 @@ class MistakeTests(SimulateCase):
 
     def test_options(self) -> None:
         """Numbers that make no sense."""
-        self.assert_refused("--nodes", "2", says="expected from 3, the servers of the conf")
+        self.assert_refused("--nodes", "2", says="expected a number from 3 (the configured")
         self.assert_refused("--nodes", "9999", says="--nodes 9999")
         self.assert_refused("--repeat", "0", says="--repeat 0: expected a number from 1")
         self.assert_refused("--workers", "0", says="--workers 0")
@@ -439,9 +437,11 @@ class MistakeTests(SimulateCase):
 
     def test_endless(self) -> None:
         """What would not end in anybody's patience."""
-        self.assert_refused("--kill", "flip1@1700000000", says="the most that is simulated")
+        self.assert_refused(
+            "--kill", "flip1@1700000000", says="exceeds the maximum simulation time"
+        )
         self.assert_refused("--duration", "1e400", says="--duration inf")
-        self.assert_refused("--hook-time", "0-99999999999ms", says="is more than a day")
+        self.assert_refused("--hook-time", "0-99999999999ms", says="exceeds the limit of one day")
         self.assert_refused(
             "--duration", "2592000", "--repeat", "1000",
             says="3 servers with 2 data points for 2,592,000 s 1,000 times would take weeks",

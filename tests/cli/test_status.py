@@ -131,10 +131,11 @@ class ShowTests(SynchronousTestCase):
         """The first line says whether all is well; those after it who this is, and can act."""
         self.status["members"]["flip2"] = dict(MEMBER)
         lines = self.shown()
-        assert_that(lines[0], equal_to("all is well: 3 of 3 servers are there"))
-        assert_that(lines[2], equal_to("flip1 is active, in touch (quorum 2 of 3)"))
-        assert_that(lines[3], contains_string("up for 3 h, flip 0.1.0, incarnation 1732399999123"))
-        assert_that(" ".join(lines[3:5]), contains_string("/etc/flip/flip.json"))
+        assert_that(lines[0], equal_to("healthy: 3 of 3 nodes online"))
+        assert_that(lines[2], equal_to("flip1 is active, has quorum (needs 2 of 3)"))
+        assert_that(lines[3], equal_to("up for 3 h, flip 0.1.0, /etc/flip/flip.json"))
+        assert_that(lines[4], equal_to(""))
+        assert_that(lines[5], starts_with("NODE "))
 
     def test_quorum_lost(self) -> None:
         """The first line is the worst, with its cure; and who is not reached is not shown alive."""
@@ -143,12 +144,12 @@ class ShowTests(SynchronousTestCase):
             silent = {"state": "alive", "votes": [], "reachable": False, "last_ack": 33.0}
             self.status["members"][id] |= silent
         lines = self.shown()
-        assert_that(lines[0], starts_with("ALARM no quorum: this node reaches 1 of 3 servers"))
+        assert_that(lines[0], starts_with("ALARM no quorum: 1 of 3 nodes reachable"))
         alarm = " ".join(line.strip() for line in lines[: lines.index("")])
         assert_that(alarm, ends_with("run 'flip confirm-down flip flip2' [no-quorum]"))
-        assert_that(self.line("flip1 is"), contains_string("NOT IN TOUCH with a quorum 2 of 3"))
+        assert_that(self.line("flip1 is"), contains_string("NO QUORUM (needs 2 of 3)"))
         words = self.words("flip  ")
-        assert_that(words, equal_to("flip NOT REACHED - 33 s ago before: 192.168.0.1"))
+        assert_that(words, equal_to("flip UNREACHABLE - 33 s ago was: 192.168.0.1"))
 
     def test_not_settled(self) -> None:
         """A node that waits for the others says so, too."""
@@ -159,7 +160,7 @@ class ShowTests(SynchronousTestCase):
         """What passes by itself is no alarm."""
         assert_that(
             self.shown()[0],
-            equal_to("WAIT flip2 has not answered this node for 7 s [node-unreachable]"),
+            equal_to("WAIT flip2 has not responded to this node for 7 s [node-unreachable]"),
         )
 
     def test_alarms(self) -> None:
@@ -170,15 +171,15 @@ class ShowTests(SynchronousTestCase):
         lines = self.shown()
         alarms = [line for line in lines if line.startswith("ALARM")]
         assert_that(alarms[:2], equal_to([f"ALARM {text}" for text in self.status["alarms"]]))
-        assert_that(alarms[2], contains_string("slow itself (health 2"))
+        assert_that(alarms[2], contains_string("slow (local health score 2"))
         self.status["alarms"] = []
         assert_that(self.shown(), has_item(contains_string("journal.sqlite: disk full")))
-        assert_that(lines.index(alarms[-1]), less_than(lines.index(self.line("MEMBER"))))
+        assert_that(lines.index(alarms[-1]), less_than(lines.index(self.line("NODE "))))
 
     def test_members(self) -> None:
         """A member's line has its state, who accuses it, its last ack and what it claims."""
         words = self.words("flip2 ")
-        assert_that(words, equal_to("flip2 probably_down 1 of 2: flip 7.2 s ago -"))
+        assert_that(words, equal_to("flip2 probably down 1 of 2: flip 7.2 s ago -"))
         words = self.words("flip1 (me)")
         assert_that(words, equal_to("flip1 (me) alive - - 192.168.0.2"))
 
@@ -195,7 +196,7 @@ class ShowTests(SynchronousTestCase):
         """A witness that answers is named; of one that does not there is an alarm."""
         answered = {"10.0.0.253": None, "10.0.0.254": 0.2}
         self.status["witness"] = {"reached": True, "answered": answered, "trouble": None}
-        assert_that(self.shown(), has_item("a witness answers: 10.0.0.254"))
+        assert_that(self.shown(), has_item("witness reachable: 10.0.0.254"))
         self.status["witness"]["reached"] = False
         assert_that("\n".join(self.shown()), is_not(contains_string("10.0.0.254")))
 
@@ -215,7 +216,7 @@ class ShowTests(SynchronousTestCase):
             "claims": {"nightly": "held"},
         }
         self.status["members"]["flip2"]["systems"]["job"] = jobs
-        assert_that(self.line("flip2 "), ends_with("  before: job nightly"))
+        assert_that(self.line("flip2 "), ends_with("  was: job nightly"))
         assert_that(self.line("flip "), ends_with("  ip 192.168.0.1"))
 
     def test_other_lives(self) -> None:
@@ -225,7 +226,7 @@ class ShowTests(SynchronousTestCase):
         self.status["members"]["flip"].update(state="left", status="left")
         assert_that(self.line("flip "), is_not(contains_string(",")))
         self.status["members"]["flip"].update(state="alive", status=None, last_ack=None)
-        assert_that(self.line("flip "), contains_string("alive, not heard of"))
+        assert_that(self.line("flip "), contains_string("alive, never seen"))
         assert_that(self.line("flip "), contains_string("never"))
 
     def test_troubles(self) -> None:
@@ -236,9 +237,9 @@ class ShowTests(SynchronousTestCase):
         flip["systems"]["ip"] |= {"eligible": False, "standing": "unfit"}
         text = "\n".join(self.shown())
         for words in (
-            "flip: no sync over TCP: Connection refused",
-            "flip: runs another configuration",
-            "flip: not eligible for ip (unfit)",
+            "flip: state sync over TCP failed: Connection refused",
+            "flip: runs a different configuration",
+            "flip: not eligible for ip (unhealthy)",
         ):
             assert_that(text, contains_string(words))
         assert_that(text, is_not(contains_string("flip1: ")))
@@ -260,7 +261,7 @@ class ShowTests(SynchronousTestCase):
         assert_that(words, equal_to("ip shard 192.168.0.2, 192.168.0.3 192.168.0.2 1 30"))
         lines = self.shown()
         assert_that(lines, has_item(r"ip 192.168.0.3 failed: exit status 2: \x1b[2J"))
-        assert_that(lines, has_item("ip: FAILING, NOT ELIGIBLE alive failed 3 times"))
+        assert_that(lines, has_item("ip: FAILING, NOT ELIGIBLE: alive failed 3 times"))
         assert_that(lines, has_item("ip 9 waiting: flip claims it"))
         assert_that(lines, has_item("ip: 20 more waiting; --json shows all"))
 
@@ -276,16 +277,16 @@ class ShowTests(SynchronousTestCase):
         self.status["systems"]["ip"]["check"] = check
         assert_that(self.shown(), is_not(has_item(contains_string("health check"))))
         check |= {"failures": 1, "reason": "10.0.0.9:80: refused"}
-        assert_that(self.shown(), has_item("ip health check (fit so far): 10.0.0.9:80: refused"))
+        assert_that(self.shown(), has_item("ip health check (still healthy): 10.0.0.9:80: refused"))
         check["fit"] = False
         assert_that(
-            self.shown(), has_item("ip health check (failing for 9.0 s): 10.0.0.9:80: refused")
+            self.shown(), has_item("ip health check (unhealthy for 9.0 s): 10.0.0.9:80: refused")
         )
 
     def test_arbiter(self) -> None:
         """A node without systems says so."""
         self.status["systems"] = {}
-        assert_that(self.shown(), has_item(contains_string("only votes")))
+        assert_that(self.shown(), has_item(contains_string("is an arbiter")))
 
     def test_large_system(self) -> None:
         """Long lists are abbreviated."""
@@ -296,7 +297,7 @@ class ShowTests(SynchronousTestCase):
     def test_last_word(self) -> None:
         """What a member that is down held may be held by another one now."""
         self.status["members"]["flip"] |= {"state": "down", "votes": ["flip1", "flip2"]}
-        assert_that(self.line("flip  "), ends_with("  before: 192.168.0.1"))
+        assert_that(self.line("flip  "), ends_with("  was: 192.168.0.1"))
 
     def test_events(self) -> None:
         """The last events end it, the newest last."""
@@ -348,6 +349,22 @@ class RunTests(SynchronousTestCase):
         assert_that(self.run_status(), equal_to(0))
         assert_that(self.out.getvalue(), contains_string("flip1 is active"))
 
+    def test_verbose(self) -> None:
+        """Incarnation, boot ID and digest are shown only with --verbose or an abbreviation."""
+        self.patch(flip.control.client, "request", lambda path, command: STATUS)
+        details = ("incarnation 1732399999123", "9f3ab2c4d5e6f708", "a1b2c3d4e5f60718")
+        for options in ((), ("--verbose",), ("--v",)):
+            self.out.truncate(self.out.seek(0))
+            assert_that(self.run_status(*options), equal_to(0))
+            shown = [detail in self.out.getvalue() for detail in details]
+            assert_that(shown, equal_to([bool(options)] * 3))
+
+    def test_verbose_json(self) -> None:
+        """--verbose does not affect the JSON output."""
+        self.answer(json.dumps({"ok": True, "result": STATUS}).encode())
+        assert_that(self.run_status("--json", "--verbose"), equal_to(0))
+        assert_that(json.loads(self.out.getvalue()), equal_to(STATUS))
+
     def test_watch(self) -> None:
         """It goes on until somebody ends it, also while the node is restarted."""
         answers = iter((STATUS, ControlUnavailable("It was killed."), STATUS))
@@ -381,4 +398,4 @@ class RunTests(SynchronousTestCase):
         """What the node refuses is told in its words."""
         self.answer(b'{"ok": false, "error": "Not now."}')
         assert_that(self.run_status(), equal_to(1))
-        assert_that(self.err.getvalue(), contains_string("Not now."))
+        assert_that(self.err.getvalue(), equal_to("flip status: Not now.\n"))
