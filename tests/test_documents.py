@@ -20,7 +20,6 @@ from hamcrest import (
     empty,
     equal_to,
     greater_than,
-    has_item,
     has_key,
     has_length,
     less_than,
@@ -41,6 +40,7 @@ ROOT = Path(__file__).parent.parent
 STORY = ROOT / "etc" / "flip.json"
 LINK = re.compile(r"\[[^\]]+\]\(([^)\s]+)\)")
 FENCE = re.compile(r"^```.*?^```$|^    .*?$", re.M | re.S)
+JSON_BLOCK = re.compile(r"^```json\n(.*?)^```$", re.M | re.S)
 
 
 def documents() -> Iterator[Path]:
@@ -88,11 +88,16 @@ class LinkTests(SynchronousTestCase):
         assert_that(broken, empty())
         assert_that(count, greater_than(30))
 
-    def test_read_me_leads_everywhere(self) -> None:
-        """The README links to every page of docs/."""
-        links = LINK.findall((ROOT / "README.md").read_text())
-        for document in (ROOT / "docs").rglob("*.md"):
-            assert_that(links, has_item(document.relative_to(ROOT).as_posix()))
+    def test_index(self) -> None:
+        """docs/README.md links to every page under docs/."""
+        index = ROOT / "docs" / "README.md"
+        linked = {link.partition("#")[0] for link in LINK.findall(index.read_text())}
+        pages = {
+            page.relative_to(index.parent).as_posix()
+            for page in index.parent.rglob("*.md")
+            if page != index
+        }
+        assert_that(sorted(pages - linked), empty())
 
 
 class CodeTests(SynchronousTestCase):
@@ -153,7 +158,7 @@ class SampleTests(SynchronousTestCase):
         """A node starts with each; its own hooks understand what they get; its checks notice."""
         count = 0
         for document in documents():
-            for text in re.findall(r"^```json\n(.*?)^```$", document.read_text(), re.M | re.S):
+            for text in JSON_BLOCK.findall(document.read_text()):
                 count += 1
                 config = self.config(text)
                 doubts = [str(doubt) for doubt in config.warnings if ".check" in doubt.place]
@@ -165,7 +170,7 @@ class SampleTests(SynchronousTestCase):
         assert_that(count, greater_than(8))
 
     def test_checks(self) -> None:
-        """Each way to look that README.md and docs/guides/health-checks.md show in a sentence is one."""
+        """The inline health checks in README.md and docs/guides/health-checks.md are valid."""
         page = (ROOT / "docs" / "guides" / "health-checks.md").read_text()
         shown = re.findall(r'`("(?:tcp|http)": "[^`.]*\.[^`]*)`', page)
         shown += re.findall(r'`"check": {(.*)}`', (ROOT / "README.md").read_text())
@@ -299,11 +304,10 @@ class ReadMeTests(SynchronousTestCase):
     """What the README shows is what flip does."""
 
     def test_addresses(self) -> None:
-        """The file for virtual addresses is good: others take over from a server that dies."""
+        """With the README's first JSON block, the VIPs of a crashed node fail over."""
         page = (ROOT / "README.md").read_text()
-        _, _, rest = page.partition("the same on each of three servers:\n\n")
         path = Path(self.mktemp())
-        path.write_text(rest.partition("\n\n")[0])
+        path.write_text(JSON_BLOCK.findall(page)[0])
         answers = json.loads(printed("simulate", "-c", str(path), "--reboot", "web1@20", "--json"))
         owners = [point["live_owners"] for point in answers["data"]]
         assert_that(sorted(owners), equal_to([["web2"], ["web2"], ["web3"]]))
