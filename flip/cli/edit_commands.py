@@ -71,7 +71,12 @@ def _group(subparsers: Any, name: str, help: str, examples: list[str]) -> Any:
     parser = add_command(
         subparsers, name, help=help, description=f"{help.capitalize()}.", examples=examples
     )
-    parser.set_defaults(run=lambda _: parser.print_help() or BAD_CONFIGURATION)
+
+    def print_help(args: argparse.Namespace) -> int:
+        parser.print_help()
+        return BAD_CONFIGURATION
+
+    parser.set_defaults(run=print_help)
     return parser.add_subparsers(title="commands", metavar="COMMAND")
 
 

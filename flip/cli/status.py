@@ -8,13 +8,16 @@ import sys
 import time
 from collections.abc import Container, Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from flip.cli import addresses, exclusive, ownership
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.errors import ControlUnavailable
+
+if TYPE_CHECKING:
+    from flip.monitoring.status_types import NodeStatus
 
 STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}
 MOST_LINES = 10  # failed data points listed per system; likewise for waiting ones
@@ -23,7 +26,7 @@ INTERVAL = 2.0  # seconds between refreshes with --watch
 OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters that are not nodes
 # Display names for the JSON values that are not shown as they are.
 LABELS = {"probably_down": "probably down", "fit": "healthy", "unfit": "unhealthy"}
-Status = Mapping[str, Any]
+Status: TypeAlias = "NodeStatus"
 
 
 def add(subparsers: Any) -> None:
@@ -252,8 +255,11 @@ def _show_systems(status: Status, page: Page) -> None:
         if check is not None and check["reason"]:
             health = "still healthy" if check["fit"] else f"unhealthy for {lasted(check['for'])}"
             page.paragraph(Cell(f"{name} health check ({health}):", "red"), check["reason"])
-        for word, style in (("failed", "red"), ("waiting", "yellow")):
-            reasons = list(system[word].items())
+        for word, style, points in (
+            ("failed", "red", system["failed"]),
+            ("waiting", "yellow", system["waiting"]),
+        ):
+            reasons = list(points.items())
             for datum, reason in reasons[:MOST_LINES]:
                 page.paragraph(Cell(f"{name} {datum} {word}:", style), reason)
             if len(reasons) > MOST_LINES:

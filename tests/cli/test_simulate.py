@@ -79,7 +79,7 @@ class ApplyTests(SimulateCase):
         lines = self.lines("--apply", f"{file}@20", "--kill", "flip1@40")
         found = iter(lines)
         for words in (
-            "CHANGE apply", "go by the new file", "FAULT kill flip1", "not configured",
+            "CHANGE apply", "apply the new configuration", "FAULT kill flip1", "not configured",
             "192.168.0.3 ",
         ):  # fmt: skip
             assert_that(any(words in line for line in found), equal_to(True), words)
@@ -143,7 +143,7 @@ class OneRunTests(SimulateCase):
         story = [
             "FAULT kill flip1", "suspect flip1", "see flip1 down", "flip holds 192.168.0.2",
             "FAULT restart flip1", "flip1 starts", "see flip1 alive again",
-            "flip1, flip let go of 192.168.0.2", "flip1 holds 192.168.0.2", "FAILURE",
+            "flip1, flip release 192.168.0.2", "flip1 holds 192.168.0.2", "FAILURE",
             "flip1 killed at 20.00 s", "DATA POINT", "192.168.0.2 ", "192.168.0.1 ",
         ]  # fmt: skip
         found = iter(lines)
@@ -238,12 +238,12 @@ class OneRunTests(SimulateCase):
         assert_that(self.simulate(*options, config=self.write()), equal_to(0))
         found = iter(self.out.getvalue().splitlines())
         story = [
-            "FAULT kill flip1", "flip1 lets 192.168.0.2 lapse in the kernel", "flip holds",
-            "FAULT link flip", "flip loses the link of eth0", "flip is not fit: ip",
-            "flip1 holds 192.168.0.1", "END OF link", "flip has the link of eth0 again",
-            "flip can serve ip again", "flip holds 192.168.0.1",
-            "FAULT fail-check flip", "flip is not fit: ip", "flip1 holds 192.168.0.1",
-            "END OF fail-check", "flip can serve ip again",
+            "FAULT kill flip1", "flip1 loses 192.168.0.2: kernel lease expired", "flip holds",
+            "FAULT link flip", "flip loses the link on eth0", "flip is unhealthy for ip",
+            "flip1 holds 192.168.0.1", "END OF link", "flip regains the link on eth0",
+            "flip is eligible for ip", "flip holds 192.168.0.1",
+            "FAULT fail-check flip", "flip is unhealthy for ip", "flip1 holds 192.168.0.1",
+            "END OF fail-check", "flip is eligible for ip",
         ]  # fmt: skip
         for words in story:
             assert_that(any(words in line for line in found), equal_to(True), words)
@@ -415,7 +415,7 @@ class MistakeTests(SimulateCase):
         self.assert_refused("--cut", "flip/flip1@9-5", says="must be after the start time")
         self.assert_refused("--loss", "20@5", says='"20" is not a percentage')
         self.assert_refused("--kill", "flip@90", "--duration", "60", says="90 s is after the end")
-        self.assert_refused("--kill-guard", "flip@5", says="lists no exclusive system")
+        self.assert_refused("--kill-guard", "flip@5", says="has no exclusive system")
 
     def test_all_at_once(self) -> None:
         """Every mistake is named."""

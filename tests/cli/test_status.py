@@ -111,7 +111,7 @@ class ShowTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.patch(os, "environ", {**os.environ, "COLUMNS": "80"})
-        self.status = copy.deepcopy(STATUS)
+        self.status: Any = copy.deepcopy(STATUS)
 
     def shown(self) -> list[str]:
         file = io.StringIO()
