@@ -187,29 +187,29 @@ class ArbiterTests(TwoNodes):
     settings: ClassVar[dict[str, Any]] = {}
 
     def test_node_crash(self) -> None:
-        """b takes over within 2.5 s"""
+        """failover to b within 2.5 s"""
         self.crash()
 
     def test_agent_crash(self) -> None:
-        """b takes over, and a's hooks' work stays: two owners until its flip is back"""
+        """failover to b; two owners until flip restarts on a"""
         self.agent_crash()
 
     def test_clean_stop(self) -> None:
-        """b takes over at once, never two owners"""
+        """immediate handover to b, with no overlap"""
         self.clean_stop()
 
     def test_cut_between(self) -> None:
-        """nothing moves: each hears of the other through the arbiter"""
+        """nothing moves: the arbiter relays probes"""
         world = self.two()
         world.cut([A], [B])
         self.stays(world)
 
     def test_isolated(self) -> None:
-        """b takes over; a takes nothing and keeps what it has; one owner soon after healing"""
+        """failover to b; a keeps only its own data point; one owner soon after healing"""
         self.isolated(takes=False)
 
     def test_isolated_release(self) -> None:
-        """the same, but a lets go within 5 s"""
+        """failover to b; a releases within 5 s"""
         self.isolated_release()
 
     def test_switch_dies(self) -> None:
@@ -225,19 +225,19 @@ class ArbiterTests(TwoNodes):
         self.stays(world)
 
     def test_third_dies_first(self) -> None:
-        """b keeps what it has and takes nothing, until somebody says `flip confirm-down a`"""
+        """no failover until an operator runs `flip confirm-down a`"""
         self._third_dies_first()
 
     def test_freeze(self) -> None:
-        """b takes over, two owners while a is frozen; one owner soon after"""
+        """failover to b; two owners until soon after a resumes"""
         self.frozen()
 
     def test_power_cut(self) -> None:
-        """each has its own again within 3 s"""
+        """both serve again within 3 s"""
         self.power_cut()
 
     def test_lone_start(self) -> None:
-        """b takes everything once it has looked for a in vain, within 8 s"""
+        """b acquires everything within 8 s"""
         self.lone_start()
 
     def _third_dies_first(self) -> None:
@@ -260,27 +260,27 @@ class WitnessTests(ArbiterTests):
     settings: ClassVar[dict[str, Any]] = {"witness": {"ping": [GATEWAY]}}
 
     def test_node_crash(self) -> None:
-        """b takes over within 2.5 s"""
+        """failover to b within 2.5 s"""
         self.crash()
 
     def test_agent_crash(self) -> None:
-        """b takes over, and a's hooks' work stays: two owners until its flip is back"""
+        """failover to b; two owners until flip restarts on a"""
         self.agent_crash()
 
     def test_clean_stop(self) -> None:
-        """b takes over at once, never two owners"""
+        """immediate handover to b, with no overlap"""
         self.clean_stop()
 
     def test_cut_between(self) -> None:
-        """**both take everything**; one owner soon after healing"""
+        """**both acquire everything**; one owner soon after healing"""
         self.heals(self.split())
 
     def test_isolated(self) -> None:
-        """b takes over; a takes nothing and keeps what it has; one owner soon after healing"""
+        """failover to b; a keeps only its own data point; one owner soon after healing"""
         self.isolated(takes=False)
 
     def test_isolated_release(self) -> None:
-        """the same, but a lets go within 5 s"""
+        """failover to b; a releases within 5 s"""
         self.isolated_release()
 
     def test_switch_dies(self) -> None:
@@ -296,19 +296,19 @@ class WitnessTests(ArbiterTests):
         self.stays(world)
 
     def test_third_dies_first(self) -> None:
-        """b keeps what it has and takes nothing, until somebody says `flip confirm-down a`"""
+        """no failover until an operator runs `flip confirm-down a`"""
         self._third_dies_first()
 
     def test_freeze(self) -> None:
-        """b takes over, two owners while a is frozen; one owner soon after"""
+        """failover to b; two owners until soon after a resumes"""
         self.frozen()
 
     def test_power_cut(self) -> None:
-        """each has its own again within 3 s"""
+        """both serve again within 3 s"""
         self.power_cut()
 
     def test_lone_start(self) -> None:
-        """b takes everything once it has looked for a in vain, within 8 s"""
+        """b acquires everything within 8 s"""
         self.lone_start()
 
 
@@ -318,19 +318,19 @@ class QuorumOneTests(TwoNodes):
     settings: ClassVar[dict[str, Any]] = {"quorum": 1}
 
     def test_node_crash(self) -> None:
-        """b takes over within 2.5 s"""
+        """failover to b within 2.5 s"""
         self.crash()
 
     def test_agent_crash(self) -> None:
-        """b takes over, and a's hooks' work stays: two owners until its flip is back"""
+        """failover to b; two owners until flip restarts on a"""
         self.agent_crash()
 
     def test_clean_stop(self) -> None:
-        """b takes over at once, never two owners"""
+        """immediate handover to b, with no overlap"""
         self.clean_stop()
 
     def test_cut_between(self) -> None:
-        """**both take everything**; one owner soon after healing"""
+        """**both acquire everything**; one owner soon after healing"""
         self.heals(self.split())
 
     def test_left_while_cut(self) -> None:
@@ -347,11 +347,11 @@ class QuorumOneTests(TwoNodes):
         assert_that(told, has_length(1), "\n".join(world.history))
 
     def test_isolated(self) -> None:
-        """**both take everything**; one owner soon after healing"""
+        """**both acquire everything**; one owner soon after healing"""
         self.isolated(takes=True)
 
     def test_isolated_release(self) -> None:
-        """**both take everything**: a never counts as isolated"""
+        """**both acquire everything**: a never loses quorum"""
         world = self.two(on_isolation="release")
         self.isolate(world, A)
         world.run_until(lambda: self.owners(world) == ({ONE, TWO}, {ONE, TWO}), LATER)
@@ -360,35 +360,35 @@ class QuorumOneTests(TwoNodes):
         self.heals(world)
 
     def test_switch_dies(self) -> None:
-        """**both take everything**; one owner soon after healing"""
+        """**both acquire everything**; one owner soon after healing"""
         world = self.two()
         self.switch_dies(world)
         world.run_until(lambda: self.owners(world) == ({ONE, TWO}, {ONE, TWO}), LATER)
         self.heals(world)
 
     def test_third_dies(self) -> None:
-        """nothing moves: nobody is asked"""
+        """not applicable: there is no tiebreaker"""
         world = self.two()
         self.third_dies(world)
         self.stays(world)
 
     def test_third_dies_first(self) -> None:
-        """b takes over within 2.5 s"""
+        """failover to b within 2.5 s"""
         world = self.two()
         self.third_dies(world)
         world[A].reboot()
         self.takes_over(world)
 
     def test_freeze(self) -> None:
-        """b takes over, two owners while a is frozen; one owner soon after"""
+        """failover to b; two owners until soon after a resumes"""
         self.frozen()
 
     def test_power_cut(self) -> None:
-        """each has its own again within 3 s"""
+        """both serve again within 3 s"""
         self.power_cut()
 
     def test_lone_start(self) -> None:
-        """b takes everything once it has looked for a in vain, within 8 s"""
+        """b acquires everything within 8 s"""
         self.lone_start()
 
 
