@@ -83,7 +83,6 @@ class ConflictDetector:
         self._clock = clock
         self._kernel = kernel
         self._roster = roster
-        self.switch(systems)
         self._inherited = inherited
         self._pending = pending
         self._configured = configured
@@ -98,16 +97,20 @@ class ConflictDetector:
         self._probed_at: dict[Point, float] = {}  # when the last probe completed
         self._owners: dict[Point, str] = {}  # the suspected or down owner of each data point
         self._unreported: list[Point] = []
-        self._announced_at: dict[
-            Point, float
-        ] = {}  # open conflicts, and when each was last announced
+        self._announced_at: dict[Point, float] = {}  # the last announcement of each open conflict
         self._resolved: list[Point] = []
         self._calls: dict[Point | None, IDelayedCall] = {}
         self.ready = False
+        self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration."""
+        """Apply a new configuration, and forget the data points that it removes."""
         self._systems = systems
+        for point in {*self._owners, *self._probes, *self._probed_at, *self._taken}:
+            name, datum = point
+            if name not in systems or datum not in systems[name].points:
+                self._forget(point)
+                self._taken.pop(point, None)
         self._waiting_systems = {
             name
             for name, system in systems.items()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 from unittest.mock import patch
@@ -370,6 +371,19 @@ class WaitTests(ConflictsCase):
         self.clock.advance(0.2)
         self.bury()
         assert_that(self.obstacle(), empty())
+
+    def test_removed(self):
+        """Probing ends when a change removes the system or the data point."""
+        for systems in ({}, {"ip": replace(self.system, data=("10.0.0.9",))}):
+            self.setUp()
+            self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:01"
+            self.bury()
+            self.clock.advance(0.2)
+            assert_that(self.obstacle(), contains_string("answers for"))
+            self.conflicts.switch(systems)
+            self.clock.advance(TOGETHER)
+            assert_that(self.conflicts.answered, empty())
+            assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_quorum_at_once(self) -> None:
         """When the quorum is faster it waits for the answer, and no longer."""
