@@ -1,4 +1,4 @@
-"""Tests for docs/internals/protocol.md: what it shows as examples is what flip does."""
+"""Tests for docs/internals/protocol.md: its test vectors, fields and limits match the code."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PAGE = Path(flip.__file__).parent.parent / "docs" / "internals" / "protocol.md"
 
 
 class ProtocolPageTests(SynchronousTestCase):
-    """The page and the code."""
+    """The protocol page, compared with the implementation."""
 
     def setUp(self) -> None:
         if not PAGE.exists():
@@ -28,32 +28,32 @@ class ProtocolPageTests(SynchronousTestCase):
         self.page = PAGE.read_text()
 
     def example(self, name: str) -> bytes:
-        """The hexadecimal digits behind a name, over as many lines as they take."""
+        """Return the named test vector, which may span several lines."""
         found = re.search(rf"^    {name} +((?:[0-9a-f]+\s+)+)", self.page, re.MULTILINE)
         assert found is not None, f"the page shows no {name}"
         return bytes.fromhex("".join(found[1].split()))
 
     def test_seal(self) -> None:
-        """The key, and the datagram of its member."""
+        """The key and both encrypted datagrams match."""
         key = seal.stretch("secret")
         assert_that(self.example("key"), equal_to(key))
         message = messages.Ping(1_700_000_000_000, 5, 9)
         payload = messages.encode(message)
         assert_that(self.page, contains_string(f"`{payload.hex()}`"))
         sealed = seal.Seal((key,), "flip", 7, ("flip",)).seal(payload, seal.Transport.UDP, "a")
-        assert_that(self.example("datagram"), equal_to(sealed))
+        assert_that(self.example("version1"), equal_to(sealed))
         newer = seal.Seal((key,), "flip", 7, ("flip",))
         newer.speak("flip1", 2)
         sealed = newer.seal(payload, seal.Transport.UDP, "flip1")
-        assert_that(self.example("second"), equal_to(sealed))
+        assert_that(self.example("version2"), equal_to(sealed))
 
     def test_outsiders(self) -> None:
-        """The voters that are no members."""
+        """The pseudo-voters are documented."""
         for voter in member.OUTSIDERS:
             assert_that(self.page, contains_string(f"`{voter}`"))
 
     def test_claims(self) -> None:
-        """The claims of a data point, and their names."""
+        """The encoded claims and their hashes match."""
         data = {"ip": ("192.168.0.2", "192.168.0.1")}
         body = claims.encode_claims({"ip": {"192.168.0.1": claims.Phase.HELD}}, data)
         assert_that(self.example("list"), equal_to(claims.data_digest(data["ip"])))
@@ -61,7 +61,7 @@ class ProtocolPageTests(SynchronousTestCase):
         assert_that(self.example("hash"), equal_to(claims.claims_hash(body)))
 
     def test_fields(self) -> None:
-        """Every message, with its tag and its fields in their order."""
+        """Every message is listed with its tag and its fields in order."""
         for kind in (
             messages.Ping,
             messages.Ack,
@@ -95,15 +95,15 @@ class ProtocolPageTests(SynchronousTestCase):
         for words in (
             f"sliding window of {replay.WIDTH} per",
             f"{dissemination.RETRANSMISSIONS} x ceil(log2(members + 1)) packets",
-            f"at most {exchange.ERRANDS} such",
+            f"at most {exchange.ERRANDS} indirect probes",
             f"at most {frames.CHUNK:,} bytes",
             f"at most {frames.LARGEST >> 20} MiB",
             f"accepts {sync.CONNECTIONS} connections",
-            f"up to {push.SMALL} others, beyond that to {push.FANOUT} at random",
+            f"up to {push.SMALL} peers, otherwise to {push.FANOUT} random",
             f"protocol version {seal.PROTOCOL_VERSION}.",
         ):
-            assert_that(self.page, contains_string(words))
+            assert_that(" ".join(self.page.split()), contains_string(words))
         assert_that(
             [seal.LIVES, datagram.COMPLAINT_PAUSE, datagram.SHOW_PAUSE, frames.TIME_LIMIT],
-            equal_to([4, 10, 1, 10]),  # in words
+            equal_to([4, 10, 1, 10]),  # spelled out on the page
         )
