@@ -120,8 +120,9 @@ class CodeTests(SynchronousTestCase):
         assert_that(count, greater_than(40))
 
     def test_rules(self) -> None:
-        """The design names every rule and schedule that code and tests refer to."""
-        design = (ROOT / "docs" / "internals" / "design.md").read_text()
+        """The manual defines every rule and regression scenario that code and tests cite."""
+        internals = ROOT / "docs" / "internals"
+        design = (internals / "design.md").read_text() + (internals / "testing.md").read_text()
         named = set(re.findall(r"\b[RDMSK]\d+\b", design))
         used = {
             rule

@@ -299,7 +299,7 @@ class ClusterView:
         """Return whether a peer can take over a data point now, or already holds it.
 
         The peer's record is not sufficient, because a delayed datagram can deliver the record of a
-        peer that has since died (M6).
+        peer that has since died.
         """
         record = self._roster[id].record
         if record is None or not self._reachable.get(id):

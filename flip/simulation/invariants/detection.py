@@ -128,7 +128,7 @@ class MissedDown(Invariant):
     started or ended for `rotation + detection_bound`, using their largest probe stretch. The first
     rotation lets nodes that were partitioned themselves regain quorum. The check is suspended
     during random packet loss, and until the last delayed packet has arrived, because that packet
-    may revive the node (M6).
+    may revive the node.
 
     This bound always holds. `flip.simulation.bounds` measures the time within which a killed node
     is declared down in 99 of 100 runs.

@@ -92,7 +92,7 @@ class Isolated(Invariant):
 
 
 class LiveNextOwner(Invariant):
-    """K7, M6: a node never hands a data point over to a dead peer.
+    """A node never hands a data point over to a dead peer.
 
     If a node that has quorum and is not leaving starts `down` for a single-owner data point because
     its placement selects a peer, that peer must already serve the data point, be running, or have

@@ -36,7 +36,7 @@ class Overlaps(Invariant):
     The time runs while, without interruption, both nodes may act (R1: they have quorum and are
     ready), each sees the other as present and reached it with its own last probe, and each knows
     the other's claim. The probe is required because an unsolicited message may be a late one from a
-    node that has since died (M6); the next round of probes detects a healed partition. The claim's
+    node that has since died; the next round of probes detects a healed partition. The claim's
     phase is irrelevant: a node that is acquiring or releasing also serves.
 
     The check is suspended:
