@@ -74,72 +74,74 @@ class MistakeTests(SynchronousTestCase):
         """It quotes the text, says what is wrong, what was expected, and shows an example."""
         self.assert_refused(
             "kill flip1",
-            'The fault cannot be simulated: "kill flip1": it says no time: expected @ and seconds'
-            " at the end; expected NODE[,NODE]@TIME[-TIME], such as flip1@5",
+            'Invalid fault: "kill flip1": the time is missing: append @ and a time'
+            " in seconds; expected NODE[,NODE]@TIME[-TIME], such as flip1@5",
         )
 
     def test_kind(self) -> None:
         """An unknown kind is refused with the closest."""
-        self.assert_refused("kil flip1@5", 'no kind "kil"; did you mean "kill"?')
-        self.assert_refused("", 'no kind ""; there are kill, restart')
+        self.assert_refused("kil flip1@5", 'unknown fault kind "kil"; did you mean "kill"?')
+        self.assert_refused("", 'unknown fault kind ""; available: kill, restart')
 
     def test_time(self) -> None:
         """A time is a number of seconds from 0 on, and an end comes after the start."""
-        self.assert_refused("kill flip1@soon", '"soon" is no time in seconds')
-        self.assert_refused("kill flip1@-5", '"-5" is no time in seconds')
-        self.assert_refused("kill flip1@", '"" is no time')
-        self.assert_refused("freeze flip@58-50", "its end, 50 s, does not come after its start, 58")
-        self.assert_refused("freeze flip@5-5", "does not come after")
-        self.assert_refused("restart flip@5-10", "it happens once, and has no end")
+        self.assert_refused("kill flip1@soon", '"soon" is not a time in seconds')
+        self.assert_refused("kill flip1@-5", '"-5" is not a time in seconds')
+        self.assert_refused("kill flip1@", '"" is not a time')
+        self.assert_refused("freeze flip@58-50", "end time, 50 s, must be after the start time, 58")
+        self.assert_refused("freeze flip@5-5", "must be after")
+        self.assert_refused("restart flip@5-10", "is a single event and takes no end time")
 
     def test_limits(self) -> None:
         """Nothing makes a run last for ever, whatever is typed."""
         digits = "9" * 400  # more than a float holds
         for time in ("2592001", "5-1700000000", digits):
-            self.assert_refused(f"kill flip1@{time}", "the most that is simulated")
+            self.assert_refused(f"kill flip1@{time}", "exceeds the maximum simulation time")
         for fault in (
             "latency 0-86400001ms",
             f"slow flip:{digits}ms",
             f"slow-disk flip:{digits}ms",
         ):
-            self.assert_refused(f"{fault}@5", "is more than a day")
-        self.assert_refused(f"step flip:-{digits}s@5", "is more than 50 years")
+            self.assert_refused(f"{fault}@5", "exceeds the limit of one day")
+        self.assert_refused(f"step flip:-{digits}s@5", "exceeds the limit of 50 years")
         read("kill flip1@2592000")
 
     def test_nodes(self) -> None:
         """Nodes are named, each once."""
-        self.assert_refused("kill @5", "it names no node")
-        self.assert_refused("kill flip,,flip1@5", "a node's id is missing")
-        self.assert_refused("kill flip,flip@5", 'it names "flip" twice')
+        self.assert_refused("kill @5", "no node is given")
+        self.assert_refused("kill flip,,flip1@5", "a node ID is empty")
+        self.assert_refused("kill flip,flip@5", '"flip" is listed twice')
 
     def test_cut(self) -> None:
         """Nobody stands on two sides of a cut, and one way has two ends."""
-        self.assert_refused("cut flip,flip1/flip@5", '"flip" stands on two sides')
-        self.assert_refused("cut /flip@5", "it names no node")
-        self.assert_refused("cut-one-way a/b/c@5", "3 groups: expected a source and a target")
+        self.assert_refused("cut flip,flip1/flip@5", '"flip" is on more than one side')
+        self.assert_refused("cut /flip@5", "no node is given")
+        self.assert_refused("cut-one-way a/b/c@5", "3 groups given, but at most two are allowed")
 
     def test_share(self) -> None:
         """A chance is a percentage."""
         for text in ("20", "101%", "-1%", "%", "many%"):
-            self.assert_refused(f"loss {text}@5", f'"{text}" is no percentage from 0% to 100%')
+            self.assert_refused(f"loss {text}@5", f'"{text}" is not a percentage from 0% to 100%')
 
     def test_latency(self) -> None:
         """A latency is in milliseconds, the least first."""
-        self.assert_refused("latency 5@5", '"5" is no time such as 5ms')
-        self.assert_refused("latency 9-5ms@5", "5 ms is less than 9 ms")
+        self.assert_refused("latency 5@5", '"5" is not a duration such as 5ms')
+        self.assert_refused("latency 9-5ms@5", "the maximum, 5 ms, is below the minimum, 9 ms")
 
     def test_measure(self) -> None:
         """How slow, and how wrong a clock is, is said behind the nodes, within limits."""
-        self.assert_refused("slow flip@5", "it does not say how much")
-        self.assert_refused("slow flip:1-20ms@5", '"1-20ms" is no single time such as 20ms')
-        self.assert_refused("slow flip:fast@5", '"fast" is no time such as 5ms')
-        self.assert_refused("drift flip:+51%@5", '"+51%" is no percentage from -50% to +50%')
-        self.assert_refused("step flip:soon@5", '"soon" is no number of seconds')
+        self.assert_refused("slow flip@5", "the value is missing")
+        self.assert_refused(
+            "slow flip:1-20ms@5", '"1-20ms" is a range, not a single duration such as 20ms'
+        )
+        self.assert_refused("slow flip:fast@5", '"fast" is not a duration such as 5ms')
+        self.assert_refused("drift flip:+51%@5", '"+51%" is not a percentage from -50% to +50%')
+        self.assert_refused("step flip:soon@5", '"soon" is not a number of seconds')
 
     def test_hook(self) -> None:
         """It says which hook."""
-        self.assert_refused("fail-hook flip@5", 'expected "/alive" or "/down"')
-        self.assert_refused("hang-hook flip/dwn@5", '"dwn" is no hook; did you mean "down"?')
+        self.assert_refused("fail-hook flip@5", 'add "/alive" or "/down"')
+        self.assert_refused("hang-hook flip/dwn@5", '"dwn" is not a hook; did you mean "down"?')
 
 
 class CheckTests(SynchronousTestCase):
@@ -165,22 +167,22 @@ class CheckTests(SynchronousTestCase):
     def test_unknown_node(self) -> None:
         """An unknown node is refused with the closest, or with those that there are."""
         self.assert_refused("kill flp1@5", 'no server "flp1"; did you mean "flip1"?')
-        self.assert_refused("cut flip/x@5", 'no server "x"; there are flip1, flip, flip2')
+        self.assert_refused("cut flip/x@5", 'no server "x"; available: flip1, flip, flip2')
 
     def test_too_late(self) -> None:
         """Nothing can happen after the end."""
-        self.assert_refused("kill flip1@61", "61 s comes after the end of the simulation, 60 s")
-        self.assert_refused("freeze flip1@5-61", "61 s comes after the end")
+        self.assert_refused("kill flip1@61", "61 s is after the end of the simulation, 60 s")
+        self.assert_refused("freeze flip1@5-61", "61 s is after the end")
 
     def test_lonely_cut(self) -> None:
         """All servers together cannot be cut off from all others."""
-        self.assert_refused("cut flip,flip1,flip2@5", "nobody is left")
+        self.assert_refused("cut flip,flip1,flip2@5", "the partition has no other side")
 
     def test_hooks(self) -> None:
         """A hook is one that the node can run."""
-        self.assert_refused("fail-hook flip2/down@5", '"flip2" holds nothing')
+        self.assert_refused("fail-hook flip2/down@5", '"flip2" has no data points that use hooks')
         self.assert_refused(
-            "hang-hook flip/alive/192.168.0.9@5", "can hold no data point", "did you mean"
+            "hang-hook flip/alive/192.168.0.9@5", "cannot hold data point", "did you mean"
         )
 
     def test_all_at_once(self) -> None:

@@ -135,7 +135,7 @@ class InvariantTests(ClusterTestCase):
         """To take what another one has, whatever was said to somebody a moment ago (R2)."""
         self.world.run(5)
         self.world.fault("drain flip1@0-1")
-        self.patch(BreakBeforeMake, "_judge_knowledge", lambda *args: None)
+        self.patch(BreakBeforeMake, "_check_known_claims", lambda *args: None)
         machine = self.claim(Phase.TAKING)
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("alive", TWO))

@@ -219,30 +219,32 @@ class ProblemTests(SynchronousTestCase):
     def test_nothing_to_break(self) -> None:
         """Nodes without addresses, checks, systems or witnesses are told so."""
         for text, reason in {
-            "link flip@5": '"flip" has no addresses that flip itself sets',
-            "overrun flip@5": '"flip" has no addresses that flip itself sets',
-            "vanish flip@5": '"flip" has nothing that would be missed',
-            "conflict 192.168.0.1@5": 'flip sets no address "192.168.0.1"',
-            "fail-check flip@5": '"flip" lists no system with a check',
-            "drain flip2@5": '"flip2" lists no system',
-            "no-witness flip@5": '"flip" has no witness to lose',
-            "confirm-down flip,flip1,flip2@5": "nobody is left to be told",
+            "link flip@5": '"flip" has no addresses that flip manages itself',
+            "overrun flip@5": '"flip" has no addresses that flip manages itself',
+            "vanish flip@5": '"flip" cannot detect a removed resource',
+            "conflict 192.168.0.1@5": 'flip does not manage the address "192.168.0.1"',
+            "fail-check flip@5": '"flip" has no system with a health check',
+            "drain flip2@5": '"flip2" has no systems',
+            "no-witness flip@5": '"flip" has no witness configured',
+            "confirm-down flip,flip1,flip2@5": "no node is left to run the command",
         }.items():
             self.assert_refused(STORY, text, reason)
 
     def test_no_hooks(self) -> None:
         """Hooks that flip does not need do not hang; the kernel may refuse."""
-        self.assert_refused(addresses(), "hang-hook flip/alive@5", "runs no hooks")
+        self.assert_refused(addresses(), "hang-hook flip/alive@5", "no data points that use hooks")
         check([read("fail-hook flip/alive@5")], self.config(addresses()), 60.0)
 
     def test_other_names(self) -> None:
         """A part that a node has not is named, with what is meant."""
         self.assert_refused(addresses(), "link flip/eth1@5", 'no interface "eth1"; did you mean')
-        self.assert_refused(system(check=CHECK), "fail-check flip/pi@5", 'check "pi"; there are ip')
+        self.assert_refused(
+            system(check=CHECK), "fail-check flip/pi@5", 'health-checked system "pi"; available: ip'
+        )
         self.assert_refused(addresses(), f"conflict {ONE}1@5", "did you mean")
 
     def test_moments(self) -> None:
         """What happens once has no end."""
         for text in ("vanish flip@5-6", "confirm-down flip@5-6"):
-            matcher = has_string(contains_string("it happens once"))
+            matcher = has_string(contains_string("is a single event"))
             assert_that(calling(read).with_args(text), raises(BadFault, matching=matcher))

@@ -121,7 +121,8 @@ class RehearsalTests(SynchronousTestCase):
         assert_that(found.answers.violation, none())
         (gap,) = self.point(found, TWO).gaps
         assert_that(gap.length, less_than(20.1))
-        assert_that(timeline(found.recording), has_item(has_properties(text=f"flip1 misses {TWO}")))
+        missing = f"flip1 is missing {TWO}: verify failed"
+        assert_that(timeline(found.recording), has_item(has_properties(text=missing)))
 
     def test_reboot(self) -> None:
         """When a machine loses its power nothing is left there."""

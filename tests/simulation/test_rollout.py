@@ -110,7 +110,7 @@ class RolloutTests(ClusterTestCase):
         world = self.changing(larger(3, 3), many=larger(5, 3))
         with self.assertRaises(ConfigError) as caught:
             world.roll_out("many")
-        assert_that(str(caught.exception), contains_string("each decide without the other"))
+        assert_that(str(caught.exception), contains_string("could form separate quorums"))
         assert_that(self.log.taken, empty())
 
     def test_last_one_counts(self) -> None:
