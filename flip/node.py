@@ -46,7 +46,7 @@ from flip.wire.eligibility import EligibilityState
 from flip.wire.seal import Cipher, Ciphers, Seal
 
 STATE_HOOK_GRACE = 1.0  # seconds for `on_release` if the `down` hooks have used up their time
-UNGUARDED = "the guard is not running"
+UNGUARDED = "the lease watchdog is not running"
 
 
 class Node(OrderedService):
@@ -417,7 +417,7 @@ class Node(OrderedService):
         self._alarms.publish()
 
     def _guard_failed(self, reason: str | None) -> None:
-        message = reason and f"guard: {reason}; no alive hook starts until it is running"
+        message = reason and f"lease watchdog: {reason}; no alive hook starts until it runs"
         self._alarms.set(AlarmCode.GUARD_UNAVAILABLE, message)
 
     def _unguarded(self, absent: bool) -> None:

@@ -22,7 +22,7 @@ VOTERS_TOLD = 4  # voters that a message lists
 class Cause(NamedTuple):
     """The cause of a move.
 
-    :ivar reason: a stable identifier; docs/operations/monitoring.md lists the values.
+    :ivar reason: a stable identifier; docs/reference/events.md lists the values.
     :ivar text: the human-readable description.
     """
 

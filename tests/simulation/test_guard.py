@@ -199,7 +199,7 @@ class GuardTests(ClusterTestCase):
         for id in self.world.machines:
             self.world.reload(id, base)
         eligibility = self.one.running_node.parts.reconciler.eligibility
-        assert_that(eligibility.reasons("job"), equal_to("the guard is not running"))
+        assert_that(eligibility.reasons("job"), equal_to("the lease watchdog is not running"))
 
     def test_guard_killed_while_down_runs(self) -> None:
         """The hook goes on to its end, and the next guard runs none before; but soon after."""

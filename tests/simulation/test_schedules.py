@@ -27,6 +27,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config.change_rules import obstacles
 from flip.errors import BadSchedule
 from flip.membership.dissemination import SMALL
+from flip.reconciler.reconciler import Reconciler
 from flip.simulation.faults.changes import Apply
 from flip.simulation.scaling import configured
 from flip.simulation.schedules import Schedule, play
@@ -304,6 +305,13 @@ class CampaignTests(SynchronousTestCase):
         self.flushLoggedErrors(Violation)
         assert_that(tally.count, equal_to(4))
         assert_that({failure.invariant for failure in tally.failures}, has_items("BreakBeforeMake"))
+
+    def test_exception(self):
+        """An exception in a node fails its seed, and does not abort the campaign."""
+        self.patch(Reconciler, "claims", lambda self: {}["missing"])
+        tally = rehearse(range(2))
+        failures = [(failure.seed, failure.invariant) for failure in tally.failures]
+        assert_that(failures, equal_to([(0, "Error"), (1, "Error")]))
 
     def test_bad_state(self) -> None:
         """A file that is no state is refused."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from twisted.python.failure import Failure
 from zope.interface import provider
 
 from flip.config import Config
+from flip.errors import BadFault
 from flip.membership.detector import rotation
 from flip.programs.call import LONGEST_PAUSE
 from flip.reconciler.eligibility import LONGEST_PENALTY
@@ -92,6 +94,10 @@ def play(
             if failures:
                 raise world.violation(f"a node failed: {failures[0].getTraceback()}", "Error")
             return outcome
+        except (Violation, BadFault):
+            raise
+        except Exception as error:  # raised by a node's timer or datagram callback
+            raise world.violation(f"a node failed: {traceback.format_exc()}", "Error") from error
         finally:
             world.close()
 
