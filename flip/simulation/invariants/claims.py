@@ -87,9 +87,8 @@ class BreakBeforeMake(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._processes: dict[
-            tuple[str, Point], Node | None
-        ] = {}  # the process that last ran `alive`
+        # The process that last ran `alive`.
+        self._processes: dict[tuple[str, Point], Node | None] = {}
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that an acquisition is claimed and conflicts with no other owner."""

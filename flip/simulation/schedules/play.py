@@ -23,7 +23,7 @@ from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.eligibility import diagnosis_bound
 from flip.simulation.invariants.truth import STRETCH
 from flip.simulation.schedules.schedule import Schedule
-from flip.simulation.world import World
+from flip.simulation.world import Violation, World
 
 LEAVING = 10.5  # seconds within which a graceful shutdown ends, whether or not its hooks finish
 SIGNAL = 0.2  # seconds within which a slow process handles a signal or a check result
