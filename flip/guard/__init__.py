@@ -1,1 +1,1 @@
-"""The guard: a small process beside the daemon that lets go in time whatever becomes of it."""
+"""The guard (lease watchdog): a process that releases resources on time if the daemon fails."""

@@ -1,7 +1,7 @@
-"""``python -IS .../flip/guard NODE LOCK [PRIORITY]``: the guard's process.
+"""Entry point of the guard process: ``python -IS .../flip/guard NODE LOCK [PRIORITY]``.
 
-Its standard input is the connection to the daemon. It never imports Twisted, or
-anything else that is not Python's own: it starts in some 30 ms and stays small.
+Standard input is the connection to the daemon. The guard imports no third-party package, not even
+Twisted, so that it starts in about 30 ms and stays small.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ ROOT = os.path.dirname(os.path.abspath(__file__))
 for _ in range(2):
     ROOT = os.path.dirname(ROOT)
 
-NICENESS = -10  # a deadline is worth more than throughput
-PATIENCE = 1.0  # seconds for who reads its last words
+NICENESS = -10  # deadlines matter more than throughput
+PATIENCE = 1.0  # seconds to wait for standard error to be flushed at exit
 
 
 def main() -> None:
-    """Be the guard of a node until it is not needed any more."""
+    """Run a node's guard until it is no longer needed."""
     niceness = os.getpriority(os.PRIO_PROCESS, 0)
-    _be_preferred()  # first of all: on a busy host the imports take seconds without it
-    sys.path.insert(0, ROOT)  # without site, flip is where this file is
+    _raise_priority()  # first, because imports can otherwise take seconds on a busy host
+    sys.path.insert(0, ROOT)  # -IS omits site-packages, so import flip from this location
     from flip.guard.loop import Loop
     from flip.process import realtime
     from flip.programs.protection import expose
@@ -40,14 +40,14 @@ def main() -> None:
         name.write("flip-guard")
     missing = realtime.enter(int(priority[0])) if priority else None
     if missing is not None:
-        _say(node, f"the guard is not real-time: {missing}")
+        _log_line(node, f"the lease watchdog runs without real-time priority: {missing}")
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(OSError, ValueError):
-        # All data points are let go of at once, with three descriptors each.
+        # All data points may be released at once, and each hook needs three descriptors.
         resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
 
     def prepare() -> None:
-        _be_ordinary(niceness, limits)
+        _restore_limits(niceness, limits)
         expose()
 
     clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
@@ -56,33 +56,33 @@ def main() -> None:
         socket.socket(fileno=os.dup(0)),
         lock,
         os.environb,
-        lambda text: _say(node, text),
+        lambda text: _log_line(node, text),
         prepare,
     )
-    with open(os.devnull, "rb") as nothing:
-        os.dup2(nothing.fileno(), 0)
+    with open(os.devnull, "rb") as devnull:
+        os.dup2(devnull.fileno(), 0)
     loop.run()
     if _errors.cache_info().currsize:
         _errors().finish(PATIENCE)
 
 
-def _be_preferred() -> None:
-    """Run before others where that is allowed; the hooks do not inherit it."""
-    with suppress(AttributeError, OSError):  # Linux only, and only for root
+def _raise_priority() -> None:
+    """Raise this process's priority if permitted. Hooks do not inherit it."""
+    with suppress(AttributeError, OSError):  # requires Linux and root
         policy = os.sched_getscheduler(0)
         os.sched_setscheduler(0, policy | os.SCHED_RESET_ON_FORK, os.sched_getparam(0))
         os.setpriority(os.PRIO_PROCESS, 0, NICENESS)
 
 
-def _be_ordinary(niceness: int, limits: tuple[int, int]) -> None:
-    """In a hook, before it begins: have no more than the daemon had."""
+def _restore_limits(niceness: int, limits: tuple[int, int]) -> None:
+    """Restore the daemon's niceness and descriptor limit in a hook's process, before exec."""
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
-    with suppress(OSError):  # a negative one, which it could not keep anyway
+    with suppress(OSError):  # fails only for a negative niceness, which the fork has reset anyway
         os.setpriority(os.PRIO_PROCESS, 0, niceness)
 
 
-def _say(node: str, text: str) -> None:
-    """Write to standard error, by a thread: whoever reads that, or a disk, may stand still."""
+def _log_line(node: str, text: str) -> None:
+    """Write to standard error from a thread, because its reader or disk may block."""
     from flip.escaping import escape_text
 
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S%z")
@@ -92,7 +92,7 @@ def _say(node: str, text: str) -> None:
 
 @cache
 def _errors() -> Spool[str]:
-    # Only now: while there is a daemon, a guard has nothing to say itself.
+    # Created lazily: the guard logs through the daemon for as long as the daemon runs.
     from threading import Event
 
     from flip.process.sinks import SharedStream
@@ -101,7 +101,7 @@ def _errors() -> Spool[str]:
     stream = SharedStream(2, Event())
     spool = Spool(
         lambda lines: stream.write("".join(lines).encode("utf-8", "backslashreplace")),
-        lambda count, seconds: f"[flip-guard] {count} lines are missing here\n",
+        lambda count, seconds: f"[flip-guard] {count} log lines were dropped\n",
     )
     spool.start()
     return spool

@@ -1,4 +1,4 @@
-"""The guard's end of its connection to the daemon. Nothing here ever waits for the other end."""
+"""The guard's non-blocking end of the connection to the daemon."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from collections.abc import Callable
 from flip.guard.messages import Report, Said, encode
 
 CHUNK = 1 << 18  # bytes per read
-KEPT = 1 << 20  # bytes for a daemon that does not read, beyond which hooks' output is dropped
+KEPT = 1 << 20  # bytes buffered for a stalled daemon before hook output is dropped
 
 
 class Channel:
-    """Orders come in, reports go out.
+    """Receives orders from the daemon and sends reports to it.
 
-    :param received: called with each order, a line.
-    :param lost: called once, when the daemon has closed its end or died.
+    :param received: called with each order, as one line.
+    :param lost: called once, when the connection closes or the daemon dies.
     """
 
     def __init__(
@@ -37,7 +37,7 @@ class Channel:
         selector.register(connection, selectors.EVENT_READ, self._ready)
 
     def send(self, report: Report) -> None:
-        """Say something, or remember it until the daemon listens again."""
+        """Send a report, or buffer it until the daemon reads again."""
         if not self.open or (isinstance(report, Said) and len(self._unsent) > KEPT):
             return
         idle = not self._unsent
@@ -46,7 +46,7 @@ class Channel:
             self._write()
 
     def close(self) -> None:
-        """Have nothing more to do with the daemon; it sees the end of the connection."""
+        """Close the connection and call `lost`, unless it is already closed."""
         if self.open:
             self.open = False
             self._selector.unregister(self._connection)
@@ -59,8 +59,7 @@ class Channel:
             self._read()
 
     def _read(self) -> None:
-        # All that is there: an order must not be followed when the end of the daemon
-        # that gave it waits behind it.
+        # Drain the socket: an order must not be executed if end-of-file is queued behind it.
         while self.open and self._read_some():
             pass
 
@@ -74,10 +73,10 @@ class Channel:
         if not data:
             self.close()
             return False
-        self._take(data)
+        self._split_lines(data)
         return True
 
-    def _take(self, data: bytes) -> None:
+    def _split_lines(self, data: bytes) -> None:
         *lines, rest = (self._unread + data).split(b"\n") if b"\n" in data else (data,)
         if not lines:
             self._unread += rest
@@ -93,7 +92,7 @@ class Channel:
         except (BlockingIOError, InterruptedError):
             pass
         except ConnectionError:
-            self._unsent.clear()  # what it still sent has to be read; then comes the end
+            self._unsent.clear()  # keep reading the remaining input until end-of-file
         if self.open:
             events = selectors.EVENT_READ | (selectors.EVENT_WRITE if self._unsent else 0)
             self._selector.modify(self._connection, events, self._ready)

@@ -1,9 +1,8 @@
-"""What the guard does, without any I/O: the same in the real process and in simulations.
+"""The guard's logic, free of I/O so that the real process and the simulator can share it.
 
-One hook at a time runs for each data point. What is armed is let go of when its
-deadline passes, or all at once when the daemon is lost: a running `alive` is killed,
-`down` runs, and again until it ends well. Nothing starts before it is this guard's
-turn: an earlier one may still be letting go.
+At most one hook runs per data point. An armed data point is released when its deadline passes or
+the daemon exits: a running `alive` is killed, and `down` is retried until it succeeds. No hook
+starts before this guard holds the takeover lock, because an earlier guard may still be releasing.
 """
 
 from __future__ import annotations
@@ -30,19 +29,19 @@ from flip.guard.running import PASSED, GuardedPoint, HookStarter, RunningCall, e
 from flip.guard.takeover import LockWaiter
 from flip.programs.call import HookCall, failed, no_executable, not_started, pause
 
-BATCH = 8  # hooks that are started before orders are read again: a `GuardPing` must not wait long
-LOST = "the daemon is gone"
+BATCH = 8  # hooks started before orders are read again, so that pings get a prompt reply
+LOST = "the daemon exited"
 
 
 class GuardCore:
-    """Keeps watch over the data points of one node.
+    """Enforces the deadlines of one node's data points.
 
-    The loop around it calls `receive`, `lost` and `ended` with what has happened, then
-    `act`, and again when `due` says.
+    The surrounding loop reports events with `receive`, `lost` and `ended`. It calls `act`
+    afterwards, and again at the time that `due` returns.
 
-    :param clock: seconds of the node's clock.
-    :param watch: whose turn it is to run hooks.
-    :param tell: takes reports to the daemon.
+    :param clock: returns the node's time in seconds.
+    :param watch: acquires the lock that permits running hooks.
+    :param tell: sends a report to the daemon.
     """
 
     def __init__(
@@ -54,33 +53,33 @@ class GuardCore:
     ) -> None:
         self._clock = clock
         self._hooks = hooks
-        self._watch = watch
-        self._tell = tell
-        self._posts: dict[Point, GuardedPoint] = {}
+        self._lock = watch
+        self._report = tell
+        self._points: dict[Point, GuardedPoint] = {}
         self._running: dict[int, RunningCall] = {}
-        self._open: dict[Point, None] = {}  # where something may have to be started, in order
-        self._later: dict[Point, float] = {}  # when they will be open
-        # How many runs in a row did not end in time, of each data point's `alive` and `down`.
-        self._late: dict[tuple[Point, str], int] = {}
-        self._earliest: float | None = None  # no deadline lies before it
+        self._pending: dict[Point, None] = {}  # ordered set of points that may have a hook to start
+        self._deferred: dict[Point, float] = {}  # the time at which each of these is pending again
+        # The number of consecutive timeouts, per data point and event (`alive` or `down`).
+        self._timeouts: dict[tuple[Point, str], int] = {}
+        self._earliest: float | None = None  # a lower bound on all deadlines
         self._count = 0
         self._lost = False
 
     @property
     def armed(self) -> bool:
-        """Whether anything is guarded or runs: then the guard must not end."""
-        return bool(self._running) or any(post.guarded for post in self._posts.values())
+        """Whether a data point is guarded or a hook is running, so the guard must not exit."""
+        return bool(self._running) or any(state.guarded for state in self._points.values())
 
     @property
     def finished(self) -> bool:
-        """Whether the process can end."""
+        """Whether the daemon has exited and nothing is left to release."""
         return self._lost and not self.armed
 
     def receive(self, order: Order) -> None:
-        """An order of the daemon's."""
+        """Handle an order from the daemon."""
         match order:
             case Begin():
-                self._watch.longest = order.longest
+                self._lock.longest = order.longest
             case Arm():
                 self._arm(order)
             case Disarm():
@@ -90,74 +89,74 @@ class GuardCore:
             case Kill():
                 self._kill(order.point)
             case GuardPing():
-                self._tell(GuardPong(order.number))
+                self._report(GuardPong(order.number))
             case _:
                 assert_never(order)
 
     def lost(self) -> None:
-        """The daemon is gone: let go of everything, and start nothing else."""
+        """Handle the daemon's exit: release every armed data point and drop queued orders."""
         self._lost = True
-        for point, post in list(self._posts.items()):
-            post.orders.clear()
-            post.gone = None
-            if post.at is not None:
-                self._leave(point, post, LOST)
-            self._end_alive(post, LOST)
-            self._forget_idle(point, post)
+        for point, state in list(self._points.items()):
+            state.orders.clear()
+            state.gone = None
+            if state.at is not None:
+                self._leave(point, state, LOST)
+            self._kill_alive(state, LOST)
+            self._forget_idle(point, state)
 
     def ended(self, number: int, failure: str | None, said: str = "") -> None:
-        """A hook has ended.
+        """Handle the exit of a hook.
 
-        :param failure: what its exit status means, None when it is success.
-        :param said: the last line of its output.
+        :param failure: a description of the exit status, or None on success.
+        :param said: the last line of the hook's output.
         """
         running = self._running[number]
         why, step = running.escalation.verdict or failure, running.step
         running.group_call.ended(None if why is None else failed(step, why, said))
-        self._watch.over((step.system, step.datum))
+        self._lock.over((step.system, step.datum))
         self._proceed(running)
 
     def act(self, now: float | None = None) -> None:
-        """Do what is due.
+        """Enforce deadlines and timeouts, and start pending hooks.
 
-        :param now: until when all orders have been read, should that not be this very moment.
-            After a stall a deadline that has passed may have been renewed long ago.
+        :param now: the time up to which all orders have been read; defaults to the current time.
+            After a stall, an unread order may already have renewed an expired deadline.
         """
         now = self._clock() if now is None else now
         if self._earliest is not None and now >= self._earliest:
-            self._look_at_deadlines(now)
+            self._check_deadlines(now)
         for running in [
             running for running in self._running.values() if running.escalation.due <= now
         ]:
-            self._press(running)
-        for point in [point for point, at in self._later.items() if at <= now]:
-            del self._later[point]
-            self._open[point] = None
-        if self._needs_turn():
-            if self._watch.take(now, self._note):
+            self._escalate(running)
+        for point in [point for point, at in self._deferred.items() if at <= now]:
+            del self._deferred[point]
+            self._pending[point] = None
+        if self._needs_lock():
+            if self._lock.take(now, self._note):
                 self._start(now)
-            elif self._lost and not self._running and self._watch.denied(now):
+            elif self._lost and not self._running and self._lock.denied(now):
                 self._abandon()
-        if not self._needs_turn():
-            self._watch.give_up()
+        if not self._needs_lock():
+            self._lock.give_up()
 
     def due(self) -> float | None:
-        """When `act` has something to do next; None: only after something has happened."""
+        """Return when `act` must be called next, or None if only an event can create work."""
         times = [running.escalation.due for running in self._running.values()]
-        times += self._later.values()
+        times += self._deferred.values()
         if self._earliest is not None:
             times.append(self._earliest)
-        if self._needs_turn() and (self._open or not self._watch.ours):
-            times.append(self._watch.next_look(self._clock()))
+        if self._needs_lock() and (self._pending or not self._lock.ours):
+            times.append(self._lock.next_look(self._clock()))
         return min(times, default=None)
 
     def _arm(self, order: Arm) -> None:
         for call in order.downs:
-            self._post((call.system, call.datum)).down = call
+            self._state((call.system, call.datum)).down = call
         for point, at in order.deadlines:
-            post = self._post(point)
-            if post.leaving is None and post.gone is None:
-                post.at = at
+            state = self._state(point)
+            if state.leaving is None and state.gone is None:
+                state.at = at
                 self._expect(at)
 
     def _expect(self, at: float) -> None:
@@ -165,132 +164,132 @@ class GuardCore:
 
     def _disarm(self, points: Iterable[Point]) -> None:
         for point in points:
-            post = self._posts.get(point)
-            if post is not None:
-                post.at = post.leaving = post.gone = None
-                post.failures = 0
-                # A `down` that still waits here was done by the daemon itself. The system may be
-                # an ordinary one by now, whose hooks nobody keeps apart from this guard's.
-                for order in post.take_orders("down"):
-                    self._tell(Ended(order.number, None, 0.0))
-                self._forget_idle(point, post)
+            state = self._points.get(point)
+            if state is not None:
+                state.at = state.leaving = state.gone = None
+                state.failures = 0
+                # The daemon has run any `down` that is still queued here itself. The system may no
+                # longer be exclusive, in which case nothing serializes its hooks with the guard's.
+                for order in state.take_orders("down"):
+                    self._report(Ended(order.number, None, 0.0))
+                self._forget_idle(point, state)
 
     def _run(self, order: Run) -> None:
         call = order.call
         point = call.system, call.datum
-        post = self._post(point)
+        state = self._state(point)
         if call.event == "down":
-            if post.gone is not None:
-                self._tell(Ended(order.number, None, post.gone))
+            if state.gone is not None:
+                self._report(Ended(order.number, None, state.gone))
                 return
-            if post.running is not None and post.runs("down"):
-                post.running.orders.append(order)
+            if state.running is not None and state.runs("down"):
+                state.running.orders.append(order)
                 return
-            self._end_alive(post, "its down hook")
-        post.orders.append(order)
-        refusal = post.refusal(self._clock())
+            self._kill_alive(state, "the down hook was requested")
+        state.orders.append(order)
+        refusal = state.refusal(self._clock())
         if refusal is not None:
-            self._refuse(post, refusal)
-        self._open[point] = None
+            self._refuse(state, refusal)
+        self._pending[point] = None
 
     def _kill(self, point: Point) -> None:
-        post = self._posts.get(point)
-        if post is None:
+        state = self._points.get(point)
+        if state is None:
             return
-        self._refuse(post, "cancelled")
-        self._end_alive(post, "it lost its grants")
-        self._forget_idle(point, post)
+        self._refuse(state, "cancelled")
+        self._kill_alive(state, "the lease was lost")
+        self._forget_idle(point, state)
 
-    def _look_at_deadlines(self, now: float) -> None:
+    def _check_deadlines(self, now: float) -> None:
         self._earliest = None
-        for point, post in self._posts.items():
-            if post.at is None:
+        for point, state in self._points.items():
+            if state.at is None:
                 continue
-            if post.at > now:
-                self._expect(post.at)
-            elif not post.runs("down"):
-                self._leave(point, post, PASSED)  # else the end of that `down` decides
+            if state.at > now:
+                self._expect(state.at)
+            elif not state.runs("down"):
+                self._leave(point, state, PASSED)  # otherwise that `down`'s result decides
 
-    def _leave(self, point: Point, post: GuardedPoint, why: str) -> None:
-        post.at, post.leaving, post.failures = None, why, 0
-        self._tell(ForcedRelease(point, ReleaseStage.BEGAN, why))
-        self._refuse(post, why)
-        self._end_alive(post, why)
-        self._open[point] = None
+    def _leave(self, point: Point, state: GuardedPoint, why: str) -> None:
+        state.at, state.leaving, state.failures = None, why, 0
+        self._report(ForcedRelease(point, ReleaseStage.BEGAN, why))
+        self._refuse(state, why)
+        self._kill_alive(state, why)
+        self._pending[point] = None
 
-    def _end_alive(self, post: GuardedPoint, why: str) -> None:
-        running = post.running
-        if running is not None and post.runs("alive"):
+    def _kill_alive(self, state: GuardedPoint, why: str) -> None:
+        running = state.running
+        if running is not None and state.runs("alive"):
             signal = running.kill(self._clock(), why)
             if signal is not None:
                 self._hooks.signal(running.number, signal)
 
-    def _refuse(self, post: GuardedPoint, why: str) -> None:
-        """Whatever `alive` waits does not start any more."""
-        for order in post.take_orders("alive"):
-            self._tell(Ended(order.number, f"{order.call.hook.name}: {why}", 0.0))
+    def _refuse(self, state: GuardedPoint, why: str) -> None:
+        """Fail every queued `alive` of a data point."""
+        for order in state.take_orders("alive"):
+            self._report(Ended(order.number, f"{order.call.hook.name}: {why}", 0.0))
 
-    def _press(self, running: RunningCall) -> None:
+    def _escalate(self, running: RunningCall) -> None:
         signal, step = running.press(self._clock()), running.step
         if signal is not None:
             self._hooks.signal(running.number, signal)
         else:
             self._note(
-                f"{step.system}: {step.event} {step.subject} does not end although it was killed"
-                f" (stuck in the kernel, state D?); until it does, {step.datum} stays as it is"
+                f"{step.system}: {step.event} {step.subject} has not exited after SIGKILL"
+                f" (uninterruptible sleep, state D?); {step.datum} is blocked until it exits"
             )
 
     def _start(self, now: float) -> None:
         room = BATCH
-        for point in list(self._open):
+        for point in list(self._pending):
             if not room:
                 return
-            del self._open[point]
-            post = self._posts.get(point)
-            if post is None or post.running is not None:
+            del self._pending[point]
+            state = self._points.get(point)
+            if state is None or state.running is not None:
                 continue
-            haunted = self._watch.haunted(point, now)
+            haunted = self._lock.haunted(point, now)
             if haunted is not None:
-                self._later[point] = haunted
-            elif self._next(point, post, now):
+                self._deferred[point] = haunted
+            elif self._next(point, state, now):
                 room -= 1
 
-    def _next(self, point: Point, post: GuardedPoint, now: float) -> bool:
-        """Start the hook whose turn it is at a data point, if there is one."""
-        downs = post.take_orders("down")
+    def _next(self, point: Point, state: GuardedPoint, now: float) -> bool:
+        """Start a data point's next hook, if any, and return whether there was one."""
+        downs = state.take_orders("down")
         if downs:
-            self._launch(point, post, downs[0].call, downs)
+            self._launch(point, state, downs[0].call, downs)
             return True
-        if post.leaving is not None and post.down is not None and point not in self._later:
-            self._launch(point, post, post.down, [])
+        if state.leaving is not None and state.down is not None and point not in self._deferred:
+            self._launch(point, state, state.down, [])
             return True
-        alives = post.take_orders("alive")
+        alives = state.take_orders("alive")
         while alives:
             order = alives.pop(0)
-            refusal = post.refusal(now)
+            refusal = state.refusal(now)
             if refusal is None:
-                post.orders += alives
-                self._launch(point, post, order.call, [order])
+                state.orders += alives
+                self._launch(point, state, order.call, [order])
                 return True
-            self._tell(Ended(order.number, f"{order.call.hook.name}: {refusal}", 0.0))
-        self._forget_idle(point, post)
+            self._report(Ended(order.number, f"{order.call.hook.name}: {refusal}", 0.0))
+        self._forget_idle(point, state)
         return False
 
-    def _launch(self, point: Point, post: GuardedPoint, call: HookCall, orders: list[Run]) -> None:
+    def _launch(self, point: Point, state: GuardedPoint, call: HookCall, orders: list[Run]) -> None:
         self._count += 1
-        timeout = extended(call.timeout, self._late.get((point, call.event), 0))
+        timeout = extended(call.timeout, self._timeouts.get((point, call.event), 0))
         call = call._replace(timeout=timeout)
         running = RunningCall(self._count, call, self._clock(), orders)
-        post.running = self._running[running.number] = running
-        self._later.pop(point, None)
+        state.running = self._running[running.number] = running
+        self._deferred.pop(point, None)
         self._proceed(running)
 
     def _proceed(self, running: RunningCall) -> None:
-        """Start the next program of a call, or end it."""
+        """Start the next program of a call, or finish the call if none is left."""
         point = running.call.system, running.call.datum
         while (step := running.proceed(self._clock())) is not None:
-            refusal = self._posts[point].refusal(self._clock()) if step.event == "alive" else None
-            if refusal is not None:  # it became so while others of the group ran
+            refusal = self._points[point].refusal(self._clock()) if step.event == "alive" else None
+            if refusal is not None:  # the state changed while earlier members of the group ran
                 failure: str | None = f"{step.hook.name}: {refusal}"
             else:
                 failure = self._begin(running, step)
@@ -300,83 +299,85 @@ class GuardCore:
         self._finish(running, running.group_call.failure)
 
     def _begin(self, running: RunningCall, step: HookCall) -> str | None:
-        """Start the program of a step, and tell who ordered it; returns why it did not start."""
+        """Start one program and report its PID; return the error if it cannot be started."""
         if not step.hook.argv:
             return no_executable(step)
         point = step.system, step.datum
-        # Written down before and after: should this guard die in between, the time alone must do.
-        # An `alive` dies with its guard, but not one that has become another user's by then.
-        self._watch.extend(point, running.limit)
+        # Record the hook before and after the start: if this guard dies in between, its successor
+        # relies on the time limit alone. An `alive` normally dies with its guard, but not after it
+        # has switched to a different user.
+        self._lock.extend(point, running.limit)
         try:
             pid = self._hooks.start(running.number, step, running.limit)
         except (OSError, ValueError) as error:
-            self._watch.over(point)
+            self._lock.over(point)
             return not_started(step, error)
-        self._watch.extend(point, running.limit, pid)
+        self._lock.extend(point, running.limit, pid)
         for order in running.orders:
-            self._tell(Started(order.number, pid))
+            self._report(Started(order.number, pid))
         return None
 
     def _finish(self, running: RunningCall, reason: str | None) -> None:
         call, now = running.call, self._clock()
         point = call.system, call.datum
-        post = self._posts[point]
+        state = self._points[point]
         del self._running[running.number]
-        post.running = None
+        state.running = None
         kind = point, call.event
         if running.late:
-            self._late[kind] = self._late.get(kind, 0) + 1
+            self._timeouts[kind] = self._timeouts.get(kind, 0) + 1
         elif reason is None:
-            self._late.pop(kind, None)
+            self._timeouts.pop(kind, None)
         for order in running.orders:
-            self._tell(Ended(order.number, reason, now - running.began))
+            self._report(Ended(order.number, reason, now - running.began))
         if call.event == "down":
             if reason is None:
-                self._left(point, post, now - running.began)
+                self._released(point, state, now - running.began)
             else:
-                self._down_failed(point, post, reason, now)
-        if point not in self._later:
-            self._open[point] = None
-        self._forget_idle(point, post)
+                self._down_failed(point, state, reason, now)
+        if point not in self._deferred:
+            self._pending[point] = None
+        self._forget_idle(point, state)
 
-    def _left(self, point: Point, post: GuardedPoint, duration: float) -> None:
-        post.at = None
-        if post.leaving is not None:
-            post.leaving = None
-            self._tell(ForcedRelease(point, ReleaseStage.ENDED, "", duration))
+    def _released(self, point: Point, state: GuardedPoint, duration: float) -> None:
+        state.at = None
+        if state.leaving is not None:
+            state.leaving = None
+            self._report(ForcedRelease(point, ReleaseStage.ENDED, "", duration))
             if not self._lost:
-                post.gone = duration
+                state.gone = duration
 
-    def _down_failed(self, point: Point, post: GuardedPoint, reason: str, now: float) -> None:
-        if post.at is not None:
-            self._expect(post.at)
-        if post.leaving is not None:
-            post.failures += 1
-            self._later[point] = now + pause(post.failures)
-            self._tell(ForcedRelease(point, ReleaseStage.FAILED, reason))
+    def _down_failed(self, point: Point, state: GuardedPoint, reason: str, now: float) -> None:
+        if state.at is not None:
+            self._expect(state.at)
+        if state.leaving is not None:
+            state.failures += 1
+            self._deferred[point] = now + pause(state.failures)
+            self._report(ForcedRelease(point, ReleaseStage.FAILED, reason))
 
-    def _needs_turn(self) -> bool:
-        # When it is lost it has no need of it between two tries: a successor may take over.
-        if self._running or self._open:
+    def _needs_lock(self) -> bool:
+        # Once the daemon has exited, the lock is released between retries so that a new guard can
+        # take over.
+        if self._running or self._pending:
             return True
-        return not self._lost and (bool(self._later) or self.armed)
+        return not self._lost and (bool(self._deferred) or self.armed)
 
     def _abandon(self) -> None:
         if self.armed:
-            self._note("its successor has taken over: that lets go of what is left")
-        self._posts.clear()
-        self._open.clear()
-        self._later.clear()
+            self._note("a newer instance has taken over and will release the remaining resources")
+        self._points.clear()
+        self._pending.clear()
+        self._deferred.clear()
         self._earliest = None
 
-    def _post(self, point: Point) -> GuardedPoint:
-        return self._posts.setdefault(point, GuardedPoint())
+    def _state(self, point: Point) -> GuardedPoint:
+        return self._points.setdefault(point, GuardedPoint())
 
-    def _forget_idle(self, point: Point, post: GuardedPoint) -> None:
-        if post.idle:
-            self._posts.pop(point, None)
-            self._open.pop(point, None)
-            self._later.pop(point, None)
+    def _forget_idle(self, point: Point, state: GuardedPoint) -> None:
+        if state.idle:
+            self._points.pop(point, None)
+            self._pending.pop(point, None)
+            self._deferred.pop(point, None)
 
     def _note(self, text: str) -> None:
-        self._tell(Note(text))
+        self._report(Note(text))

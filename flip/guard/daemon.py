@@ -1,4 +1,4 @@
-"""The daemon's side of the guard: orders out, reports in, and another guard when one dies."""
+"""The daemon's side of the guard: sends orders, handles reports and replaces failed guards."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from flip.log import Logger
 from flip.programs.call import HookCall, HookResult
 from flip.programs.runner import Runner
 
-SILENCE = 5.0  # seconds without an answer after which another guard is started beside one
-ABSENCE = 10.0  # seconds without any guard that answers after which others should serve
-LOOK = 0.05  # seconds between two looks at the deadlines while no guard answers
-FIRST_PAUSE, LONGEST_PAUSE = 0.05, 5.0  # seconds before another try, when one did not get ready
+SILENCE = 5.0  # seconds without a response before a standby guard is started
+ABSENCE = 10.0  # seconds without a responsive guard before other nodes should take over
+LOOK = 0.05  # seconds between deadline checks while no guard responds
+FIRST_PAUSE, LONGEST_PAUSE = 0.05, 5.0  # backoff, in seconds, after a guard fails to start
 
 _log = Logger()
 
@@ -32,7 +32,7 @@ Connect = Callable[[Callable[[Report], None], Callable[[], None]], GuardLink]
 
 
 def longest_hook(config: Config) -> float | None:
-    """The seconds that a hook of this server's exclusive systems may take; None: there is none."""
+    """Return the longest hook timeout of this node's guarded systems, or None if it has none."""
     systems = (config.systems[name] for name in config.me.systems)
     timeouts = (one.hook_timeout for one in systems if one.exclusive and one.provider is None)
     return max(timeouts, default=None)
@@ -40,10 +40,10 @@ def longest_hook(config: Config) -> float | None:
 
 @dataclass(slots=True)
 class _Ordered:
-    """A hook that was ordered.
+    """A hook that was requested from the guard and has not finished.
 
-    :ivar pid: of its program, while a guard runs it.
-    :ivar killed: the guard was told to kill it.
+    :ivar pid: the hook's PID while a guard runs it.
+    :ivar killed: whether the guard was ordered to kill the hook.
     """
 
     call: HookCall
@@ -57,18 +57,18 @@ class _Ordered:
 
 
 class RemoteGuard:
-    """A `flip.guard.interface.Guard` in another process.
+    """A `flip.guard.interface.Guard` that runs in a separate process.
 
-    That one is dead is what the kernel says: its connection has ended. Then another one is
-    started, gets every deadline before any other order, and has all the time that it needs. One
-    that does not answer may have no processor, and is left alone as long as nothing depends on
-    it: a deadline that passes is seen to by this process itself, for it evidently runs.
+    A guard counts as dead only when the kernel closes its connection. Its replacement receives
+    every deadline before any other order, and has no time limit for starting. An unresponsive guard
+    may only be starved of CPU, so it is left alone until something depends on it. If a deadline
+    passes meanwhile, the daemon, which is evidently running, performs the release itself.
 
-    :param connect: starts a guard and returns the connection, or raises OSError; it is
-        given what takes its reports, and what hears of its end.
+    :param connect: starts a guard and returns the connection, or raises OSError. Its arguments are
+        the callbacks for reports and for the loss of the connection.
     :param runner: runs hooks in this process.
-    :param turn: this process's place among the guards.
-    :param longest: seconds that a hook may take, over all exclusive systems.
+    :param turn: this process's handle on the lock that it shares with the guards.
+    :param longest: the longest hook timeout of all exclusive systems, in seconds.
     """
 
     def __init__(
@@ -82,95 +82,95 @@ class RemoteGuard:
         self._clock = clock
         self._connect = connect
         self._longest = longest
-        self._fallback = FallbackGuard(clock, runner, turn, longest, self._let_go_here)
-        self._post: GuardHandle | None = None  # the guard that has the orders
-        self._next: GuardHandle | None = None  # one beside it, should it never answer again
-        self._patient_until = 0.0  # no other one is started beside it before
+        self._fallback = FallbackGuard(clock, runner, turn, longest, self._on_fallback_release)
+        self._active: GuardHandle | None = None  # the guard that runs the hooks
+        self._standby: GuardHandle | None = None  # started in case the active guard never responds
+        self._no_standby_before = 0.0  # the earliest time at which to start another standby
         self._stopped = False
         self._armed: dict[Point, Deadline] = {}
-        self._gone: set[Point] = set()  # the guard let go of these, and remembers so
-        self._left: dict[Point, float] = {}  # and this process of these: how long that took
+        self._released_by_guard: set[Point] = set()  # force-released, and remembered, by the guard
+        self._released_here: dict[Point, float] = {}  # released by the fallback, with the duration
         self._ordered: dict[int, _Ordered] = {}
         self._count = self._tries = self._restarts = 0
-        self._looking: IDelayedCall | None = None
-        self._starting: IDelayedCall | None = None
-        self._trouble: str | None = None
-        self._missing = 0.0  # the seconds without a guard that answers, while this process ran
-        self._missed = 0.0  # when that was looked at last
+        self._check_timer: IDelayedCall | None = None
+        self._start_timer: IDelayedCall | None = None
+        self._problem: str | None = None
+        self._missing = 0.0  # seconds without a responsive guard, not counting daemon stalls
+        self._missing_updated = 0.0  # the time of the last update of that count
         self._absence_observers: list[Callable[[bool], None]] = []
-        self._let_go_observers: list[Callable[[ForcedRelease], None]] = []
-        self._trouble_observers: list[Callable[[str | None], None]] = []
+        self._release_observers: list[Callable[[ForcedRelease], None]] = []
+        self._problem_observers: list[Callable[[str | None], None]] = []
 
     def switch(self, longest: float) -> None:
-        """Hooks may take so long from now on; of earlier ones some may still have to run."""
+        """Raise the longest hook timeout. It never drops, because older hooks may still run."""
         longest = self._longest = max(longest, self._longest)
         self._fallback.switch(longest)
-        for shift in self._shifts():
-            shift.link.send(Begin(longest))
+        for handle in self._handles():
+            handle.link.send(Begin(longest))
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
         """Run a hook; see `Guard.run`."""
-        if call.event == "down" and (call.system, call.datum) in self._left:
-            return succeed(HookResult(self._left[call.system, call.datum]))
+        if call.event == "down" and (call.system, call.datum) in self._released_here:
+            return succeed(HookResult(self._released_here[call.system, call.datum]))
         self._count += 1
         ordered = self._ordered[self._count] = _Ordered(call)
-        if self._post is not None:
-            self._post.send(Run(self._count, call))
-            self._look_soon()
+        if self._active is not None:
+            self._active.send(Run(self._count, call))
+            self._schedule_check()
         return ordered.done
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         """Set deadlines; see `Guard.arm`."""
-        acknowledged = self._gone.intersection(deadlines)
+        acknowledged = self._released_by_guard.intersection(deadlines)
         if acknowledged:
             self.disarm(sorted(acknowledged))
         self._armed.update(deadlines)
         for point in deadlines:
-            self._left.pop(point, None)
-        for shift in self._shifts():
-            shift.arm(deadlines)
-        self._look_soon()
+            self._released_here.pop(point, None)
+        for handle in self._handles():
+            handle.arm(deadlines)
+        self._schedule_check()
 
     def disarm(self, points: Iterable[Point]) -> None:
-        """Forget deadlines; see `Guard.disarm`."""
+        """Remove deadlines; see `Guard.disarm`."""
         points = tuple(points)
         for point in points:
             self._armed.pop(point, None)
-            self._gone.discard(point)
-            self._left.pop(point, None)
-        for shift in self._shifts():
-            shift.disarm(points)
-        self._look_soon()
+            self._released_by_guard.discard(point)
+            self._released_here.pop(point, None)
+        for handle in self._handles():
+            handle.disarm(points)
+        self._schedule_check()
 
     def kill(self, point: Point) -> None:
         """Kill an `alive`; see `Guard.kill`."""
         for number, ordered in list(self._ordered.items()):
             if ordered.point == point and ordered.call.event == "alive":
                 ordered.killed = True
-                if self._post is None:
+                if self._active is None:
                     self._fail(number, "cancelled")
-        if self._post is not None:
-            self._post.send(Kill(point))
-            self._look_soon()
+        if self._active is not None:
+            self._active.send(Kill(point))
+            self._schedule_check()
 
     def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
-        """Tell `observer` when the guard acts by itself."""
-        self._let_go_observers.append(observer)
+        """Observe forced releases; see `Guard.on_let_go`."""
+        self._release_observers.append(observer)
 
     def on_trouble(self, observer: Callable[[str | None], None]) -> None:
-        """Tell `observer` what is wrong with the guard, None when it is well again."""
-        self._trouble_observers.append(observer)
+        """Observe the guard's problems; see `Guard.on_trouble`."""
+        self._problem_observers.append(observer)
 
     def on_absence(self, observer: Callable[[bool], None]) -> None:
-        """Tell `observer` when no guard has been there for long; see `Guard.on_absence`."""
+        """Observe long absences of the guard; see `Guard.on_absence`."""
         self._absence_observers.append(observer)
 
     @property
     def condition(self) -> GuardHealth:
-        """How it is; see `Guard.condition`."""
-        post = self._post
-        pid, ready = (None, False) if post is None else (post.link.pid, post.ready)
-        return GuardHealth(pid, ready, len(self._armed), self._restarts, self._trouble)
+        """The guard's current state."""
+        active = self._active
+        pid, ready = (None, False) if active is None else (active.link.pid, active.ready)
+        return GuardHealth(pid, ready, len(self._armed), self._restarts, self._problem)
 
     def start(self) -> None:
         """Start a guard; see `Guard.start`."""
@@ -178,191 +178,191 @@ class RemoteGuard:
         self._start()
 
     def stop(self) -> Deferred[None]:
-        """Let it go; see `Guard.stop`."""
+        """Disconnect from the guard; see `Guard.stop`."""
         self._stopped = True
         self._fallback.relieve()
-        for timer in (self._looking, self._starting):
+        for timer in (self._check_timer, self._start_timer):
             if timer is not None:
                 timer.cancel()
-        self._looking = self._starting = None
-        post, self._post = self._post, None
-        self._dismiss_next()
-        return succeed(None) if post is None else post.link.close()
+        self._check_timer = self._start_timer = None
+        active, self._active = self._active, None
+        self._dismiss_standby()
+        return succeed(None) if active is None else active.link.close()
 
-    def _shifts(self) -> list[GuardHandle]:
-        return [shift for shift in (self._post, self._next) if shift is not None]
+    def _handles(self) -> list[GuardHandle]:
+        return [handle for handle in (self._active, self._standby) if handle is not None]
 
     def _start(self) -> None:
-        """Start a guard and give it every order that is open."""
-        self._starting = None
-        self._post = self._hire()
-        self._give_orders()
+        """Start a guard and send it all outstanding orders."""
+        self._start_timer = None
+        self._active = self._spawn()
+        self._resend_orders()
 
-    def _hire(self) -> GuardHandle | None:
-        """A guard that knows the deadlines; None: it cannot be started, and is tried again."""
-        hired: list[GuardHandle] = []
+    def _spawn(self) -> GuardHandle | None:
+        """Start a guard and send it the deadlines; on failure, retry later and return None."""
+        spawned: list[GuardHandle] = []
         try:
             link = self._connect(
-                lambda report: self._received(hired[0], report), lambda: self._lost(hired[0])
+                lambda report: self._received(spawned[0], report), lambda: self._lost(spawned[0])
             )
         except OSError as error:
-            self._has_trouble(f"it cannot be started: {error.strerror or error}")
+            self._set_problem(f"cannot be started: {error.strerror or error}")
             self._start_later()
             return None
-        shift = GuardHandle(self._clock, link, self._longest)
-        hired.append(shift)
-        shift.arm(self._armed)
-        shift.ask()
-        return shift
+        handle = GuardHandle(self._clock, link, self._longest)
+        spawned.append(handle)
+        handle.arm(self._armed)
+        handle.ask()
+        return handle
 
     def _start_later(self) -> None:
         self._tries += 1
         wait = min(LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** min(self._tries - 1, 16))
-        if self._post is None:
-            self._starting = self._clock.callLater(wait, self._start)
+        if self._active is None:
+            self._start_timer = self._clock.callLater(wait, self._start)
 
-    def _look_soon(self) -> None:
-        if self._looking is None and not self._stopped:
-            self._looking = self._clock.callLater(LOOK, self._look)
+    def _schedule_check(self) -> None:
+        if self._check_timer is None and not self._stopped:
+            self._check_timer = self._clock.callLater(LOOK, self._check_after_io)
 
-    def _look(self) -> None:
-        # After a stall of this process its timers come first; the answer may be there.
-        self._looking = self._clock.callLater(0, self._judge)
+    def _check_after_io(self) -> None:
+        # After a stall, timers run before I/O. Yield once, because a response may be waiting.
+        self._check_timer = self._clock.callLater(0, self._check)
 
-    def _judge(self) -> None:
-        """A guard owes an answer, or there is none: see to what cannot wait for one."""
-        self._looking = None
-        post, now = self._post, self._clock.seconds()
-        if post is not None:
-            post.look(LOOK)
-            if post.ready and post.silence < PATIENCE:
-                if post.asked:
-                    self._look_soon()
+    def _check(self) -> None:
+        """Check for a missing or unresponsive guard, and run the releases that cannot wait."""
+        self._check_timer = None
+        active, now = self._active, self._clock.seconds()
+        if active is not None:
+            active.look(LOOK)
+            if active.ready and active.silence < PATIENCE:
+                if active.asked:
+                    self._schedule_check()
                 return
         late = {point: one.down for point, one in self._armed.items() if one.at <= now}
         self._count_absence(now)
         if self._missing >= ABSENCE:
             self._refuse_alives()
-        starting = post is None or not post.ready
+        starting = active is None or not active.ready
         if self._missing >= (PATIENCE if starting else ABSENCE):
-            # What an earlier life may have left, or what others wait for, must go.
+            # Queued `down` hooks clean up after an earlier run or unblock peers, so run them too.
             downs = (one for one in self._ordered.values() if one.call.event == "down")
             late |= {one.point: one.call for one in downs}
         if late:
-            if post is not None and post.ready and not post.dismissed:
-                # Nothing of it may go on beside what is done here, however late it wakes.
-                self._has_trouble(
-                    "it missed a deadline, so this node lets go itself, and starts another guard"
+            if active is not None and active.ready and not active.dismissed:
+                # Kill the guard: if it woke up, its hooks would race with the fallback's.
+                self._set_problem(
+                    "missed a deadline; the daemon runs the down hooks itself and restarts it"
                 )
-                post.dismiss()
+                active.dismiss()
             self._fallback.let_go(late)
-        elif post is not None and self._next is None and self._lacks_next(post, now):
-            self._has_trouble(f"no answer for {post.silence:.0f} s; another is started beside it")
-            self._next = self._hire()
-        self._look_soon()
+        elif active is not None and self._standby is None and self._needs_standby(active, now):
+            self._set_problem(f"no response for {active.silence:.0f} s; starting a standby")
+            self._standby = self._spawn()
+        self._schedule_check()
 
     def _refuse_alives(self) -> None:
-        """What waits for a guard keeps others from serving."""
+        """Fail the queued `alive` hooks, whose claims keep other nodes from taking over."""
         for number, ordered in list(self._ordered.items()):
             if ordered.call.event == "alive":
-                if self._post is not None:
-                    self._post.send(Kill(ordered.point))
-                self._fail(number, "no guard is there")
+                if self._active is not None:
+                    self._active.send(Kill(ordered.point))
+                self._fail(number, "the lease watchdog is unavailable")
 
     def _count_absence(self, now: float) -> None:
-        """At this look, too, no guard is there."""
+        """Add to the time without a guard, and notify the observers when it reaches `ABSENCE`."""
         before = self._missing
-        self._missing += min(now - self._missed, 2 * LOOK)
-        self._missed = now
+        self._missing += min(now - self._missing_updated, 2 * LOOK)
+        self._missing_updated = now
         if before < ABSENCE <= self._missing:
             for observer in self._absence_observers:
                 observer(True)
 
-    def _is_there(self) -> None:
+    def _end_absence(self) -> None:
         missing, self._missing = self._missing, 0.0
         if missing >= ABSENCE:
             for observer in self._absence_observers:
                 observer(False)
 
-    def _lacks_next(self, post: GuardHandle, now: float) -> bool:
-        """Whether it may never answer again: stopped by a signal, say. A slow one soon does."""
-        if not post.ready or post.silence < SILENCE or now < self._patient_until:
+    def _needs_standby(self, active: GuardHandle, now: float) -> bool:
+        """Return whether to start a standby for a guard that seems stopped, not just slow."""
+        if not active.ready or active.silence < SILENCE or now < self._no_standby_before:
             return False
-        self._patient_until = now + SILENCE
+        self._no_standby_before = now + SILENCE
         return True
 
-    def _dismiss_next(self) -> None:
-        """It was not needed: it has run nothing, for the other one had all orders."""
-        if self._next is not None:
-            self._next.dismiss()
-            self._next = None
+    def _dismiss_standby(self) -> None:
+        """Kill the standby, which is safe because only the active guard runs hooks."""
+        if self._standby is not None:
+            self._standby.dismiss()
+            self._standby = None
 
-    def _take_over(self) -> None:
-        """The guard that was started beside a dead one has its post."""
-        self._post, self._next = self._next, None
-        self._give_orders()
+    def _promote_standby(self) -> None:
+        """Promote the standby after the active guard has died."""
+        self._active, self._standby = self._standby, None
+        self._resend_orders()
 
-    def _give_orders(self) -> None:
-        if self._post is not None:
+    def _resend_orders(self) -> None:
+        if self._active is not None:
             for number, ordered in self._ordered.items():
-                self._post.send(Run(number, ordered.call))
-        self._look_soon()
+                self._active.send(Run(number, ordered.call))
+        self._schedule_check()
 
-    def _lost(self, shift: GuardHandle) -> None:
-        """A guard has died: the kernel says so."""
-        if shift is self._next:
-            self._next = None
-        if shift is not self._post or self._stopped:
+    def _lost(self, handle: GuardHandle) -> None:
+        """Handle the death of a guard, which the kernel reports by closing its connection."""
+        if handle is self._standby:
+            self._standby = None
+        if handle is not self._active or self._stopped:
             return
-        self._post = None
+        self._active = None
         self._restarts += 1
-        self._gone.clear()
+        self._released_by_guard.clear()
         for number, ordered in list(self._ordered.items()):
             if ordered.pid is not None and ordered.call.event == "alive":
-                shift.link.kill_group(ordered.pid)
+                handle.link.kill_group(ordered.pid)
             ordered.pid = None
             if ordered.killed:
                 self._fail(number, "cancelled")
-        if self._next is not None:
-            self._take_over()
+        if self._standby is not None:
+            self._promote_standby()
             return
-        if not shift.dismissed:
-            self._has_trouble("it died; another one is started")
-        if shift.ready:
+        if not handle.dismissed:
+            self._set_problem("exited unexpectedly; restarting it")
+        if handle.ready:
             self._tries = 0
             self._start()
         else:
             self._start_later()
-            self._look_soon()
+            self._schedule_check()
 
-    def _received(self, shift: GuardHandle, report: Report) -> None:
+    def _received(self, handle: GuardHandle, report: Report) -> None:
         if isinstance(report, GuardPong):
-            if shift in self._shifts():
-                shift.answered(report.number)
-                self._answered(shift)
-        elif shift is self._post:  # another one's news are not this one's
-            self._heard(report)
+            if handle in self._handles():
+                handle.answered(report.number)
+                self._answered(handle)
+        elif handle is self._active:  # ignore reports from any guard but the active one
+            self._handle_report(report)
 
-    def _answered(self, shift: GuardHandle) -> None:
-        if shift is self._next:
-            if self._post is not None and self._post.silence >= PATIENCE:
-                self._post.dismiss()  # its end brings the other one to its post
+    def _answered(self, handle: GuardHandle) -> None:
+        if handle is self._standby:
+            if self._active is not None and self._active.silence >= PATIENCE:
+                self._active.dismiss()  # the standby is promoted when the connection closes
             else:
-                self._dismiss_next()
+                self._dismiss_standby()
             return
-        if shift.dismissed:
-            return  # the last that it said
+        if handle.dismissed:
+            return  # sent before the guard was killed
         self._tries = 0
-        self._is_there()
-        if not shift.asked and self._looking is not None:
-            self._looking.cancel()
-            self._looking = None
+        self._end_absence()
+        if not handle.asked and self._check_timer is not None:
+            self._check_timer.cancel()
+            self._check_timer = None
         self._fallback.relieve()
-        self._dismiss_next()
-        if self._trouble is not None:
-            self._has_trouble(None)
+        self._dismiss_standby()
+        if self._problem is not None:
+            self._set_problem(None)
 
-    def _heard(self, report: Started | Said | Ended | ForcedRelease | Note) -> None:
+    def _handle_report(self, report: Started | Said | Ended | ForcedRelease | Note) -> None:
         match report:
             case Started(number, pid):
                 if number in self._ordered:
@@ -370,15 +370,15 @@ class RemoteGuard:
             case Said(system, event, datum, error, line):
                 say = _log.warn if error else _log.info
                 names = {"system": system, "event": event, "datum": datum}
-                say("{system}: {event} {datum} says: {line}", **names, line=line)
+                say("{system}: {event} {datum} output: {line}", **names, line=line)
             case Ended():
                 self._ended(report)
             case ForcedRelease():
                 if report.stage is ReleaseStage.ENDED:
-                    self._gone.add(report.point)
-                self._let_go(report)
+                    self._released_by_guard.add(report.point)
+                self._on_release(report)
             case Note(text):
-                _log.warn("guard: {text}", text=text)
+                _log.warn("lease watchdog: {text}", text=text)
             case _:
                 assert_never(report)
 
@@ -394,14 +394,14 @@ class RemoteGuard:
     def _fail(self, number: int, why: str) -> None:
         self._ended(Ended(number, f"{self._ordered[number].call.hook.name}: {why}", 0.0))
 
-    def _let_go_here(self, step: ForcedRelease) -> None:
-        """This process lets go in a guard's place: what was ordered of the data point is over."""
-        if step.stage is ReleaseStage.BEGAN and self._post is not None:
-            self._post.send(Kill(step.point))  # should it wake up by now
+    def _on_fallback_release(self, step: ForcedRelease) -> None:
+        """Handle a stage of a fallback release, and resolve the data point's open orders."""
+        if step.stage is ReleaseStage.BEGAN and self._active is not None:
+            self._active.send(Kill(step.point))  # in case the guard wakes up
         elif step.stage is ReleaseStage.ENDED:
-            self._left[step.point] = step.duration
-            for shift in self._shifts():
-                shift.disarm((step.point,))
+            self._released_here[step.point] = step.duration
+            for handle in self._handles():
+                handle.disarm((step.point,))
         for number, ordered in list(self._ordered.items()):
             if ordered.point != step.point:
                 continue
@@ -409,27 +409,27 @@ class RemoteGuard:
                 self._fail(number, PASSED)
             elif step.stage is ReleaseStage.ENDED:
                 self._ended(Ended(number, None, step.duration))
-        self._let_go(step)
+        self._on_release(step)
 
-    def _let_go(self, step: ForcedRelease) -> None:
+    def _on_release(self, step: ForcedRelease) -> None:
         if step.stage is ReleaseStage.FAILED:
             system, datum = step.point
             _log.error(
-                "{system}: the guard's down {datum} failed: {reason}; it tries again",
+                "{system}: down {datum} failed in the lease watchdog: {reason}; retrying",
                 system=system,
                 datum=datum,
                 reason=step.details,
             )
         elif step.stage is ReleaseStage.ENDED:
             self._armed.pop(step.point, None)
-        for observer in self._let_go_observers:
+        for observer in self._release_observers:
             observer(step)
 
-    def _has_trouble(self, trouble: str | None) -> None:
-        self._trouble = trouble
+    def _set_problem(self, trouble: str | None) -> None:
+        self._problem = trouble
         if trouble is None:
-            _log.info("the guard is well again")
+            _log.info("lease watchdog recovered")
         else:
-            _log.error("the guard: {trouble}", trouble=trouble)
-        for observer in self._trouble_observers:
+            _log.error("lease watchdog: {trouble}", trouble=trouble)
+        for observer in self._problem_observers:
             observer(trouble)

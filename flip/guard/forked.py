@@ -1,8 +1,8 @@
-"""The guard's hooks: processes that it forks, reads and reaps.
+"""Hook processes that the guard forks, reads from and reaps.
 
-A fork costs little in a process as small as this, and lets the child do before exec
-what posix_spawn cannot: an `alive` asks the kernel to be killed when the guard dies
-(Linux), and every hook gets an alarm clock that ends it should nobody else do so.
+Forking is cheap in such a small process, and allows setup that posix_spawn does not: an `alive`
+asks the kernel to kill it when the guard dies (Linux), and every hook gets a SIGALRM timer that
+ends it if the guard cannot.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ _prctl = ctypes.CDLL(None).prctl if sys.platform == "linux" else None
 
 
 class ForkedHooks:
-    """Runs hooks; see `flip.guard.running.HookStarter`.
+    """Runs hooks as forked processes; see `flip.guard.running.HookStarter`.
 
-    :param environ: what the hooks inherit.
-    :param say: takes what they print.
-    :param prepare: called in each child, before it becomes the hook.
+    :param environ: the environment that hooks inherit.
+    :param say: called with each line of hook output.
+    :param prepare: called in each child before exec.
     """
 
     def __init__(
@@ -48,7 +48,7 @@ class ForkedHooks:
         self._clock = clock
         self._selector = selector
         self._environ = environ
-        self._say = say
+        self._on_output = say
         self._prepare = prepare
         self._children: dict[int, _Child] = {}  # by pid
         self._numbers: dict[int, _Child] = {}
@@ -60,14 +60,14 @@ class ForkedHooks:
         words, environ = arguments(call), environment(call, self._environ)
         opened: list[int] = []
         everything = signal.valid_signals()
-        # A signal must not find the child with our handlers.
+        # Block signals so that the child never runs the guard's handlers.
         before = signal.pthread_sigmask(signal.SIG_BLOCK, everything)
         try:
             for _ in range(3):
                 opened += os.pipe()
             pid = os.fork()
             if not pid:
-                self._become(call, limit, words, environ, opened[1::2], before)
+                self._exec(call, limit, words, environ, opened[1::2], before)
         except BaseException:
             for fd in opened:
                 os.close(fd)
@@ -76,11 +76,11 @@ class ForkedHooks:
             signal.pthread_sigmask(signal.SIG_SETMASK, before)
         for fd in opened[1::2]:
             os.close(fd)
-        child = _Child(number, pid, call, opened[::2], self._selector, self._say)
+        child = _Child(number, pid, call, opened[::2], self._selector, self._on_output)
         self._children[pid] = self._numbers[number] = child
         return pid
 
-    def _become(
+    def _exec(
         self,
         call: HookCall,
         limit: float,
@@ -89,13 +89,13 @@ class ForkedHooks:
         pipes: list[int],
         mask: set[int | signal.Signals],
     ) -> NoReturn:
-        """In the child: become the hook."""
+        """Set up the forked child and exec the hook."""
         out, err, refusal = pipes
         try:
             os.setsid()
             if call.event == "alive" and _prctl is not None:
                 _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-                # The guard may have died before this line: then nobody would tell us.
+                # If the guard died before the prctl call, the signal would never be sent.
                 if os.getppid() != self._me:
                     os._exit(CANNOT_EXEC)
             signal.setitimer(signal.ITIMER_REAL, max(limit - self._clock(), 0.001))
@@ -103,7 +103,7 @@ class ForkedHooks:
             for stream, fd in enumerate((self._null, out, err)):
                 os.dup2(fd, stream)
             for number in signal.valid_signals():
-                with suppress(OSError, ValueError):  # KILL and STOP are as they are
+                with suppress(OSError, ValueError):  # SIGKILL and SIGSTOP cannot be reset
                     signal.signal(number, signal.SIG_DFL)
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
             os.execve(words[0], words, environ)
@@ -113,17 +113,17 @@ class ForkedHooks:
             os._exit(CANNOT_EXEC)
 
     def signal(self, number: int, signal: signal.Signals) -> None:
-        """Signal a hook's group; what is left of it when the hook exits is killed."""
+        """Signal a hook's process group. The rest of the group is killed when the hook exits."""
         child = self._numbers.get(number)
         if child is not None:
             child.signal(signal)
 
     def reap(self, ended: Ended) -> None:
-        """See which hooks have ended."""
+        """Reap the hooks that have exited, and call `ended` for each."""
         while self._children:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
-            except ChildProcessError:  # cannot be: each child is waited for here only
+            except ChildProcessError:  # should not happen, because only this method reaps children
                 return
             if not pid:
                 return
@@ -134,14 +134,14 @@ class ForkedHooks:
                 ended(child.number, failure, said)
 
     def breathe(self) -> float | None:
-        """Read on where a hook has flooded its output; returns when to come again."""
+        """Read from throttled output streams; return the time of the next read, if any."""
         now = self._clock()
         times = [at for child in self._children.values() if (at := child.breathe(now)) is not None]
         return min(times, default=None)
 
 
 class _Child:
-    """One hook that runs."""
+    """A running hook process and its output streams."""
 
     def __init__(
         self,
@@ -156,43 +156,43 @@ class _Child:
         self._pid = pid
         self._call = call
         self._selector = selector
-        self._say = say
-        self._condemned = False
+        self._on_output = say
+        self._signalled = False
         self._bytes = 0
-        self._held_back: list[int] = []  # streams that are not read at once
+        self._throttled: list[int] = []  # throttled streams
         self._next = 0.0
         out, err, self._refusal = pipes
-        self._output = HookOutput(lambda line: self._tell(line, error=False), self._tell)
+        self._output = HookOutput(lambda line: self._report(line, error=False), self._report)
         self._streams = {out: STDOUT, err: STDERR}
         for fd in self._streams:
             os.set_blocking(fd, False)
             selector.register(fd, selectors.EVENT_READ, lambda fd=fd: self._readable(fd))
 
     def signal(self, number: signal.Signals) -> None:
-        self._condemned = True
+        self._signalled = True
         try:
             os.killpg(self._pid, number)
         except ProcessLookupError:
-            # It has not yet made its group; it is still ours to reap, so this is it.
+            # The child has no process group yet. It has not been reaped, so its PID is valid.
             os.kill(self._pid, number)
         except PermissionError:
-            # It has become another user's, by sudo for instance. Its alarm clock still ends it.
-            self._tell(f"(may not be sent {number.name}: it runs as another user)")
+            # The hook has switched users, for example with sudo. Its SIGALRM timer still applies.
+            self._report(f"(cannot send {number.name}: the hook runs as a different user)")
 
-    def _tell(self, line: str, *, error: bool = True) -> None:
+    def _report(self, line: str, *, error: bool = True) -> None:
         call = self._call
-        self._say(Said(call.system, call.event, call.subject, error, line))
+        self._on_output(Said(call.system, call.event, call.subject, error, line))
 
     def _readable(self, fd: int) -> None:
         if not self._read(fd):
             self._selector.unregister(fd)
         elif self._bytes > FREE_BYTES:
-            # Not to read at all would block the hook; to read all the time, the guard.
+            # Throttle: not reading would block the hook, and reading nonstop would stall the guard.
             self._selector.unregister(fd)
-            self._held_back.append(fd)
+            self._throttled.append(fd)
 
     def _read(self, fd: int) -> bool:
-        """Read once; returns whether there may be more."""
+        """Read once, and return whether the stream is still open."""
         try:
             data = os.read(fd, CHUNK)
         except BlockingIOError:
@@ -202,26 +202,26 @@ class _Child:
         return bool(data)
 
     def breathe(self, now: float) -> float | None:
-        if not self._held_back:
+        if not self._throttled:
             return None
         if now >= self._next:
             self._next = now + BREATH
-            self._held_back = [fd for fd in self._held_back if self._read(fd)]
+            self._throttled = [fd for fd in self._throttled if self._read(fd)]
         return self._next
 
     def close(self, code: int) -> tuple[str | None, str]:
-        """It has exited: what that means, and the last that it said."""
-        if self._condemned:
+        """Clean up after the exit; return the error, if any, and the last line of output."""
+        if self._signalled:
             kill_group(self._pid)
         registered = self._selector.get_map()
         for fd in self._streams:
-            self._read(fd)  # what a pipe holds, and no more: others may still write to it
+            self._read(fd)  # only once, because background processes may keep writing
             if fd in registered:
                 self._selector.unregister(fd)
             os.close(fd)
-        unsaid = self._output.ended()
-        if unsaid is not None:
-            self._tell(unsaid)
+        dropped = self._output.ended()
+        if dropped is not None:
+            self._report(dropped)
         refused = os.read(self._refusal, 16) if code == CANNOT_EXEC else b""
         os.close(self._refusal)
         if refused:

@@ -1,4 +1,4 @@
-"""One guard as the daemon knows it: what it was told, and whether it owes an answer."""
+"""The daemon's record of one guard process: the hooks that it knows and its responsiveness."""
 
 from __future__ import annotations
 
@@ -14,31 +14,31 @@ from flip.programs.call import HookCall
 
 
 class GuardLink(Protocol):
-    """A connection to a guard's process."""
+    """A connection to a guard process."""
 
     pid: int
 
     def send(self, order: Order) -> None:
-        """Say something; never waits."""
+        """Send an order without blocking."""
 
     def close(self) -> Deferred[None]:
-        """Say no more; fires when all that was said is on its way."""
+        """Close the connection; fires when all buffered orders have been sent."""
 
     def kill(self) -> None:
-        """SIGKILL the guard; its last words are still heard, and then its end."""
+        """Send SIGKILL to the guard. Reports that it has already sent are still delivered."""
 
     def kill_group(self, pid: int) -> None:
-        """SIGKILL what is left of a hook of a guard that died."""
+        """Send SIGKILL to the process group of a hook whose guard has died."""
 
 
 class GuardHandle:
-    """One guard, from its start to its end.
+    """Tracks one guard process from its start to its exit.
 
-    :param longest: seconds that a hook may take, over all exclusive systems.
-    :ivar ready: it has answered once.
-    :ivar asked: it owes an answer.
-    :ivar silence: the seconds for which it has, of those in which this process ran.
-    :ivar dismissed: it was killed; its end is on its way.
+    :param longest: the longest hook timeout of all exclusive systems, in seconds.
+    :ivar ready: whether the guard has responded at least once.
+    :ivar asked: whether a ping is outstanding.
+    :ivar silence: the age of that ping in seconds, not counting stalls of the daemon.
+    :ivar dismissed: whether the guard was killed and its exit is pending.
     """
 
     def __init__(self, clock: IReactorTime, link: GuardLink, longest: float) -> None:
@@ -48,14 +48,14 @@ class GuardHandle:
         self.silence = 0.0
         self.dismissed = False
         self._clock = clock
-        self._known: dict[Point, HookCall] = {}  # the `down` hooks that it was told of
-        self._question = 0
-        self._looked = 0.0
-        self._asked_since = False  # orders followed the question
+        self._known: dict[Point, HookCall] = {}  # the `down` hooks already sent to the guard
+        self._ping_number = 0
+        self._checked = 0.0
+        self._ping_deferred = False  # whether orders were sent after the outstanding ping
         link.send(Begin(longest))
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
-        """Set deadlines; a renewal is small, for it knows the hooks already."""
+        """Set deadlines. Only new or changed hooks are sent, which keeps renewals small."""
         if not deadlines:
             return
         new = {
@@ -68,48 +68,47 @@ class GuardHandle:
         self.send(Arm(times, tuple(new.values())))
 
     def disarm(self, points: Iterable[Point]) -> None:
-        """Forget deadlines."""
+        """Remove deadlines."""
         points = tuple(points)
         for point in points:
             self._known.pop(point, None)
         self.send(Disarm(points))
 
     def send(self, order: Order) -> None:
-        """Give an order, for which it owes an answer."""
+        """Send an order, followed by a ping that acknowledges it."""
         self.link.send(order)
         self.ask()
 
     def ask(self) -> None:
-        """Ask whether it is there, unless that question is open."""
+        """Ping the guard, or defer the ping if one is already outstanding."""
         if self.asked:
-            self._asked_since = True
+            self._ping_deferred = True
             return
-        self._question += 1
-        self.asked, self._asked_since = True, False
-        self.silence, self._looked = 0.0, self._clock.seconds()
-        self.link.send(GuardPing(self._question))
+        self._ping_number += 1
+        self.asked, self._ping_deferred = True, False
+        self.silence, self._checked = 0.0, self._clock.seconds()
+        self.link.send(GuardPing(self._ping_number))
 
     def look(self, pause: float) -> None:
-        """Time has passed, if this process had a processor as much as `pause` seconds.
+        """Add the elapsed time to `silence`, capped at twice the check interval `pause`.
 
-        What it has written is only sent when it runs on; a guard must not pay for the stalls of
-        its daemon.
+        A stalled daemon does not flush its orders, so its stalls must not count against the guard.
         """
         now = self._clock.seconds()
         if self.asked:
-            self.silence += min(now - self._looked, 2 * pause)
-        self._looked = now
+            self.silence += min(now - self._checked, 2 * pause)
+        self._checked = now
 
     def dismiss(self) -> None:
-        """Kill it, unless that was done."""
+        """Kill the guard, unless it has already been killed."""
         if not self.dismissed:
             self.dismissed = True
             self.link.kill()
 
     def answered(self, number: int) -> None:
-        """It has answered a question."""
-        if not self.asked or number != self._question:
+        """Record the response to a ping, and send a deferred ping if there is one."""
+        if not self.asked or number != self._ping_number:
             return
         self.asked, self.silence, self.ready = False, 0.0, True
-        if self._asked_since:
+        if self._ping_deferred:
             self.ask()

@@ -1,4 +1,4 @@
-"""What the keeper sees of the guard (E10)."""
+"""The guard's interface to the reconciler (E10)."""
 
 from __future__ import annotations
 
@@ -11,21 +11,20 @@ if TYPE_CHECKING:
 
     from flip.programs.call import HookCall, HookResult
 
-PATIENCE = 0.2  # seconds that a guard may take to answer before it is replaced
-RESTART = 0.1  # seconds that a new guard takes to be ready, on a busy machine
-# What can pass between a deadline and the start of `down`, beyond the timers' own
-# lateness: the guard may freeze or die in the last moment. A holder's margin is the
-# hook_timeout plus this.
+PATIENCE = 0.2  # seconds that a guard may take to respond before it counts as unresponsive
+RESTART = 0.1  # seconds that a new guard needs to become ready on a busy host
+# The longest delay between a deadline and the start of `down`, not counting timer lag: the guard
+# may stall or die at the last moment. An owner's safety margin is hook_timeout plus this value.
 RESOLUTION = PATIENCE + RESTART
 
 Point = tuple[str, str]  # a system and one of its data points
 
 
 class Deadline(NamedTuple):
-    """When a data point must be let go of, and how.
+    """The time at which a data point must be released, and the hook that releases it.
 
-    :ivar at: when `down` starts by itself; seconds of the node's clock.
-    :ivar down: its `down` hook. Renewals that pass an equal one cost next to nothing.
+    :ivar at: the time at which the guard starts `down`, in seconds on the node's clock.
+    :ivar down: the `down` hook. A renewal with an unchanged hook is very cheap.
     """
 
     at: float
@@ -33,9 +32,9 @@ class Deadline(NamedTuple):
 
 
 class CommonDeadline(Mapping[Point, Deadline]):
-    """One deadline for many data points of a system, which a guard may take as one.
+    """A deadline shared by many data points of a system, which a guard may handle in bulk.
 
-    :param downs: their `down` hooks, by data point.
+    :param downs: the `down` hooks, by data point.
     """
 
     def __init__(self, system: str, downs: Mapping[str, HookCall], at: float) -> None:
@@ -56,7 +55,7 @@ class CommonDeadline(Mapping[Point, Deadline]):
 
 
 class ReleaseStage(enum.Enum):
-    """How far the guard has got with letting go of a data point."""
+    """The progress of a forced release."""
 
     BEGAN = "began"
     FAILED = "failed"
@@ -64,13 +63,13 @@ class ReleaseStage(enum.Enum):
 
 
 class ForcedRelease(NamedTuple):
-    """The guard runs `down` by itself.
+    """A report that the guard is running `down` on its own initiative.
 
-    FAILED is followed by another BEGAN, by itself, until one ENDED: then nothing is
-    left of the data point, and it is not armed any more.
+    After FAILED the guard retries until it reports ENDED. The data point is then released and no
+    longer armed.
 
-    :ivar details: of BEGAN why, of FAILED the hook's reason.
-    :ivar duration: of ENDED, seconds of the `down` that ended well.
+    :ivar details: for BEGAN, the cause of the release; for FAILED, the hook's error.
+    :ivar duration: for ENDED, the run time of the successful `down`, in seconds.
     """
 
     point: Point
@@ -80,13 +79,13 @@ class ForcedRelease(NamedTuple):
 
 
 class GuardHealth(NamedTuple):
-    """How the guard is, for status.
+    """The guard's state, as shown in the node's status.
 
-    :ivar pid: None while there is none.
-    :ivar ready: it has answered: `alive` may start.
-    :ivar armed: how many data points it guards.
-    :ivar restarts: how many guards before it died or were replaced.
-    :ivar trouble: what is wrong with it, None when it is well.
+    :ivar pid: None while no guard is running.
+    :ivar ready: whether the guard has responded, so that `alive` hooks can start.
+    :ivar armed: the number of data points with a deadline.
+    :ivar restarts: the number of earlier guards that died or were replaced.
+    :ivar trouble: the current problem, or None if the guard is healthy.
     """
 
     pid: int | None
@@ -97,60 +96,61 @@ class GuardHealth(NamedTuple):
 
 
 class Guard(Protocol):
-    """Runs all hooks of exclusive systems, one at a time for each data point.
+    """Runs the hooks of exclusive systems, one at a time per data point.
 
-    The guard runs `down` by itself for what is armed: when its deadline passes, and
-    for everything at once when the daemon is gone. It kills a running `alive` first.
+    The guard runs `down` for an armed data point when its deadline passes, and for all armed data
+    points when the daemon exits. It kills a running `alive` first.
     """
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
-        """Run a hook, as `flip.programs.runner.HookRunner` does.
+        """Run a hook, like `flip.programs.runner.HookRunner.run`.
 
-        `timeout` includes the grace: TERM comes before it, KILL at it.
+        `timeout` includes the grace period: SIGTERM is sent before it expires, SIGKILL when it
+        does.
 
-        An `alive` fails at once when the data point is not armed with a deadline that
-        lies ahead, or is being let go of. Without a guard it waits for the next one. A
-        `down` kills an `alive` of the same data point that still runs; it shares the
-        end of a `down` that the guard runs or has ended by itself.
+        An `alive` fails immediately unless the data point is armed with a future deadline and is
+        not being released. If no guard is running, the call waits for the next one. A `down` kills
+        a running `alive` of the same data point. If a forced release is running or has completed,
+        the `down` shares its result.
 
         :returns: fires with the result, or fails with `HookFailed`.
         """
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
-        """Set the deadlines of some data points, in one message; others keep theirs.
+        """Set the deadlines of some data points in one message, leaving the others unchanged.
 
-        A deadline in the past means now. What the guard is letting go of, or let go
-        of without the keeper knowing, stays so: a `ForcedRelease` is on its way.
+        A deadline in the past expires immediately. A forced release that is running, or that the
+        reconciler has not heard of yet, is not undone: its `ForcedRelease` is still delivered.
         """
 
     def disarm(self, points: Iterable[Point]) -> None:
-        """Nothing is left of these: their `down` has ended well, or no `alive` ever began.
+        """Remove the deadlines of data points whose `down` succeeded or whose `alive` never ran.
 
-        To be called after a `down` of the keeper has ended well; after one of the
-        guard (ENDED) it has been done.
+        Call this after a `down` that the reconciler requested. A forced release (ENDED) disarms the
+        data point itself.
         """
 
     def kill(self, point: Point) -> None:
-        """Kill a running or waiting `alive` at once, with its group; its `run` fails."""
+        """Kill a running or queued `alive` and its process group, which fails its `run`."""
 
     def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
-        """Tell `observer` of each step when the guard lets go by itself."""
+        """Call `observer` at each stage of a forced release."""
 
     def on_trouble(self, observer: Callable[[str | None], None]) -> None:
-        """Tell `observer` what is wrong with the guard, None when it is well again."""
+        """Call `observer` with each problem of the guard, and with None when it recovers."""
 
     def on_absence(self, observer: Callable[[bool], None]) -> None:
-        """Tell `observer` when no guard has been there for long, and when there is one again."""
+        """Call `observer` with True after a long time without a guard, and False on recovery."""
 
     @property
     def condition(self) -> GuardHealth:
-        """How it is."""
+        """The guard's current state."""
 
     def start(self) -> None:
-        """Start a guard, and another one whenever it dies; never waits for it."""
+        """Start a guard without waiting for it, and restart it whenever it dies."""
 
     def stop(self) -> Deferred[None]:
-        """Let it go: it ends when nothing is armed any more, and until then does its duty.
+        """Disconnect from the guard, which releases whatever is still armed and then exits.
 
-        Fires when the pipe to it is closed, not when it has ended.
+        :returns: fires when the connection is closed, not when the guard has exited.
         """

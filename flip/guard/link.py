@@ -1,4 +1,4 @@
-"""Starts the guard's process, and talks to it over a socket pair that is its standard input."""
+"""The guard's process and the socket pair, its standard input, that connects it to the daemon."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ from flip.programs.child import above_standard_streams, spawn
 from flip.programs.escalation import kill_group
 
 PROGRAM = Path(__file__).parent
-LIMIT = 1.0  # seconds to send the last orders to a guard that does not read them
+LIMIT = 1.0  # seconds allowed for flushing the last orders when closing
 
 
 class ProcessLink(LineOnlyReceiver):
-    """A guard's process and the connection to it; see `flip.guard.handle.GuardLink`.
+    """A guard process and the connection to it; see `flip.guard.handle.GuardLink`.
 
-    :param reactor: for IReactorSocket and IReactorTime.
-    :param words: what the guard is told: the node's id, the path of its lock, maybe a priority.
-    :raises OSError: it cannot be started.
+    :param reactor: provides IReactorSocket and IReactorTime.
+    :param words: the guard's arguments: node ID, lock path and, optionally, real-time priority.
+    :raises OSError: the process cannot be started.
     """
 
     delimiter = b"\n"
-    MAX_LENGTH = 1 << 24  # a data point's name and a hook's last line; ours, so trusted
+    MAX_LENGTH = 1 << 24  # generous, because the peer is trusted
 
     def __init__(
         self,
@@ -65,11 +65,11 @@ class ProcessLink(LineOnlyReceiver):
         return cast(ITCPTransport, self.transport)
 
     def send(self, order: Order) -> None:
-        """Say something; Twisted's buffer takes it when the guard does not."""
+        """Send an order; Twisted buffers it if the guard is not reading."""
         self.sendLine(encode(order))
 
     def close(self) -> Deferred[None]:
-        """Say no more; fires when the connection is closed."""
+        """Close the connection; fires when it is closed."""
         closing = self._closing = Deferred()
         self._connection.loseConnection()
         late = self._reactor.callLater(LIMIT, self._connection.abortConnection)
@@ -81,15 +81,15 @@ class ProcessLink(LineOnlyReceiver):
         return closing.addCallback(closed)
 
     def kill(self) -> None:
-        """SIGKILL the guard: that works on a stopped process, too.
+        """Send SIGKILL to the guard, which also ends a stopped process.
 
-        The connection is left to end by itself: what the guard has said is still heard.
+        The connection stays open until end-of-file, so that pending reports are still delivered.
         """
         if not self._reaped:
             os.kill(self.pid, signal.SIGKILL)
 
     def kill_group(self, pid: int) -> None:
-        """SIGKILL what is left of a hook."""
+        """Send SIGKILL to a hook's process group."""
         kill_group(pid)
 
     def lineReceived(self, line: bytes) -> None:
@@ -102,17 +102,17 @@ class ProcessLink(LineOnlyReceiver):
             closing.callback(None)
 
     def reapProcess(self) -> None:
-        """Look whether it has exited; the reactor calls this on SIGCHLD."""
+        """Reap the guard if it has exited; the reactor calls this on SIGCHLD."""
         try:
             pid, _ = os.waitpid(self.pid, os.WNOHANG)
-        except ChildProcessError:  # other code in this process waited for it
+        except ChildProcessError:  # other code in this process has reaped it
             pid = self.pid
         if pid:
             unregisterReapProcessHandler(self.pid, self)
             self._reaped = True
 
     def processEnded(self, status: int) -> None:
-        """The reactor's reaper found the process ended, before it was registered."""
+        """Record an exit that Twisted detected while registering the reap handler."""
         self._reaped = True
 
 
@@ -127,14 +127,14 @@ class _Factory(Factory):
 
 
 def _start(words: Sequence[str], environ: Mapping[str, str], end: socket.socket) -> int:
-    # `ps` shows what it is; its name, where the system has one, is flip-guard.
+    # `ps` shows this command line. Where supported, the guard renames itself to flip-guard.
     argv = [os.fsencode(word) for word in (sys.executable, "-IS", str(PROGRAM), *words)]
     variables = {os.fsencode(name): os.fsencode(value) for name, value in environ.items()}
     fd = above_standard_streams(os.dup(end.fileno()))
     try:
-        # Standard output and error are the daemon's: there it writes when that is gone.
+        # The guard inherits standard output and error, and logs there once the daemon has exited.
         pid = spawn(argv, variables, [(os.POSIX_SPAWN_DUP2, fd, 0)])
     finally:
         os.close(fd)
-    realtime.precede(pid)  # from its first moment on: on a busy host it took seconds to start
+    realtime.precede(pid)  # immediately, because startup can take seconds on a busy host
     return pid

@@ -1,4 +1,4 @@
-"""The lock of the guards of one node: a file in its state directory."""
+"""The lock file, in the state directory, that lets only one of a node's guards run hooks."""
 
 from __future__ import annotations
 
@@ -12,40 +12,40 @@ from contextlib import suppress
 from flip.guard.interface import Point
 from flip.guard.takeover import OrphanedHook
 
-LARGEST = 1 << 24  # bytes of the list that are read
-MOST_LINES = 1000  # of hooks that have ended, before the list is written anew
+LARGEST = 1 << 24  # the most bytes read from the file
+MOST_LINES = 1000  # obsolete lines allowed before the file is compacted
 
 
 class GuardLock:
-    """A lock that the kernel drops when its owner dies; see `flip.guard.takeover.TakeoverLock`.
+    """A flock-based `flip.guard.takeover.TakeoverLock`, released when its holder dies.
 
-    The file holds the owner's process id and, line by line, the hooks that may
-    survive it. Where it cannot be written (a full disk), letting go comes first: the
-    guard goes on without it.
+    The file contains the holder's PID, followed by one line per hook that may outlive the holder.
+    If the file cannot be written (for example, on a full disk), the guard continues without it,
+    because releasing resources takes priority.
 
-    :param note: is told what is wrong with the file.
-    :param daemon: the process that a guard belongs to, and whose end it may outlive; None: this
-        is the daemon itself, which nobody may end for taking long.
+    :param note: called with a warning if the file cannot be used.
+    :param daemon: the PID of the guard's daemon, which the guard may outlive. None if the caller is
+        the daemon itself, which must never be evicted.
     """
 
     def __init__(self, path: str, note: Callable[[str], None], daemon: int | None) -> None:
         self._path = path
         self._daemon = daemon
-        self._daemons = os.path.join(os.path.dirname(path), "lock")  # see flip.journal.disk
+        self._daemon_lock = os.path.join(os.path.dirname(path), "lock")  # see flip.journal.disk
         self._note = note
         self._fd = -1
         self._lines = 0
         self._running: dict[Point, OrphanedHook] = {}
-        self._complained = False
+        self._warned = False
 
     def take(self) -> dict[Point, OrphanedHook] | None:
-        """Take the lock, or say None; see `TakeoverLock.take`."""
-        if self._is_succeeded():
+        """Try to take the lock; see `TakeoverLock.take`."""
+        if self._is_superseded():
             return None
         try:
             fd = os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600)
         except OSError as error:
-            self._complain(error)
+            self._warn_once(error)
             return {}
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -54,7 +54,7 @@ class GuardLock:
             return None
         except OSError as error:
             os.close(fd)
-            self._complain(error)
+            self._warn_once(error)
             return {}
         self._fd = fd
         left = _read(os.pread(fd, LARGEST, 0))
@@ -62,15 +62,15 @@ class GuardLock:
         self._rewrite()
         return left
 
-    def _is_succeeded(self) -> bool:
-        """Whether this guard's daemon has died, and the next one lives.
+    def _is_superseded(self) -> bool:
+        """Return whether this guard's daemon has died and a new daemon is running.
 
-        The journal tells that one what is left here. It may have no guard that would take the
-        lock, and make the same data points live without one.
+        The new daemon learns from the journal what is left to release. It may have no guard to take
+        the lock, and may acquire the same data points without one.
         """
         if self._daemon in (None, os.getppid()):
             return False
-        with suppress(OSError), open(self._daemons) as file:
+        with suppress(OSError), open(self._daemon_lock) as file:
             if file.readline().strip() not in ("", str(self._daemon)):
                 try:
                     fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -79,14 +79,14 @@ class GuardLock:
         return False
 
     def give_up(self) -> None:
-        """Let the next one have it; see `TakeoverLock.give_up`."""
+        """Release the lock; see `TakeoverLock.give_up`."""
         if self._fd >= 0:
             self._clear("")
             os.close(self._fd)
             self._fd = -1
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
-        """Write down what runs; see `TakeoverLock.extend`."""
+        """Record a running hook; see `TakeoverLock.extend`."""
         if self._fd < 0:
             return
         if until:
@@ -99,19 +99,19 @@ class GuardLock:
             self._append(_line(point, OrphanedHook(until, pid)))
 
     def remains(self, pid: int) -> bool:
-        """Look for a hook's group; see `TakeoverLock.remains`."""
+        """Return whether a process group still exists; see `TakeoverLock.remains`."""
         try:
             os.killpg(pid, 0)
         except ProcessLookupError:
             return False
-        except PermissionError:  # it is another user's by now
+        except PermissionError:  # the hook has switched to a different user
             return True
         return True
 
     def evict(self) -> None:
-        """Kill the owner; see `TakeoverLock.evict`.
+        """Kill the lock's holder; see `TakeoverLock.evict`.
 
-        The lock is held, so its owner lives and wrote its number there.
+        The PID in the file is current, because the lock is held only while its holder is alive.
         """
         with suppress(OSError):
             with open(self._path, encoding="ascii", errors="replace") as file:
@@ -120,7 +120,7 @@ class GuardLock:
                 os.kill(int(first), signal.SIGKILL)
 
     def _rewrite(self) -> None:
-        """Leave only what runs; the disk may be too full for more than the first line."""
+        """Compact the file. The PID comes first, because a full disk may have no room for more."""
         owner = 0 if self._daemon is None else os.getpid()
         lines = (_line(point, left) for point, left in self._running.items())
         self._clear("".join((f"{owner}\n", *lines)))
@@ -129,7 +129,7 @@ class GuardLock:
         try:
             os.ftruncate(self._fd, 0)
         except OSError as error:
-            self._complain(error)
+            self._warn_once(error)
         os.lseek(self._fd, 0, os.SEEK_SET)
         self._lines = 0
         self._append(text)
@@ -139,12 +139,12 @@ class GuardLock:
         try:
             os.write(self._fd, text.encode())
         except OSError as error:
-            self._complain(error)
+            self._warn_once(error)
 
-    def _complain(self, error: OSError) -> None:
-        if not self._complained:
-            self._complained = True
-            self._note(f"{self._path} cannot be used ({error.strerror}): goes on without it")
+    def _warn_once(self, error: OSError) -> None:
+        if not self._warned:
+            self._warned = True
+            self._note(f"cannot use {self._path} ({error.strerror}); continuing without it")
 
 
 def _line(point: Point, left: OrphanedHook) -> str:
@@ -153,10 +153,10 @@ def _line(point: Point, left: OrphanedHook) -> str:
 
 
 def _read(content: bytes) -> dict[Point, OrphanedHook]:
-    """Which hooks may run: of each data point the last that was written."""
+    """Return the hooks that may still be running; the last line for a data point wins."""
     left: dict[Point, OrphanedHook] = {}
     for line in content.splitlines()[1:]:
-        with suppress(ValueError, TypeError):  # torn: the disk was full
+        with suppress(ValueError, TypeError):  # a line truncated by a full disk
             until, system, datum, *pid = json.loads(line)
             left[system, datum] = OrphanedHook(float(until), int(pid[0]) if pid else None)
     return {point: one for point, one in left.items() if one.until}

@@ -1,4 +1,4 @@
-"""The guard's main loop: orders, hooks, signals and time, one thread, no framework."""
+"""The guard's single-threaded event loop for orders, hooks, signals and timers."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ from flip.guard.lock import GuardLock
 from flip.guard.messages import Ended, GuardPong, Note, Report, Said, Started, decode_order
 from flip.guard.takeover import LockWaiter
 
-# Timers of the kernel stand still while the host is suspended, deadlines do not.
+# Kernel timers stop while the host is suspended, but deadlines keep running.
 LONGEST_SLEEP = 0.25  # seconds
 ENDING = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
 STOPPING = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
-MEANT_FOR_THE_DAEMON = (signal.SIGUSR1, signal.SIGUSR2)  # by `systemctl kill`, or a wide pkill
+MEANT_FOR_THE_DAEMON = (signal.SIGUSR1, signal.SIGUSR2)  # from `systemctl kill` or a broad pkill
 
 
 class Loop:
-    """One guard.
+    """The event loop of one guard process.
 
-    :param clock: seconds of the node's clock.
-    :param connection: to the daemon.
-    :param lock: the path of the file that says which guard's turn it is.
-    :param say: takes a line for the operator when there is no daemon to log it.
-    :param prepare: called in each child, before it becomes the hook.
+    :param clock: returns the node's time in seconds.
+    :param connection: the socket connected to the daemon.
+    :param lock: the path of the takeover lock.
+    :param say: logs a line when the daemon is no longer there to do so.
+    :param prepare: called in each child before exec.
     """
 
     def __init__(
@@ -43,23 +43,23 @@ class Loop:
         prepare: Callable[[], None],
     ) -> None:
         self._clock = clock
-        self._say = say
+        self._log_line = say
         self._selector = selectors.DefaultSelector()
-        self._hooks = ForkedHooks(clock, self._selector, environ, self._tell, prepare)
-        turn = GuardLock(lock, lambda text: self._tell(Note(text)), os.getppid())
-        self._core = GuardCore(clock, self._hooks, LockWaiter(turn), self._tell)
+        self._hooks = ForkedHooks(clock, self._selector, environ, self._report, prepare)
+        guard_lock = GuardLock(lock, lambda text: self._report(Note(text)), os.getppid())
+        self._core = GuardCore(clock, self._hooks, LockWaiter(guard_lock), self._report)
         self._channel = Channel(connection, self._selector, self._received, self._core.lost)
-        self._asked_to_end = False
+        self._stop_requested = False
         self._listen_to_signals()
 
     def run(self) -> None:
-        """Keep watch until there is nothing left to guard, and nobody to guard it for."""
-        while not self._core.finished and not (self._asked_to_end and not self._core.armed):
+        """Run until nothing is armed and either the daemon has exited or a signal asked to stop."""
+        while not self._core.finished and not (self._stop_requested and not self._core.armed):
             self._selector.select(self._sleep())
-            # On a busy host seconds may pass between any two of these lines. A deadline counts as
-            # passed only by a time before which all renewals were read.
+            # On a busy host, seconds may pass between any two of these lines. Take the time before
+            # reading, so that a deadline expires only if every earlier renewal has been read.
             now = self._clock()
-            # Nothing is opened in here: what epoll tells of a number is never another's.
+            # These handlers open no descriptors, so an event never refers to a reused number.
             for key, _ in self._selector.select(0):
                 key.data()
             self._hooks.reap(self._core.ended)
@@ -71,55 +71,55 @@ class Loop:
 
     def _received(self, line: bytes) -> None:
         if not self._channel.open:
-            return  # behind a line that was not understood
+            return  # an earlier line was invalid and closed the channel
         try:
             self._core.receive(decode_order(line))
         except Exception:  # noqa: BLE001
-            # A bug. Whoever is armed must not suffer from it: as if the daemon were gone.
+            # A bug must not endanger armed data points: proceed as if the daemon had exited.
             import traceback
 
-            self._say(traceback.format_exc())
+            self._log_line(traceback.format_exc())
             self._channel.close()
 
-    def _tell(self, report: Report) -> None:
+    def _report(self, report: Report) -> None:
         if self._channel.open:
             self._channel.send(report)
         else:
             text = _text(report)
             if text:
-                self._say(text)
+                self._log_line(text)
 
     def _listen_to_signals(self) -> None:
-        bell, clapper = socket.socketpair()
-        for end in (bell, clapper):
+        reader, writer = socket.socketpair()
+        for end in (reader, writer):
             end.setblocking(False)
-        self._bell, self._clapper = bell, clapper
-        signal.set_wakeup_fd(clapper.fileno(), warn_on_full_buffer=False)
+        self._wakeup_reader, self._wakeup_writer = reader, writer
+        signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
         for number in (signal.SIGCHLD, *ENDING):
             signal.signal(number, lambda *_: None)
         for number in (*STOPPING, *MEANT_FOR_THE_DAEMON):
             signal.signal(number, signal.SIG_IGN)
-        self._selector.register(bell, selectors.EVENT_READ, self._rung)
+        self._selector.register(reader, selectors.EVENT_READ, self._on_signal)
 
-    def _rung(self) -> None:
-        for number in self._bell.recv(4096):
+    def _on_signal(self) -> None:
+        for number in self._wakeup_reader.recv(4096):
             if number in ENDING:
-                self._asked_to_end = True  # as soon as nothing is armed
+                self._stop_requested = True  # takes effect once nothing is armed
 
 
 def _text(report: Report) -> str:
-    """A report as a line of a log; the daemon that would write it is gone."""
+    """Format a report as a log line, for use after the daemon has exited."""
     match report:
         case ForcedRelease((system, datum), stage, details, duration):
             match stage:
                 case ReleaseStage.BEGAN:
-                    return f"{system}: lets go of {datum}, for {details}"
+                    return f"{system}: releasing {datum} because {details}"
                 case ReleaseStage.FAILED:
                     return f"{system}: down {datum} failed: {details}"
                 case ReleaseStage.ENDED:
                     return f"{system}: down {datum} done in {duration * 1000:.0f} ms"
         case Said(system, event, datum, _, line):
-            return f"{system}: {event} {datum} says: {line}"
+            return f"{system}: {event} {datum} output: {line}"
         case Note(text):
             return text
         case Started() | Ended() | GuardPong():

@@ -1,7 +1,7 @@
-"""What daemon and guard say to each other: JSON, one message a line.
+"""The protocol between the daemon and the guard: one JSON message per line.
 
-The standard library's json and no schema: each trusts its own twin, the guard has no
-third-party packages, and a path may hold bytes that are no UTF-8 (surrogates).
+It uses the standard library's json without a schema, because both sides trust each other, the guard
+imports no third-party packages, and paths may contain bytes that are not UTF-8 (surrogates).
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from flip.programs.call import Hook, HookCall
 
 
 class Begin(NamedTuple):
-    """The first order.
+    """The first order, repeated when the configuration changes.
 
-    :ivar longest: seconds that a `down` may take, over all systems.
+    :ivar longest: the longest hook timeout of all exclusive systems, in seconds.
     """
 
     longest: float
 
 
 class Arm(NamedTuple):
-    """New deadlines; see `Guard.arm`.
+    """An order to set deadlines; see `Guard.arm`.
 
     :ivar downs: the `down` hooks that the guard does not know yet.
     """
@@ -33,42 +33,42 @@ class Arm(NamedTuple):
 
 
 class Disarm(NamedTuple):
-    """Nothing is left of these, and what the guard said of them is known."""
+    """An order to forget released data points; also acknowledges their forced release."""
 
     points: tuple[Point, ...]
 
 
 class Run(NamedTuple):
-    """Run a hook; an `Ended` of this number follows."""
+    """An order to run a hook, answered by an `Ended` with the same number."""
 
     number: int
     call: HookCall
 
 
 class Kill(NamedTuple):
-    """Kill the `alive` of a data point."""
+    """An order to kill the `alive` hook of a data point."""
 
     point: Point
 
 
 class GuardPing(NamedTuple):
-    """Are you there? All orders before it have been received when the `GuardPong` comes."""
+    """A liveness check. Its `GuardPong` confirms that all earlier orders were received."""
 
     number: int
 
 
 class Started(NamedTuple):
-    """A hook that was ordered runs; its pid is also that of its group."""
+    """A report that a requested hook has started. `pid` is also its process group ID."""
 
     number: int
     pid: int
 
 
 class Said(NamedTuple):
-    """A hook printed a line.
+    """One line of hook output.
 
-    :ivar datum: what it ran for, as `HookCall.subject`.
-    :ivar error: whether on standard error.
+    :ivar datum: the hook's `HookCall.subject`.
+    :ivar error: whether the line came from standard error.
     """
 
     system: str
@@ -79,7 +79,7 @@ class Said(NamedTuple):
 
 
 class Ended(NamedTuple):
-    """An order was carried out: well, when there is no failure."""
+    """The result of a `Run`; `failure` is None on success."""
 
     number: int
     failure: str | None
@@ -87,13 +87,13 @@ class Ended(NamedTuple):
 
 
 class GuardPong(NamedTuple):
-    """The answer to a `GuardPing`."""
+    """The response to a `GuardPing`."""
 
     number: int
 
 
 class Note(NamedTuple):
-    """Something that an operator should know."""
+    """A warning for the operator."""
 
     text: str
 
@@ -106,13 +106,13 @@ WIRE_NAMES: dict[type, str] = {GuardPing: "Ping", GuardPong: "Pong", ForcedRelea
 
 
 def encode(message: Order | Report) -> bytes:
-    """A message as one line, its newline left out."""
+    """Encode a message as one line, without the trailing newline."""
     kind = WIRE_NAMES.get(type(message), type(message).__name__)
     return json.dumps([kind, *map(_plain, message)]).encode()
 
 
 def decode_order(line: bytes) -> Order:
-    """The order in a line."""
+    """Decode a line sent by the daemon."""
     kind, *fields = json.loads(line)
     match kind, fields:
         case "Begin", [longest]:
@@ -128,11 +128,11 @@ def decode_order(line: bytes) -> Order:
             return Kill(_point(point))
         case "Ping", [number]:
             return GuardPing(number)
-    raise ValueError(f"no order: {line[:80]!r}")
+    raise ValueError(f"invalid order: {line[:80]!r}")
 
 
 def decode_report(line: bytes) -> Report:
-    """The report in a line."""
+    """Decode a line sent by the guard."""
     kind, *fields = json.loads(line)
     match kind, fields:
         case "Started", [number, pid]:
@@ -147,7 +147,7 @@ def decode_report(line: bytes) -> Report:
             return GuardPong(number)
         case "Note", [text]:
             return Note(text)
-    raise ValueError(f"no report: {line[:80]!r}")
+    raise ValueError(f"invalid report: {line[:80]!r}")
 
 
 def _plain(value: Any) -> Any:

@@ -1,4 +1,4 @@
-"""What the guard knows of one data point, and of the call that runs for it: its time limits."""
+"""The guard's state for each data point and running hook, and the hooks' time limits."""
 
 from __future__ import annotations
 
@@ -9,54 +9,54 @@ from flip.programs.call import HookCall
 from flip.programs.escalation import GRACE, Escalation, Signal
 from flip.programs.groups import GroupCall
 
-PART = 4  # of the timeout that is the grace, when that is shorter
-LEAST = 0.01  # seconds that a hook of a group has, when the time of the group is up
-LONGEST = 10.0  # seconds up to which a time limit is extended
-PASSED = "its deadline has passed"
-SLACK = 0.1  # seconds after its timeout in which KILL has surely come, if the guard lives
+PART = 4  # the grace period is at most the timeout divided by this
+LEAST = 0.01  # seconds that a group member's hook gets after the group's time is up
+LONGEST = 10.0  # upper bound, in seconds, for an extended timeout
+PASSED = "the lease deadline passed"
+SLACK = 0.1  # seconds after the timeout by which a live guard has sent SIGKILL
 
 
 class HookStarter(Protocol):
-    """Starts hooks; the end of each comes back as `GuardCore.ended`."""
+    """Starts hooks, and reports each exit to `GuardCore.ended`."""
 
     def start(self, number: int, call: HookCall, limit: float) -> int:
-        """Start a hook and return its pid.
+        """Start a hook and return its PID.
 
-        :param limit: when it ends at the latest, should the guard die before; seconds
-            of the node's clock.
-        :raises OSError: it cannot be started.
-        :raises ValueError: neither can it be with such arguments.
+        :param limit: the time, on the node's clock, at which the hook is ended even if the guard
+            has died.
+        :raises OSError: the process cannot be started.
+        :raises ValueError: the arguments or the environment are invalid.
         """
 
     def signal(self, number: int, signal: Signal) -> None:
-        """Signal its group."""
+        """Signal a hook's process group."""
 
 
 def extended(timeout: float, late: int) -> float:
-    """The time limit of a hook whose last runs did not end within theirs.
+    """Return a hook's timeout, doubled for each consecutive timeout, up to `LONGEST`.
 
-    On a busy host a hook may need seconds for what is done in milliseconds otherwise, and one that
-    is ended each time just before it is ready never gets there. What hangs is ended as well.
+    On a busy host, a hook that normally takes milliseconds may need seconds, and would never
+    complete under a fixed limit. A hook that hangs is still killed.
 
-    :param late: how many runs in a row that were.
+    :param late: the number of consecutive runs that timed out.
     """
     return max(timeout, min(timeout * 2.0 ** min(late, 16), LONGEST))
 
 
 def grace(timeout: float) -> float:
-    """The seconds between TERM and KILL, within the timeout."""
+    """Return the seconds between SIGTERM and SIGKILL, which are part of the timeout."""
     return min(GRACE, timeout / PART)
 
 
 class RunningCall:
-    """One run of a call, and of the program in it whose turn it is.
+    """A hook call in progress, which runs one program per member.
 
-    :ivar call: all of it.
-    :ivar orders: who is told of its end; none for a `down` of the guard's own.
-    :ivar step: the program that runs, as a call with one member.
-    :ivar escalation: what was done to end that one.
-    :ivar limit: when it has been killed, at the latest.
-    :ivar late: whether a program did not end within its time.
+    :ivar call: the whole call.
+    :ivar orders: the orders that await the result; empty for a forced release.
+    :ivar step: the running program, as a call with one member.
+    :ivar escalation: the signals sent to that program so far.
+    :ivar limit: the time by which that program will have been killed.
+    :ivar late: whether any program of the call timed out.
     """
 
     __slots__ = (
@@ -80,7 +80,7 @@ class RunningCall:
         self.late = False
 
     def proceed(self, now: float) -> HookCall | None:
-        """Whose turn it is now; None: the call is over."""
+        """Advance to the next program and return it, or None if the call is complete."""
         step = self.group_call.next(now)
         if step is not None:
             self.step = step
@@ -89,25 +89,24 @@ class RunningCall:
         return step
 
     def press(self, now: float) -> Signal | None:
-        """It is due: what to send, None when there is nothing left to do."""
-        self.late |= self.escalation.verdict is None  # else it was killed, for another reason
+        """Escalate after a timeout; return the signal to send, or None after SIGKILL."""
+        self.late |= self.escalation.verdict is None  # a kill for another reason is no timeout
         return self.escalation.press(now)
 
     def kill(self, now: float, why: str) -> Signal | None:
-        """End all of it at once: what to send, None when that was done before."""
+        """Abort the whole call; return SIGKILL, or None if it has already been sent."""
         self.group_call.abandon()
-        return self.escalation.kill(now, f"killed, for {why}")
+        return self.escalation.kill(now, f"killed because {why}")
 
 
 class GuardedPoint:
-    """One data point, while there is something to know.
+    """The guard's state for one data point, discarded when idle.
 
-    :ivar at: the deadline, None while it is not armed.
-    :ivar leaving: why it is being let go of, None when it is not.
-    :ivar gone: the duration of the guard's own `down` that ended well, until the
-        daemon has taken note of it.
-    :ivar failures: of the guard's own `down`, in a row.
-    :ivar orders: those that wait; while a hook runs, none is for `down`, for it ends soon.
+    :ivar at: the deadline, or None if the data point is not armed.
+    :ivar leaving: the cause of the forced release in progress, if any.
+    :ivar gone: the duration of a completed forced release, until the daemon acknowledges it.
+    :ivar failures: the number of consecutive failures of the forced release.
+    :ivar orders: the queued orders. A `down` joins a running `down` instead of queueing.
     """
 
     __slots__ = ("at", "down", "failures", "gone", "leaving", "orders", "running")
@@ -123,28 +122,28 @@ class GuardedPoint:
 
     @property
     def guarded(self) -> bool:
-        """Whether something may have to be let go of."""
+        """Whether the data point is armed or being released."""
         return self.at is not None or self.leaving is not None
 
     @property
     def idle(self) -> bool:
-        """Whether there is nothing to remember."""
+        """Whether this state can be discarded."""
         return not (self.guarded or self.orders) and self.gone is None and self.running is None
 
     def runs(self, event: str) -> bool:
-        """Whether a hook of this kind runs."""
+        """Return whether a hook for this event is running."""
         return self.running is not None and self.running.call.event == event
 
     def take_orders(self, event: str) -> list[Run]:
-        """Take the orders of one kind off the list."""
+        """Remove and return the queued orders for an event."""
         taken = [order for order in self.orders if order.call.event == event]
         self.orders = [order for order in self.orders if order.call.event != event]
         return taken
 
     def refusal(self, now: float) -> str | None:
-        """Why an `alive` must not start, None when it may."""
+        """Return the reason why `alive` must not start, or None if it may."""
         if self.leaving is not None or self.gone is not None:
-            return "it was let go of in the meantime"
+            return "the lease watchdog has started a forced release"
         if self.at is None:
-            return "it is not armed"
+            return "no lease deadline is set"
         return PASSED if self.at <= now else None

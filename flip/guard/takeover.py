@@ -1,10 +1,9 @@
-"""Whose watch it is: of all guards of one node only one runs hooks.
+"""The takeover between a node's guards, which ensures that only one of them runs hooks.
 
-A daemon that is restarted brings a new guard while the old one may still be letting
-go; an old `down` must never hit a new `alive`. So the new one waits for the old
-one's end, at most `longest` + `EVICTION` seconds, then ends it. And a `down` that
-a killed guard left behind runs on, and so may an `alive` that has become another
-user's: its data point is left alone until nothing of that is left.
+A restarted daemon starts a new guard while the old one may still be releasing, and an old `down`
+must never undo a new `alive`. The new guard therefore waits for the old one to exit, and kills it
+after `longest` + `EVICTION` seconds. A `down` survives its guard, as can an `alive` that has
+switched users; no hook starts for that data point until the orphaned hook has exited.
 """
 
 from __future__ import annotations
@@ -15,16 +14,16 @@ from typing import NamedTuple, Protocol
 from flip.guard.interface import Point
 from flip.guard.running import LONGEST
 
-POLL = 0.01  # seconds between two looks
-EVICTION = 1.0  # seconds beyond the longest hook_timeout that an earlier guard may take
-DENIED = 0.1  # seconds that a process may take to become a hook, which closes the lock
+POLL = 0.01  # seconds between attempts
+EVICTION = 1.0  # seconds beyond the longest hook_timeout before an earlier guard is killed
+DENIED = 0.1  # seconds for which a forked child may hold the lock until exec closes it
 
 
 class OrphanedHook(NamedTuple):
-    """A hook that ran when its guard died.
+    """A hook that was running when its guard died.
 
-    :ivar until: when it has ended at the latest; seconds of the node's clock.
-    :ivar pid: also that of its group; None: that was not written down any more.
+    :ivar until: the time by which the hook will have exited, in seconds on the node's clock.
+    :ivar pid: the process and process group ID; None if the guard died before recording it.
     """
 
     until: float
@@ -32,99 +31,99 @@ class OrphanedHook(NamedTuple):
 
 
 class TakeoverLock(Protocol):
-    """A lock that its owner's death opens, and a list beside it."""
+    """A lock that is released when its holder dies, with a record of the holder's hooks."""
 
     def take(self) -> Mapping[Point, OrphanedHook] | None:
-        """Take the lock; None: another guard has it.
+        """Try to take the lock.
 
-        :returns: what the last guard left running if it did not end in order.
+        :returns: the hooks that the previous holder left running, or None if the lock is held.
         """
 
     def give_up(self) -> None:
-        """Let the next one have it; nothing runs any more."""
+        """Release the lock; no hook may be running."""
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
-        """A hook runs, and does so until then at most, should this guard die; 0: it has ended."""
+        """Record that a hook may run until `until` if this guard dies; 0 means it has exited."""
 
     def remains(self, pid: int) -> bool:
-        """Whether anything is left of a hook's group."""
+        """Return whether a hook's process group still has members."""
 
     def evict(self) -> None:
-        """Kill the guard that has it."""
+        """Kill the guard that holds the lock."""
 
 
 class LockWaiter:
-    """One guard's place in the line.
+    """Acquires the takeover lock for one guard, and tracks its predecessor's orphaned hooks.
 
-    :ivar longest: seconds that a hook may take, over all systems.
+    :ivar longest: the longest hook timeout of all exclusive systems, in seconds.
     """
 
     def __init__(self, turn: TakeoverLock) -> None:
         self.longest = 0.0
         self.ours = False
-        self._turn = turn
-        self._haunted: dict[Point, OrphanedHook] = {}
-        self._waits: float | None = None
-        self._next_look = 0.0
+        self._lock = turn
+        self._orphans: dict[Point, OrphanedHook] = {}
+        self._waiting_since: float | None = None
+        self._next_attempt = 0.0
 
     def next_look(self, now: float) -> float:
-        """When to look again, or to go on."""
-        return now if self.ours else max(now, self._next_look)
+        """Return the time of the next attempt, or `now` if the lock is already held."""
+        return now if self.ours else max(now, self._next_attempt)
 
     def take(self, now: float, note: Callable[[str], None]) -> bool:
-        """Whether it is this guard's turn; takes it when it is free.
+        """Try to take the lock, evicting an overdue holder; return whether this guard holds it.
 
-        :param note: is told of a wait, once, and of what follows.
+        :param note: called with a warning when the wait begins and on each eviction.
         """
         if self.ours:
             return True
-        if now < self._next_look:
+        if now < self._next_attempt:
             return False
-        self._next_look = now + POLL
-        left = self._turn.take()
+        self._next_attempt = now + POLL
+        left = self._lock.take()
         if left is not None:
-            self.ours, self._waits = True, None
-            # What is written there may be from before a reboot, with another clock.
+            self.ours, self._waiting_since = True, None
+            # Cap the recorded times, which may come from the clock of an earlier boot.
             latest = now + max(self.longest, LONGEST) + EVICTION
-            self._haunted = {
+            self._orphans = {
                 point: one._replace(until=min(one.until, latest)) for point, one in left.items()
             }
             return True
-        if self._waits is None:
-            self._waits = now
-            note("waits until the guard of an earlier daemon has let go")
-        elif now - self._waits > self.longest + EVICTION:
-            self._waits = now
-            note("the guard of an earlier daemon does not end: it is killed")
-            self._turn.evict()
+        if self._waiting_since is None:
+            self._waiting_since = now
+            note("waiting for the previous instance to finish releasing resources")
+        elif now - self._waiting_since > self.longest + EVICTION:
+            self._waiting_since = now
+            note("the previous instance did not exit in time; killing it")
+            self._lock.evict()
         return False
 
     def denied(self, now: float) -> bool:
-        """Whether another guard has it, and not only a process that was about to become a hook."""
-        return self._waits is not None and now - self._waits > DENIED
+        """Return whether a different guard holds the lock, not just a child about to exec."""
+        return self._waiting_since is not None and now - self._waiting_since > DENIED
 
     def haunted(self, point: Point, now: float) -> float | None:
-        """When to look again whether a hook of a guard that died still runs; None: none does."""
-        left = self._haunted.get(point)
+        """Return when to check again on a data point's orphaned hook, or None if it has none."""
+        left = self._orphans.get(point)
         if left is None:
             return None
-        if now < left.until and (left.pid is None or self._turn.remains(left.pid)):
+        if now < left.until and (left.pid is None or self._lock.remains(left.pid)):
             return min(left.until, now + POLL)
-        del self._haunted[point]
+        del self._orphans[point]
         return None
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
-        """A hook starts, or has started, that may survive this guard."""
-        self._turn.extend(point, until, pid)
+        """Record a starting or running hook that may outlive this guard."""
+        self._lock.extend(point, until, pid)
 
     def over(self, point: Point) -> None:
-        """The hook has ended."""
-        self._turn.extend(point, 0.0)
+        """Record that a data point's hook has exited."""
+        self._lock.extend(point, 0.0)
 
     def give_up(self) -> None:
-        """Nothing is guarded any more, and nothing runs."""
+        """Release the lock, if held. Call this only when no hook is running."""
         if self.ours:
             self.ours = False
-            self._haunted = {}
-            self._next_look = 0.0
-            self._turn.give_up()
+            self._orphans = {}
+            self._next_attempt = 0.0
+            self._lock.give_up()

@@ -1,1 +1,1 @@
-"""Where 0.1 had the keeper, its journal and its hooks: `flip.moved` knows where they are now."""
+"""Compatibility package for the module paths of flip 0.1, which `flip.moved` redirects."""

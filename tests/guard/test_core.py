@@ -40,7 +40,7 @@ class OrderTests(SentryTestCase):
         """Names the hook, the reason and what it said last."""
         number = self.bed.order("down")
         self.bed.end(failure="exit status 1", said="no such device")
-        reason = "down: exit status 1 (it said: no such device)"
+        reason = "down: exit status 1 (last output: no such device)"
         assert_that(self.bed.ended(number), equal_to([reason]))
 
     def test_cannot_be_started(self) -> None:
@@ -61,7 +61,7 @@ class OrderTests(SentryTestCase):
     def test_alive_not_armed(self) -> None:
         """Does not start: nobody would let go in time."""
         number = self.bed.order("alive")
-        assert_that(self.bed.ended(number), equal_to(["alive: it is not armed"]))
+        assert_that(self.bed.ended(number), equal_to(["alive: no lease deadline is set"]))
         assert_that(self.bed.news(), empty())
 
     def test_alive_too_late(self) -> None:
@@ -71,7 +71,7 @@ class OrderTests(SentryTestCase):
         number = self.bed.order("alive")
         self.bed.turn.free = True
         self.bed.wait(0.02)
-        assert_that(self.bed.ended(number), equal_to(["alive: its deadline has passed"]))
+        assert_that(self.bed.ended(number), equal_to(["alive: the lease deadline passed"]))
         assert_that(self.bed.news(), equal_to(["down a"]))
 
     def test_one_at_a_time(self) -> None:
@@ -83,7 +83,9 @@ class OrderTests(SentryTestCase):
         assert_that(self.bed.news(), equal_to(["alive a"]))
         self.bed.end(failure="killed by SIGKILL")
         assert_that(self.bed.news(), equal_to(["down a"]))
-        assert_that(self.bed.ended(alive), equal_to(["alive: killed, for its down hook"]))
+        assert_that(
+            self.bed.ended(alive), equal_to(["alive: killed because the down hook was requested"])
+        )
         self.bed.end()
         assert_that(self.bed.ended(down), equal_to([None]))
 
@@ -99,7 +101,7 @@ class OrderTests(SentryTestCase):
         self.bed.end()
         self.bed.end()
         ended = [self.bed.ended(number) for number in numbers]
-        assert_that(ended, equal_to([*[["alive: it is not armed"]] * 2, [None], [None]]))
+        assert_that(ended, equal_to([*[["alive: no lease deadline is set"]] * 2, [None], [None]]))
 
     def test_kill(self) -> None:
         """Ends an `alive` with its group, once, and nothing else."""
@@ -158,10 +160,10 @@ class TimeoutTests(SentryTestCase):
         self.bed.wait(60)
         assert_that(self.bed.hooks.signals, equal_to(["TERM a", "KILL a"]))
         (note,) = self.bed.notes()
-        self.assertIn("does not end although it was killed", note)
+        self.assertIn("has not exited after SIGKILL", note)
         self.bed.end(failure="killed by SIGKILL")
         (reason,) = self.bed.ended(number)
-        self.assertIn("no end within 1 s: terminated, then killed", reason or "")
+        self.assertIn("timed out after 1 s: terminated, then killed", reason or "")
 
     def test_grace_of_long_timeouts(self) -> None:
         """Is a second, not more."""
@@ -202,7 +204,7 @@ class DeadlineTests(SentryTestCase):
             self.bed.told[-2:],
             equal_to(
                 [
-                    ForcedRelease(A, ReleaseStage.BEGAN, "its deadline has passed"),
+                    ForcedRelease(A, ReleaseStage.BEGAN, "the lease deadline passed"),
                     ForcedRelease(A, ReleaseStage.ENDED, "", 0.5),
                 ]
             ),
@@ -253,7 +255,7 @@ class DeadlineTests(SentryTestCase):
         assert_that(self.bed.hooks.signals, equal_to(["KILL a"]))
         self.bed.end(failure="killed by SIGKILL")
         (reason,) = self.bed.ended(number)
-        self.assertIn("its deadline has passed", reason or "")
+        self.assertIn("the lease deadline passed", reason or "")
         assert_that(self.bed.news(), equal_to(["alive a", "down a"]))
 
     def test_ordered_down_runs(self) -> None:
@@ -306,7 +308,7 @@ class DeadlineTests(SentryTestCase):
         assert_that(self.bed.news(), empty())
         number = self.bed.order("alive")
         (reason,) = self.bed.ended(number)
-        self.assertIn("let go of in the meantime", reason or "")
+        self.assertIn("has started a forced release", reason or "")
         self.bed.core.receive(Disarm((A,)))
         self.bed.arm(A)
         number = self.bed.order("alive")
@@ -431,7 +433,7 @@ class LostTests(SentryTestCase):
         self.bed.wait(2)
         assert_that(self.bed.core.finished, equal_to(True))
         (_, note) = self.bed.notes()
-        self.assertIn("its successor has taken over", note)
+        self.assertIn("a newer instance has taken over", note)
 
 
 class StallTests(SentryTestCase):

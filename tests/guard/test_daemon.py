@@ -230,7 +230,7 @@ class RemoteGuardTests(RemoteGuardTestCase):
         self.links[1].say(Ended(run.number, None, 0.1))
         assert_that(self.successResultOf(waits).duration, equal_to(0.1))
         assert_that(self.guard.condition, equal_to((7, True, 1, 1, None)))
-        assert_that(self.troubles, equal_to(["it died; another one is started", None]))
+        assert_that(self.troubles, equal_to(["exited unexpectedly; restarting it", None]))
 
     def test_died_while_hooks_ran(self) -> None:
         """The next one runs them again; what is left of an `alive` is killed, a `down` goes on."""

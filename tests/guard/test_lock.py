@@ -17,7 +17,7 @@ from flip.journal.disk import DirectoryLock
 POINT = ("ip", "a\nb")
 
 
-class FileTurnTests(SynchronousTestCase):
+class GuardLockTests(SynchronousTestCase):
     """Two guards of one node."""
 
     def setUp(self) -> None:
@@ -84,8 +84,8 @@ class FileTurnTests(SynchronousTestCase):
         """Kills the owner, stopped or not."""
         program = (
             "import sys, os, signal; sys.path[:] = eval(sys.argv[2]);"
-            "from flip.guard.lock import FileTurn;"
-            "FileTurn(sys.argv[1], print, os.getppid()).take(); print(flush=True);"
+            "from flip.guard.lock import GuardLock;"
+            "GuardLock(sys.argv[1], print, os.getppid()).take(); print(flush=True);"
             "os.kill(os.getpid(), 19)"
         )
         words = [sys.executable, "-c", program, str(self.path), repr(sys.path)]
@@ -113,7 +113,7 @@ class FileTurnTests(SynchronousTestCase):
         turn.extend(POINT, 1.0)
         turn.give_up()
         assert_that(self.notes, has_length(1))
-        self.assertIn("goes on without it", self.notes[0])
+        self.assertIn("continuing without it", self.notes[0])
 
     def test_full_disk(self) -> None:
         """What cannot be written down is not waited for; nothing else changes."""

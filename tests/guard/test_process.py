@@ -134,7 +134,7 @@ class HookTests(GuardTestCase):
         reports = self.until(Ended)
         ended = reports[-1]
         assert isinstance(ended, Ended)
-        assert_that(ended.failure, equal_to("b: alive: exit status 1 (it said: b:a b)"))
+        assert_that(ended.failure, equal_to("b: alive: exit status 1 (last output: b:a b)"))
         assert_that(self.ran(), equal_to(["alive", "alive", "down", "down"]))
         said = [report for report in reports if isinstance(report, Said)]
         of = [f"{one.datum} {one.line}" for one in said]
@@ -193,7 +193,7 @@ class HookTests(GuardTestCase):
         self.send(Run(1, self.call("down", "echo no such device >&2; exit 3")))
         *_, ended = self.until(Ended)
         assert isinstance(ended, Ended)
-        assert_that(ended.failure, equal_to("down: exit status 3 (it said: no such device)"))
+        assert_that(ended.failure, equal_to("down: exit status 3 (last output: no such device)"))
 
     def test_cannot_be_started(self) -> None:
         """The reason is that of exec, in an operator's words."""
@@ -201,7 +201,7 @@ class HookTests(GuardTestCase):
         self.send(Run(1, call))
         *_, ended = self.until(Ended)
         assert isinstance(ended, Ended)
-        self.assertIn("/nowhere, or the interpreter", ended.failure or "")
+        self.assertIn("/nowhere or its #! interpreter", ended.failure or "")
 
     def test_timeout(self) -> None:
         """TERM and KILL for the whole group, within the timeout."""
@@ -213,7 +213,7 @@ class HookTests(GuardTestCase):
         (pid,) = (int(r.line) for r in reports if isinstance(r, Said))
         ended = reports[-1]
         assert isinstance(ended, Ended)
-        self.assertIn("no end within 4 s: terminated, then killed", ended.failure or "")
+        self.assertIn("timed out after 4 s: terminated, then killed", ended.failure or "")
         assert_that(took, greater_than(3.99))
         self.wait(lambda: not _runs(pid))
 
@@ -231,11 +231,11 @@ class HookTests(GuardTestCase):
         reports = self.until(Ended)
         lines = [r.line for r in reports if isinstance(r, Said)]
         assert_that(len(lines), equal_to(102))  # a hundred, the last words, the count
-        self.assertIn("more bytes of output are not logged", lines[-1])
+        self.assertIn("more bytes of output were not logged", lines[-1])
         assert_that(GuardPong(2) in reports, equal_to(True))
         ended = reports[-1]
         assert isinstance(ended, Ended)
-        self.assertIn("it said: last", ended.failure or "")
+        self.assertIn("last output: last", ended.failure or "")
 
 
 class WatchTests(GuardTestCase):
@@ -251,7 +251,7 @@ class WatchTests(GuardTestCase):
         late = now() - deadline
         assert_that(
             reports[-1],
-            equal_to(ForcedRelease(POINT, ReleaseStage.BEGAN, "its deadline has passed")),
+            equal_to(ForcedRelease(POINT, ReleaseStage.BEGAN, "the lease deadline passed")),
         )
         assert_that(late, greater_than(-0.001))
         *_, ended = self.until(ForcedRelease)
@@ -267,8 +267,8 @@ class WatchTests(GuardTestCase):
         assert_that(self.process.wait(LIMIT), equal_to(0))
         assert_that(self.ran(), equal_to(["alive", "down"]))
         said = self.errors.read_text()
-        self.assertIn("[flip-guard me] ip: lets go of a b, for the daemon is gone", said)
-        self.assertIn("ip: down a b says: bye", said)
+        self.assertIn("[flip-guard me] ip: releasing a b because the daemon exited", said)
+        self.assertIn("ip: down a b output: bye", said)
         self.assertIn("ip: down a b done in", said)
 
     def test_escapes_its_log(self) -> None:
@@ -440,7 +440,9 @@ class WatchTests(GuardTestCase):
         assert_that(ended.failure, equal_to(None))
         assert_that(self.ran(), equal_to(["alive", "down", "over", "down"]))
         notes = [r.text for r in reports + more if isinstance(r, Note)]
-        assert_that(notes, equal_to(["waits until the guard of an earlier daemon has let go"]))
+        assert_that(
+            notes, equal_to(["waiting for the previous instance to finish releasing resources"])
+        )
 
     def test_nonsense(self) -> None:
         """A bug of the daemon's is no reason to keep what is armed."""

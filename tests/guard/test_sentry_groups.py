@@ -92,7 +92,7 @@ class GroupTests(SynchronousTestCase):
         assert_that(self.bed.clock.seconds(), close_to(100 + TIMEOUT, 1e-6))
         self.bed.end("web", "killed by SIGKILL")
         (failure,) = self.bed.ended(number)
-        self.assertIn("no end within 0.5 s: terminated, then killed", failure or "")
+        self.assertIn("timed out after 0.5 s: terminated, then killed", failure or "")
 
     def test_deadline(self) -> None:
         """Kills the member that comes up, undoes nothing more, and lets go of all."""
@@ -104,7 +104,7 @@ class GroupTests(SynchronousTestCase):
         assert_that(self.signals(), equal_to(["KILL web"]))
         self.bed.end("web", "killed by SIGKILL")
         assert_that(
-            self.bed.ended(number), equal_to(["b: up: killed, for its deadline has passed"])
+            self.bed.ended(number), equal_to(["b: up: killed because the lease deadline passed"])
         )
         self.bed.end("web")
         self.bed.end("web")

@@ -1,1 +1,1 @@
-"""The path at which a daemon of 0.1 that runs on after an upgrade looks for the guard."""
+"""The guard's path in flip 0.1, used by daemons that keep running through an upgrade."""
