@@ -1,1 +1,1 @@
-"""Hooks as programs: found, started, read, ended."""
+"""Hook programs: lookup, execution, output capture and termination."""

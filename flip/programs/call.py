@@ -1,7 +1,7 @@
-"""What it means to run a hook: the program, the arguments, the environment, the verdict.
+"""Hook calls: their program, arguments, environment and error messages.
 
-Only the standard library is needed here, and little of it: the guard, which runs hooks
-as well, is a small process without Twisted. (`dataclasses` alone would add a megabyte.)
+The guard, a small process without Twisted, also imports this module, so it uses only a small part
+of the standard library. (`dataclasses` alone would add a megabyte.)
 """
 
 from __future__ import annotations
@@ -13,20 +13,20 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-# Of systemd, for the daemon's own process: in a hook they would speak for the daemon.
+# systemd sets these for the daemon alone. A hook that inherited them could act on its behalf.
 PRIVATE = frozenset(
     ("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES")
 )
 FIRST_PAUSE, LONGEST_PAUSE = 0.5, 30.0  # seconds
-PROVIDERS = frozenset(("address",))  # no absolute path is one of these
+PROVIDERS = frozenset(("address",))  # these names cannot collide with an absolute path
 
 
 class Hook(NamedTuple):
-    """An executable that was found, or what flip does itself instead.
+    """A resolved executable, or a built-in provider.
 
-    :ivar name: as the configuration spells it; the provider's.
-    :ivar argv: what to run, as absolute paths; the datum and the config follow. Empty where
-        there is no program.
+    :ivar name: the name in the configuration, or the provider's name.
+    :ivar argv: the command, with absolute paths, to which the data point and its config are
+        appended. Empty if there is no program.
     """
 
     name: str
@@ -34,34 +34,34 @@ class Hook(NamedTuple):
 
     @property
     def provided(self) -> bool:
-        """Whether no program is run: flip itself does what the name says."""
+        """Whether a built-in provider implements this hook."""
         return not self.argv and self.name in PROVIDERS
 
     @property
     def recorded(self) -> tuple[str, ...]:
-        """As the journal names it."""
+        """The hook in the form that the journal stores."""
         return (self.name,) if self.provided else self.argv
 
     @classmethod
     def of_record(cls, words: tuple[str, ...]) -> Hook:
-        """What the journal named so: a provider, a program, or nothing that is known."""
+        """Rebuild a hook from `recorded`. An empty record gives a hook that cannot be run."""
         if len(words) == 1 and words[0] in PROVIDERS:
             return cls(words[0], ())
         return cls(words[-1] if words else "?", words)
 
 
 class HookCall(NamedTuple):
-    """One run of a hook, for a data point.
+    """One invocation of a hook for a data point.
 
-    :ivar event: "alive" or "down".
-    :ivar datum: the data point's id.
-    :ivar config: JSON text: the data point's own.
-    :ivar node: the id of this node.
+    :ivar event: the kind of hook, such as "alive" or "down".
+    :ivar datum: the data point's ID.
+    :ivar config: the data point's config, as JSON.
+    :ivar node: this node's ID.
     :ivar timeout: seconds, for all members together.
-    :ivar members: what the hook's program is run for, in order; the id alone when the data
-        point is just a text. More than one are a group; see `flip.programs.runner`.
-    :ivar undo: of the `alive` of a group: what takes away the members that are live when
-        another one fails; None leaves them.
+    :ivar members: the resources for which the program runs, in order; just the ID for a plain
+        string. Several members form a group; see `flip.programs.groups`.
+    :ivar undo: for a group's `alive`, the hook that rolls back if a member fails; None disables the
+        rollback.
     """
 
     hook: Hook
@@ -76,20 +76,20 @@ class HookCall(NamedTuple):
 
     @property
     def subject(self) -> str:
-        """What it is run for, as logs and errors name it."""
+        """The data point, or its members, as named in logs and errors."""
         if self.members == (self.datum,):
             return self.datum
         return f"{', '.join(self.members)} of {self.datum}"
 
     @property
     def words(self) -> tuple[str, str]:
-        """What follows the program, in a call with one member."""
+        """The program's arguments; requires a call with one member."""
         (member,) = self.members
         return member, self.config
 
     @property
     def variables(self) -> dict[str, str]:
-        """What the environment of a call with one member says."""
+        """The `FLIP_*` environment variables; requires a call with one member."""
         (member,) = self.members
         return {
             "FLIP_EVENT": self.event,
@@ -102,21 +102,21 @@ class HookCall(NamedTuple):
 
     @property
     def given(self) -> bytes:
-        """What it can read: nothing."""
+        """The content of standard input, which is empty for hooks."""
         return b""
 
     @property
     def frequent(self) -> bool:
-        """Whether this happens all the time, so that what it says is for few."""
+        """Whether the hook runs periodically, so that its output is logged at debug level."""
         return self.event == "check"
 
 
 class EventCall(NamedTuple):
-    """A program that is told what has happened, in its environment and on its standard input.
+    """One invocation of a program that receives an event in its environment and standard input.
 
-    :ivar event: the kind of what happened.
-    :ivar variables: what its environment has beside this process's.
-    :ivar given: what it can read.
+    :ivar event: the kind of event.
+    :ivar variables: the variables added to the daemon's environment.
+    :ivar given: the content of standard input.
     :ivar timeout: seconds.
     """
 
@@ -128,22 +128,22 @@ class EventCall(NamedTuple):
 
     @property
     def system(self) -> str:
-        """What logs name first, where a hook's have its system."""
+        """The log prefix, which takes the place of a hook's system name."""
         return "notify"
 
     @property
     def subject(self) -> str:
-        """What logs name last."""
+        """The program's name, as shown in logs."""
         return self.hook.name
 
     @property
     def words(self) -> tuple[str, ...]:
-        """What follows the program: nothing."""
+        """The program's arguments, which are always empty."""
         return ()
 
     @property
     def frequent(self) -> bool:
-        """See `HookCall`."""
+        """Always true, so that the output is logged at debug level."""
         return True
 
 
@@ -151,7 +151,7 @@ Call = HookCall | EventCall
 
 
 class HookResult(NamedTuple):
-    """A hook that ended well.
+    """The result of a successful hook.
 
     :ivar duration: seconds from start to exit.
     """
@@ -160,30 +160,30 @@ class HookResult(NamedTuple):
 
 
 def arguments(call: Call) -> list[bytes]:
-    """The argument list, for a call with one member.
+    """Return the argument list for a call with one member.
 
-    :raises UnicodeEncodeError: half of a surrogate pair cannot be written as UTF-8.
+    :raises UnicodeEncodeError: an argument contains an unpaired surrogate.
     """
     return [*map(os.fsencode, call.hook.argv), *(word.encode() for word in call.words)]
 
 
 def environment(call: Call, inherited: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
-    """What a program finds in its environment: the daemon's, and what it is about.
+    """Return a program's environment: the inherited one plus the call's variables.
 
-    :raises UnicodeEncodeError: half of a surrogate pair cannot be written as UTF-8.
+    :raises UnicodeEncodeError: a variable contains an unpaired surrogate.
     """
     kept = {name: value for name, value in inherited.items() if name not in _PRIVATE}
-    told = {name.encode(): text.encode() for name, text in call.variables.items()}
-    return {b"PATH": DEFAULT_PATH.encode(), **kept, **told}
+    added = {name.encode(): text.encode() for name, text in call.variables.items()}
+    return {b"PATH": DEFAULT_PATH.encode(), **kept, **added}
 
 
 def verdict(code: int | None) -> str | None:
-    """What an exit code means, negative for a signal; None when it is success.
+    """Describe a failing exit code, or return None for success.
 
-    :param code: None: nobody knows it.
+    :param code: negative for a signal; None if the status is unknown.
     """
     if code is None:
-        return "ended, but other code in this process took its exit status"
+        return "exit status unknown (reaped by other code in this process)"
     if code == 0:
         return None
     if code > 0:
@@ -195,44 +195,45 @@ def verdict(code: int | None) -> str | None:
 
 
 def pause(failures: int) -> float:
-    """Seconds to wait after the n-th failure in a row: 0.5, 1, 2 ... 30."""
+    """Return the backoff in seconds after consecutive failures: 0.5, 1, 2 ... 30."""
     return min(LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** (min(failures, 16) - 1))
 
 
 def failed(call: Call, verdict: str, said: str) -> str:
-    """The reason of a failure, with the last that the hook said."""
+    """Return the error message for a failed hook, including its last line of output."""
     text = f"{call.hook.name}: {verdict}"
-    return f"{text} (it said: {said})" if said else text
+    return f"{text} (last output: {said})" if said else text
 
 
 def not_started(call: Call, error: Exception) -> str:
-    """Why a process could not be started, in an operator's words."""
+    """Return the error message for a process that could not be started."""
     return f"{call.hook.name} cannot be started: {why_not(call, error)}"
 
 
 def no_executable(call: Call) -> str:
-    """Why a hook without a program cannot be started."""
-    return f"{call.hook.name}: no executable is known for it"
+    """Return the error message for a hook that has no program."""
+    return f"{call.hook.name}: no executable is known for this hook"
 
 
 def why_not(call: Call, error: Exception) -> str:
+    """Explain a spawn error in terms that an operator can act on."""
     path = call.hook.argv[0]
     if isinstance(error, UnicodeEncodeError):
-        return f"{error.object!r:.200} holds half a surrogate pair, which is no UTF-8"
+        return f"{error.object!r:.200} contains an unpaired surrogate, which is not valid UTF-8"
     if not isinstance(error, OSError):
         return f"{error} in its path, arguments or environment"
     match error.errno:
         case errno.ENOENT:
-            return f"{path}, or the interpreter in its first line, does not exist any more"
+            return f"{path} or its #! interpreter no longer exists"
         case errno.ENOEXEC:
-            return f"{path} is neither a program for this machine nor a script with a #! line"
+            return f"{path} is neither a binary for this platform nor a script with a #! line"
         case errno.EACCES:
-            return f"{path} is not executable any more (chmod +x {path})"
+            return f"{path} is no longer executable (chmod +x {path})"
         case errno.E2BIG:
             size = sum(len(text.encode()) for text in (*call.words, *call.variables.values()))
-            return f"what it is told ({size} bytes) is longer than this system allows"
+            return f"its arguments and environment ({size} bytes) exceed the kernel's limit"
         case errno.EMFILE | errno.ENFILE:
-            return "too many open files (LimitNOFILE= in systemd, or ulimit -n)"
+            return "too many open files (raise LimitNOFILE= in systemd, or ulimit -n)"
         case errno.EAGAIN | errno.ENOMEM:
             return f"{error.strerror} (too many processes, TasksMax=, or out of memory)"
         case _:

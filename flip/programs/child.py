@@ -1,12 +1,11 @@
-"""A hook's process: started without a fork, in a session of its own, read and reaped.
+"""A hook's process, spawned in its own session without a fork.
 
-Why not reactor.spawnProcess: it cannot call setsid. Twisted could only do that in a
-forked child, and a fork costs five to ten times as much as posix_spawn (4 to 10 ms
-against 0.8) and grows with the daemon's memory; a launcher such as setsid(1) costs
-one more exec (1.4 to 4 ms), hides why an exec failed, and macOS has none.
-os.posix_spawn makes the session itself, and reports a failed exec as an OSError. The
-rest is what Twisted's own Process does, by the same public means: descriptors in the
-reactor, and the reactor's reaper, which runs on SIGCHLD.
+reactor.spawnProcess is not used because it cannot call setsid. Twisted could do that only in a
+forked child, and a fork costs five to ten times as much as posix_spawn (4 to 10 ms versus 0.8 ms)
+and grows with the daemon's memory. A launcher such as setsid(1) costs another exec (1.4 to 4 ms),
+hides the cause of a failed exec, and does not exist on macOS. os.posix_spawn creates the session
+itself and reports a failed exec as an OSError. The rest uses the same public APIs as Twisted's
+Process: descriptors in the reactor, and the reactor's SIGCHLD reaper.
 """
 
 from __future__ import annotations
@@ -30,21 +29,21 @@ from flip.programs.escalation import kill_group
 from flip.programs.output import BREATH, CHUNK, FREE_BYTES, STDERR, STDOUT
 from flip.programs.protection import expose
 
-# Python ignores SIGPIPE; a hook must inherit no such thing, nor a blocked signal.
+# Python ignores SIGPIPE. A hook must not inherit ignored or blocked signals.
 SIGNALS = tuple(map(int, signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}))
 
-Received = Callable[[int, bytes], None]  # the number of the stream, and what came
+Received = Callable[[int, bytes], None]  # called with the stream number and the data
 Ended = Callable[[int | None], None]
 
 
 class Child:
-    """A process that leads its own session.
+    """A child process that leads its own session.
 
-    :param reactor: for IReactorFDSet and IReactorTime.
-    :param argv: the first one is an absolute path.
-    :param given: what it can read on its standard input.
-    :raises OSError: it cannot be started.
-    :raises ValueError: an argument holds a NUL byte.
+    :param reactor: provides IReactorFDSet and IReactorTime.
+    :param argv: the command, starting with an absolute path.
+    :param given: the content of standard input.
+    :raises OSError: the process cannot be started.
+    :raises ValueError: an argument contains a NUL byte.
     """
 
     def __init__(
@@ -59,8 +58,8 @@ class Child:
             for _ in (STDOUT, STDERR):
                 opened += os.pipe()
             if given:
-                opened.append(_to_read(given))
-            # A daemon that was started with closed standard streams gets their numbers.
+                opened.append(_input_file(given))
+            # If the daemon was started with closed standard streams, these may be 0, 1 or 2.
             for n, fd in enumerate(opened):
                 opened[n] = above_standard_streams(fd)
             out, out_end, err, err_end, *source = opened
@@ -82,13 +81,14 @@ class Child:
         self._pipes = (_Pipe(reactor, STDOUT, out), _Pipe(reactor, STDERR, err))
         self._ended: Ended | None = None
         self._alive = True
-        self._condemned = False
+        self._signalled = False
 
     def watch(self, received: Received, ended: Ended) -> None:
-        """Begin to read and to wait.
+        """Start reading the output and waiting for the exit.
 
-        :param ended: called after all output, once: when the process has exited, whoever holds
-            its pipes. It is given the exit code, negative for a signal; None: other code has it.
+        :param ended: called once, after all output, when the process exits, even if other processes
+            still hold its pipes. Receives the exit code, which is negative for a signal and None if
+            other code reaped the process.
         """
         self._ended = ended
         for pipe in self._pipes:
@@ -96,36 +96,36 @@ class Child:
         registerReapProcessHandler(self.pid, self)
 
     def signal_group(self, number: int) -> None:
-        """Signal the process and all that it started and that stayed in its group.
+        """Signal the process group.
 
-        From the first signal on the whole group must go: what is left of it when
-        the process exits is killed.
+        Once signalled, the whole group must end: any remaining members are killed when the leader
+        exits.
 
-        :raises PermissionError: none of them may be signalled.
+        :raises PermissionError: no process in the group may be signalled.
         """
         if self._alive:
-            self._condemned = True
+            self._signalled = True
             os.killpg(self.pid, number)
 
     def reapProcess(self) -> None:
-        """Look whether the process has exited; the reactor calls this on SIGCHLD."""
+        """Reap the process if it has exited; the reactor calls this on SIGCHLD."""
         if not self._alive:
             return
         status: int | None
         try:
             pid, status = os.waitpid(self.pid, os.WNOHANG)
         except ChildProcessError:
-            # Other code in this process waited for it. To raise here would keep the
-            # reactor from the other children.
+            # Other code in this process has reaped it. Raising here would keep the reactor from
+            # reaping its other children.
             pid, status = self.pid, None
         if pid:
             unregisterReapProcessHandler(self.pid, self)
             self.processEnded(status)
 
     def processEnded(self, status: int | None) -> None:
-        """The reactor's reaper found the process ended."""
+        """Collect the remaining output and report the exit."""
         self._alive = False
-        if self._condemned:
+        if self._signalled:
             kill_group(self.pid)
         for pipe in self._pipes:
             pipe.drain()
@@ -136,7 +136,7 @@ class Child:
 
 @implementer(IReadDescriptor)
 class _Pipe:
-    """The reading end of a hook's standard output or error."""
+    """The read end of a hook's standard output or standard error."""
 
     def __init__(self, reactor: Any, stream: int, fd: int) -> None:
         os.set_blocking(fd, False)
@@ -145,7 +145,7 @@ class _Pipe:
         self._fd = fd
         self._received: Received | None = None
         self._bytes = 0
-        self._breath: Any = None
+        self._resume_timer: Any = None
 
     def start(self, received: Received) -> None:
         self._received = received
@@ -159,34 +159,34 @@ class _Pipe:
 
     def doRead(self) -> Any:
         ended = self._read()
-        if ended is None and self._bytes > FREE_BYTES and self._breath is None:
-            # Not to read at all would block the hook; to read all the time, the node.
+        if ended is None and self._bytes > FREE_BYTES and self._resume_timer is None:
+            # Throttle: not reading would block the hook, and reading nonstop would stall the node.
             self._reactor.removeReader(self)
-            self._breath = self._reactor.callLater(BREATH, self._resume)
+            self._resume_timer = self._reactor.callLater(BREATH, self._resume)
         return ended
 
     def connectionLost(self, reason: Failure) -> None:
         self.close()
 
     def drain(self) -> None:
-        """Read what is there: a pipe's content at most, for somebody may still write."""
+        """Read at most one pipe buffer, because background processes may keep writing."""
         if self._fd >= 0:
             self._read()
 
     def close(self) -> None:
-        if self._breath is not None:
-            self._breath.cancel()
-            self._breath = None
+        if self._resume_timer is not None:
+            self._resume_timer.cancel()
+            self._resume_timer = None
         if self._fd >= 0:
             free(self._reactor, self, partial(os.close, self._fd))
             self._fd = -1
 
     def _resume(self) -> None:
-        self._breath = None
+        self._resume_timer = None
         self._reactor.addReader(self)
 
     def _read(self) -> Any:
-        """Read once; returns what tells the reactor that there will be no more."""
+        """Read once; return the reactor's disconnection reason if the stream has ended."""
         try:
             data = os.read(self._fd, CHUNK)
         except (BlockingIOError, InterruptedError):
@@ -202,12 +202,12 @@ class _Pipe:
 
 
 def spawn(argv: Sequence[bytes], environ: Mapping[bytes, bytes], streams: Sequence[Any]) -> int:
-    """Start a process that leads its own session; returns its pid.
+    """Start a process that leads its own session, and return its PID.
 
-    :param streams: posix_spawn's file actions for its standard streams. Of all other
-        descriptors it gets none.
-    :raises OSError: it cannot be started.
-    :raises ValueError: an argument holds a NUL byte.
+    :param streams: the posix_spawn file actions for the standard streams. No other descriptor is
+        inherited.
+    :raises OSError: the process cannot be started.
+    :raises ValueError: an argument contains a NUL byte.
     """
     actions = [*streams, *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable())]
 
@@ -225,14 +225,14 @@ def spawn(argv: Sequence[bytes], environ: Mapping[bytes, bytes], streams: Sequen
     try:
         return start(setsid=True)
     except NotImplementedError:
-        # Some BSDs: a process group of its own keeps Ctrl-C away just as well.
+        # Some BSDs lack setsid here. A separate process group also shields the hook from Ctrl-C.
         return start(setpgroup=0)
 
 
-def _to_read(given: bytes) -> int:
-    """A descriptor from which this can be read.
+def _input_file(given: bytes) -> int:
+    """Return the descriptor of an anonymous file that contains `given`.
 
-    A pipe may hold less, and would have to be filled for as long as somebody reads.
+    A pipe might be too small, and would have to be refilled while the program reads.
     """
     if hasattr(os, "memfd_create"):
         fd = os.memfd_create("given")
@@ -250,9 +250,9 @@ def _to_read(given: bytes) -> int:
 
 
 def _inheritable() -> list[int]:
-    """Descriptors above the standard streams that a child would get.
+    """Return the descriptors above 2 that a child would inherit.
 
-    Python makes none such; these come from whoever started the daemon.
+    Python creates none of these; they come from the process that started the daemon.
     """
     found = []
     for name in os.listdir("/dev/fd"):
@@ -261,12 +261,12 @@ def _inheritable() -> list[int]:
             if fd > STDERR and os.get_inheritable(fd):
                 found.append(fd)
         except OSError:
-            continue  # the descriptor of the listing itself
+            continue  # the descriptor that listdir itself used
     return found
 
 
 def above_standard_streams(fd: int) -> int:
-    """Move a descriptor out of the way of 0, 1 and 2, if it is one of them."""
+    """Return `fd`, moved to a higher number if it is 0, 1 or 2."""
     if fd > STDERR:
         return fd
     moved = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, STDERR + 1)

@@ -1,6 +1,6 @@
-"""How a hook that does not end by itself is made to: SIGTERM first, SIGKILL after a grace.
+"""Termination of a hook that does not exit: SIGTERM, then SIGKILL after a grace period.
 
-Only the standard library is needed here: the guard ends hooks as well.
+The guard also imports this module, so it uses only the standard library.
 """
 
 from __future__ import annotations
@@ -10,32 +10,33 @@ import os
 import signal
 from contextlib import suppress
 
-GRACE = 1.0  # seconds between TERM and KILL, and then until nobody expects its end any more
+GRACE = 1.0  # seconds from SIGTERM to SIGKILL, and from SIGKILL until a hook counts as stuck
 
 Signal = signal.Signals
 
 
 class Escalation:
-    """What has been done to end a program, and what comes next; its owner sends the signals.
+    """Decides which signal a program gets next, and when. The caller sends the signals.
 
-    :param timeout: the seconds that it may take.
-    :param grace: how many of them lie between TERM and KILL; 0: none, `GRACE` follows them.
-    :ivar due: when to press it next.
-    :ivar reason: why it is pressed.
-    :ivar verdict: why its exit status does not matter; None: it does.
+    :param timeout: the seconds that the program may run.
+    :param grace: the part of `timeout` between SIGTERM and SIGKILL. If 0, SIGTERM is sent at the
+        timeout and SIGKILL `GRACE` seconds later.
+    :ivar due: the time at which to call `press` next.
+    :ivar reason: the cause of the termination.
+    :ivar verdict: the error to report in place of the exit status, once a signal has been sent.
     """
 
     __slots__ = ("_latest", "_sent", "due", "reason", "verdict")
 
     def __init__(self, began: float, timeout: float, grace: float = 0.0) -> None:
         self.due = began + timeout - grace
-        self.reason = f"no end within {timeout:g} s"
+        self.reason = f"timed out after {timeout:g} s"
         self.verdict: str | None = None
         self._latest = began + timeout if grace else math.inf
         self._sent: Signal | None = None
 
     def press(self, now: float) -> Signal | None:
-        """It is due: what to send; None: it was killed, and does not end."""
+        """Return the next signal to send, or None if the program has survived SIGKILL."""
         if self._sent is signal.SIGKILL:
             self.due = math.inf
             return None
@@ -46,7 +47,7 @@ class Escalation:
         return self._sent
 
     def kill(self, now: float, verdict: str) -> Signal | None:
-        """End it at once: what to send; None: that was done before."""
+        """Skip the grace period: return SIGKILL, or None if it has already been sent."""
         if self._sent is signal.SIGKILL:
             return None
         self._sent, self.due, self.verdict = signal.SIGKILL, now + GRACE, verdict
@@ -54,10 +55,9 @@ class Escalation:
 
 
 def kill_group(pid: int) -> None:
-    """Kill what is left of a hook that has exited just now, or whose guard has died.
+    """Kill the process group of a hook that has just exited, or whose guard has died.
 
-    The kernel does not give away the number of a group again so soon, let alone while it has
-    members.
+    The kernel does not reuse a group ID this quickly, and never while the group has members.
     """
     with suppress(ProcessLookupError, PermissionError):
         os.killpg(pid, signal.SIGKILL)

@@ -1,6 +1,6 @@
-"""A hook call as a row of programs, one for each member of a group: all are live, or none.
+"""Hook calls for groups: one program per member, with all-or-nothing acquisition.
 
-Only the standard library is needed here: the guard runs groups as well.
+The guard also imports this module, so it uses only the standard library.
 """
 
 from __future__ import annotations
@@ -11,17 +11,16 @@ DOWN = "down"
 
 
 class GroupCall:
-    """What to run next of a call, without any I/O.
+    """The sequence of programs in one hook call, free of I/O.
 
-    The members have their turns in order, for `down` in reverse. `down` is run for all
-    of them, whatever fails. Anything else ends with the first failure; then the call's
-    `undo` is run for the member that failed, which may have got half way, and for those
-    before it, backwards.
+    Members run in order, or in reverse order for `down`. `down` runs for every member regardless of
+    failures. Any other event stops at the first failure and rolls back: the call's `undo` runs for
+    the failed member, which may be partly set up, and then for the earlier ones in reverse order.
 
-    A hook may take an equal part of the time that is left, so that one that hangs leaves
-    time for the others. What is undone has as much time again.
+    Each program gets an equal share of the remaining time, so that one that hangs leaves time for
+    the others. The rollback gets the full timeout again.
 
-    :param least: seconds that a hook has, whatever the others took.
+    :param least: the minimum timeout of each program, in seconds.
     """
 
     def __init__(self, call: HookCall, least: float) -> None:
@@ -31,18 +30,18 @@ class GroupCall:
         self._hook = call.hook
         down = call.event == DOWN
         self._undo = call.undo
-        self._left = list(call.members if down else reversed(call.members))  # the next one last
-        self._done: list[str] = []  # and what runs now, last
-        self._end: float | None = None  # when the time is up
+        self._left = list(call.members if down else reversed(call.members))  # used as a stack
+        self._done: list[str] = []  # ends with the running member
+        self._end: float | None = None  # the deadline of the whole sequence
         self._failures: list[str] = []
 
     @property
     def failure(self) -> str | None:
-        """Why the whole failed; None while it has not."""
+        """The combined error message, or None if no program has failed."""
         return "; ".join(self._failures) or None
 
     def next(self, now: float) -> HookCall | None:
-        """The next program to run, as a call with one member; None: that was all."""
+        """Return the next program as a call with one member, or None if none is left."""
         if not self._left:
             return None
         call = self._call
@@ -60,9 +59,9 @@ class GroupCall:
         )
 
     def ended(self, failure: str | None) -> None:
-        """The program has ended.
+        """Record the result of the running program.
 
-        :param failure: why it failed, None when it did not.
+        :param failure: the error message, or None on success.
         """
         if failure is None:
             return
@@ -75,6 +74,6 @@ class GroupCall:
                 self._left, self._done = self._done, []
 
     def abandon(self) -> None:
-        """Run nothing more."""
+        """Skip the remaining programs, including the rollback."""
         self._left.clear()
         self._undo = None

@@ -1,4 +1,4 @@
-"""Hooks: which executable a name in the configuration stands for."""
+"""Resolves the hook names in the configuration to executables."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from flip.config.locations import JsonPath, ValidationIssue
 from flip.errors import ConfigError, HookNotFound
 from flip.programs.call import Hook
 
-OWN = Path(__file__).resolve().parent.parent / "hooks"  # flip's own
+OWN = Path(__file__).resolve().parent.parent / "hooks"  # the bundled hooks
 FIRST_LINE = 256  # bytes; Linux reads no more of a `#!` line
 
 
@@ -22,19 +22,19 @@ __all__ = ["OWN", "Hook", "find_hook", "find_hooks", "find_notified"]
 
 
 def find_hook(hook: str, *, base: Path, hook_dir: Path | None, path: str) -> Hook:
-    """Find a hook: as a path, beside the configuration, in `hook_dir`, on PATH, or flip's own.
+    """Find a hook: as a path, beside the configuration, in `hook_dir`, on PATH, or bundled.
 
-    A name with a slash is never looked for on PATH. A file beside the
-    configuration or in `hook_dir` that cannot be run ends the search: whoever put
-    it there means that one, and must not get another one without a word.
+    A name with a slash is never looked up on PATH. A file beside the configuration or in `hook_dir`
+    that cannot be run ends the search, because the operator meant that file and must not silently
+    get a different one.
 
     :param base: the directory of the configuration file.
-    :param path: PATH; its relative entries are passed over, for what they stand
-        for depends on where the daemon was started.
-    :raises HookNotFound: it is nowhere, or cannot be run; names each place and why.
+    :param path: the value of PATH. Relative entries are skipped, because they depend on the
+        daemon's working directory.
+    :raises HookNotFound: no runnable file was found; lists each location with the reason.
     """
     refused = []
-    for place, meant in _places(hook, base, hook_dir, path):
+    for place, meant in _candidates(hook, base, hook_dir, path):
         reason = _refusal(place)
         if reason is None:
             return Hook(hook, _argv(place))
@@ -43,22 +43,22 @@ def find_hook(hook: str, *, base: Path, hook_dir: Path | None, path: str) -> Hoo
             break
     if "://" in hook:  # not quoted, because a URL may contain a token
         raise HookNotFound("Give the name or path of a program, not a URL or a command line.")
-    raise HookNotFound(f"{hook!r}: {'; '.join(refused) or 'no file can have this name'}.")
+    raise HookNotFound(f"{hook!r}: {'; '.join(refused) or 'not a valid file name'}.")
 
 
 def is_own(hook: Hook) -> bool:
-    """Whether it is one of flip's own, whose `down` ends well for what is not there."""
+    """Return whether a hook is bundled with flip, and its `down` is thus idempotent."""
     return bool(hook.argv) and _is_own(Path(hook.argv[-1]))
 
 
 def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
-    """The hooks of each system that this server lists, or its provider, by event.
+    """Resolve the hooks or provider of each of this node's systems, by system and event.
 
-    "alive" and "down"; and where there is one to look with, "verify" for a data point and
-    "check" for the system; "on_acquire" and "on_release" where they are set.
+    Every system has "alive" and "down". It has "verify", "check", "on_acquire" and "on_release" if
+    a program or the provider implements them.
 
-    :param path: PATH.
-    :raises ConfigError: with every one that cannot be found or executed.
+    :param path: the value of PATH.
+    :raises ConfigError: lists every hook that cannot be found or executed.
     """
     found: dict[str, dict[str, Hook]] = {}
     problems = []
@@ -84,9 +84,9 @@ def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
 
 
 def find_notified(config: Config, path: str) -> dict[str, Hook]:
-    """The programs that are told what happens, by system; under "" the one for everything.
+    """Resolve the notify programs by system; the key "" holds the node-wide program.
 
-    Those that `find_hooks` refuses are left out.
+    Programs that `find_hooks` rejects are omitted.
     """
     return _notified(config, path)[0]
 
@@ -108,17 +108,17 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Validati
 
 
 def _without_tls(system: System) -> Iterator[ValidationIssue]:
-    """A check by https needs a library that all others do without."""
+    """Yield an error if the system has an HTTPS check and pyOpenSSL is not installed."""
     check = system.check
     if check is None or check.kind != "http" or not check.target.lower().startswith("https:"):
         return
     if importlib.util.find_spec("OpenSSL") is None:
-        message = "https needs pyOpenSSL, which is not installed: pip install pyOpenSSL"
+        message = "an https check requires pyOpenSSL; run 'pip install pyOpenSSL'"
         yield ValidationIssue(("cluster", "system", system.name, "check", "http"), message)
 
 
 def _wanted(system: System) -> Iterator[tuple[str, tuple[str, ...], str]]:
-    """The programs of a system: the event, the place of the setting, the hook."""
+    """Yield the event, the setting's path and the name of each of a system's programs."""
     if system.provider is None:
         yield "alive", ("alive",), system.alive
         yield "down", ("down",), system.down
@@ -131,8 +131,10 @@ def _wanted(system: System) -> Iterator[tuple[str, tuple[str, ...], str]]:
         yield "check", ("check", "run"), system.check.target
 
 
-def _places(hook: str, base: Path, hook_dir: Path | None, path: str) -> Iterator[tuple[Path, bool]]:
-    """Where to look, in order, and whether a file there can only be meant for flip."""
+def _candidates(
+    hook: str, base: Path, hook_dir: Path | None, path: str
+) -> Iterator[tuple[Path, bool]]:
+    """Yield the candidate paths in order, each with whether a file there ends the search."""
     if not hook or not _is_file_name(hook):
         return
     if os.path.isabs(hook):
@@ -152,12 +154,12 @@ def _places(hook: str, base: Path, hook_dir: Path | None, path: str) -> Iterator
 def _is_file_name(hook: str) -> bool:
     try:
         return b"\0" not in os.fsencode(hook)
-    except UnicodeEncodeError:  # half of a surrogate pair, from JSON's \ud800
+    except UnicodeEncodeError:  # an unpaired surrogate, such as \ud800 in JSON
         return False
 
 
 def _refusal(place: Path) -> str | None:
-    """Why a file cannot be run as a hook, None when it can."""
+    """Return the reason why a file cannot be run as a hook, or None if it can."""
     try:
         mode = place.stat().st_mode
     except (FileNotFoundError, NotADirectoryError):
@@ -165,7 +167,7 @@ def _refusal(place: Path) -> str | None:
             return f"is a link to {os.readlink(place)}, which does not exist"
         return "does not exist"
     except OSError as error:
-        return f"cannot be looked at ({error.strerror})"
+        return f"cannot be accessed ({error.strerror})"
     if stat.S_ISDIR(mode):
         return "is a directory"
     if not stat.S_ISREG(mode):
@@ -174,30 +176,30 @@ def _refusal(place: Path) -> str | None:
         return f"is not executable (chmod +x {place})"
     if not os.access(place, os.X_OK):
         return (
-            f"may not be executed by user {os.getuid()} (mode {stat.S_IMODE(mode):o};"
-            " or its file system is mounted noexec)"
+            f"cannot be executed by user {os.getuid()} (check its mode, {stat.S_IMODE(mode):o},"
+            " and whether its file system is mounted noexec)"
         )
     return None if _is_own(place) else _unrunnable(place)
 
 
 def _unrunnable(place: Path) -> str | None:
-    """What the kernel would stumble over: only at a failover, and in fewer words."""
+    """Detect a problem that exec would otherwise report only during a failover, and tersely."""
     try:
         with place.open("rb") as file:
             start = file.read(FIRST_LINE)
     except PermissionError:
-        return None  # a binary that may be executed and not read
+        return None  # an execute-only binary
     except OSError as error:
         return f"cannot be read ({error.strerror})"
     if not start:
         return "is empty"
     if not start.startswith(b"#!"):
-        # What holds a NUL is some binary; whether it runs here, only the kernel knows.
-        return None if b"\0" in start else "is a script without a first line like #!/bin/sh"
+        # A NUL byte indicates a binary, which only the kernel can validate.
+        return None if b"\0" in start else "is a script without a #! line such as #!/bin/sh"
     line = start[2:].split(b"\n", 1)[0]
     interpreter = os.fsdecode((line.strip(b" \t").split() or [b""])[0])
     if line.endswith(b"\r"):
-        return "has lines that end in CR LF, as on Windows (cure: sed -i 's/\\r$//')"
+        return "has Windows (CR LF) line endings (fix with: sed -i 's/\\r$//')"
     if not os.path.isabs(interpreter):
         return f"names the interpreter {interpreter!r}, which is not an absolute path"
     if not os.access(interpreter, os.X_OK):
@@ -211,7 +213,7 @@ def _is_own(place: Path) -> bool:
 
 def _argv(place: Path) -> tuple[str, ...]:
     if _is_own(place):
-        # Python's flags save half of its start; and this interpreter is here for
-        # sure, whereas /usr/bin/env may know no python3 or no option -S.
+        # These flags halve Python's startup time. The daemon's interpreter is known to exist,
+        # whereas /usr/bin/env may not find python3 or support -S.
         return (sys.executable, "-IS", str(place))
     return (str(place),)

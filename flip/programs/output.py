@@ -1,6 +1,6 @@
-"""What a hook prints, line by line into the log, and no more of it than is good.
+"""Splits hook output into log lines, and limits their number and length.
 
-Only the standard library is needed here: the guard reads hooks as well.
+The guard also imports this module, so it uses only the standard library.
 """
 
 from __future__ import annotations
@@ -11,16 +11,16 @@ from collections.abc import Callable
 from flip.escaping import escape_line
 
 STDOUT, STDERR = 1, 2
-CHUNK = 65536  # bytes per read: what a pipe holds on Linux
-FREE_BYTES = 1 << 20  # read as fast as they come; what follows is read at leisure
-BREATH = 0.01  # seconds between two reads of a hook that floods its output
-LINE_BYTES = 1024  # of a line that are kept
-LINES = 100  # per stream and run that are logged
-BLANK = re.compile(rb"\n\s*\n")  # lines that say nothing, however many
+CHUNK = 65536  # bytes per read: the capacity of a pipe on Linux
+FREE_BYTES = 1 << 20  # bytes read at full speed before reading is throttled
+BREATH = 0.01  # seconds between reads while throttled
+LINE_BYTES = 1024  # bytes kept of each line
+LINES = 100  # lines logged per stream and run
+BLANK = re.compile(rb"\n\s*\n")  # a run of blank lines
 
 
 class HookOutput:
-    """Both streams of one hook.
+    """The standard output and standard error of one hook.
 
     :param say: called with each line of standard output.
     :param complain: called with each line of standard error.
@@ -31,45 +31,45 @@ class HookOutput:
 
     @property
     def last(self) -> str:
-        """What it said last: on standard error, if there was anything."""
+        """The last line of standard error or, if that is empty, of standard output."""
         return self._lines[STDERR].last or self._lines[STDOUT].last
 
     def received(self, stream: int, data: bytes) -> None:
-        """Some of one stream arrived, cut anywhere."""
+        """Process a chunk of one stream, which may end in the middle of a line."""
         self._lines[stream].received(data)
 
     def ended(self) -> str | None:
-        """There will be no more; what to say of bytes that were not said."""
+        """Flush both streams, and return a note if any output was dropped."""
         for lines in self._lines.values():
             lines.ended()
         dropped = sum(lines.dropped for lines in self._lines.values())
-        return f"({dropped} more bytes of output are not logged)" if dropped else None
+        return f"({dropped} more bytes of output were not logged)" if dropped else None
 
 
 class Lines:
-    """Cuts one stream into lines; its memory is bounded by `LINE_BYTES`.
+    """Splits one stream into lines, with memory use bounded by `LINE_BYTES`.
 
-    :param say: called with each line, at most `LINES` times, without control characters.
+    :param say: called with each of the first `LINES` lines, with control characters escaped.
     """
 
     def __init__(self, say: Callable[[str], None]) -> None:
-        self.dropped = 0  # bytes that were not said
-        self._say = say
-        self._said = 0
+        self.dropped = 0  # bytes that were not logged
+        self._on_line = say
+        self._logged = 0
         self._rest = b""
         self._last = b""
 
     @property
     def last(self) -> str:
-        """The last line that is not blank, said or not."""
+        """The last non-blank line, whether or not it was logged."""
         return _readable(self._last)
 
     def received(self, data: bytes) -> None:
-        """Some output arrived, cut anywhere."""
-        if self._said < LINES:
-            data = BLANK.sub(b"\n", data)  # one by one, a flood of them would stop the node
+        """Process a chunk of output, which may end in the middle of a line."""
+        if self._logged < LINES:
+            data = BLANK.sub(b"\n", data)  # skipping a flood line by line would stall the node
         while data:
-            if self._said >= LINES:
+            if self._logged >= LINES:
                 self._skip(data)
                 return
             line, newline, data = data.partition(b"\n")
@@ -78,7 +78,7 @@ class Lines:
                 self._end_line()
 
     def ended(self) -> None:
-        """There will be no more: a last line may lack its newline."""
+        """Flush the last line, which may lack a newline."""
         self._end_line()
 
     def _keep(self, piece: bytes) -> None:
@@ -91,12 +91,12 @@ class Lines:
         if not line:
             return
         self._last = line
-        if self._said < LINES:
-            self._said += 1
-            self._say(_readable(line))
+        if self._logged < LINES:
+            self._logged += 1
+            self._on_line(_readable(line))
 
     def _skip(self, data: bytes) -> None:
-        """Only remember the last line: a flood must cost little."""
+        """Discard output cheaply, keeping only the last line."""
         self.dropped += len(data)
         lines = (self._rest + data[-2 * LINE_BYTES :]).split(b"\n")
         self._rest = lines.pop()[:LINE_BYTES]
@@ -105,5 +105,5 @@ class Lines:
 
 
 def _readable(line: bytes) -> str:
-    """Text that cannot move a terminal's cursor or forge a line of the log."""
+    """Decode and escape a line so that it cannot control a terminal or forge log lines."""
     return escape_line(line.decode("utf-8", "backslashreplace"))

@@ -1,7 +1,7 @@
-"""Hooks do not share flip's protection from a kernel that runs out of memory (Linux).
+"""Keeps hooks from inheriting flip's protection against the Linux OOM killer.
 
-flip's unit asks to be the last process that is killed, for it takes over for the others. What
-its hooks start, a database say, would inherit that, and all else would die for it.
+flip's systemd unit lowers its OOM score, because failover depends on it. A service that a hook
+starts, such as a database, would inherit that score, and other processes would be killed instead.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ ORDINARY = "0"
 
 
 def expose(pid: int | str = "self") -> None:
-    """Let a process be killed like any other; see proc_pid_oom_score_adj(5)."""
+    """Reset a negative OOM score adjustment to 0; see proc_pid_oom_score_adj(5)."""
     score = f"{PROC}/{pid}/oom_score_adj"
-    # Not Linux, or the process has ended, or is another user's by now: then it is not ours to say.
+    # Fails harmlessly outside Linux, or if the process has exited or switched users.
     with suppress(OSError), open(score, "rb", buffering=0) as file:
         if file.read(1) == b"-":
             Path(score).write_text(ORDINARY)

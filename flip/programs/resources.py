@@ -24,7 +24,7 @@ def describe(data: Iterable[str], members: Iterable[str]) -> dict[str, list[str]
 
 
 def as_variables(lists: dict[str, list[str]]) -> dict[str, str]:
-    """Convert such lists to environment variables; one that would be too long is empty."""
+    """Convert the lists from `describe` to environment variables; oversized ones are empty."""
     texts = {f"FLIP_{name.upper()}": "\n".join(items) for name, items in lists.items()}
     return {
         name: text if len(text.encode(errors="replace")) <= LONGEST else ""

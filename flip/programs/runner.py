@@ -1,4 +1,4 @@
-"""Runs hooks: one process each, with a time limit, its output in the log."""
+"""Runs each hook as a process with a timeout, and logs its output."""
 
 from __future__ import annotations
 
@@ -35,33 +35,33 @@ _log = Logger()
 
 
 class Runner(Protocol):
-    """Runs one hook; the Deferred fails with `HookFailed`."""
+    """Runs hooks; a failed hook's Deferred fails with `HookFailed`."""
 
     def run(self, call: HookCall) -> Deferred[HookResult]: ...
 
 
 @runtime_checkable
 class Provider(Runner, Protocol):
-    """Does by itself what hooks would do (`Hook.provided`), and so for many at the cost of few."""
+    """A built-in replacement for hooks (`Hook.provided`) that handles data points in bulk."""
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[list[HookResult | HookFailed]]:
-        """Run `alive` and `down` for several data points; fires with how each of them ended."""
+        """Run `alive` or `down` for several data points; fires with the result of each call."""
 
     def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
-        """Of which of these it is not known without a `check` that they are here."""
+        """Return the data points whose presence on this host is uncertain without a check."""
 
 
 class HookProcesses(Runner, Protocol):
-    """Runs hooks, and ends those that must not outlive the process that ran them."""
+    """A `Runner` that can also terminate hooks, so that they do not outlive the daemon."""
 
     def tell(self, call: EventCall) -> Deferred[HookResult]:
-        """Run a program that takes its input from the environment; cancelling kills it."""
+        """Run a program that receives an event; cancelling the Deferred kills it."""
 
     def end_former(self) -> None:
-        """Kill what a former process of this node left running; before the first `run`."""
+        """Kill the hooks that this node's previous run left behind; call this before `run`."""
 
     def end_all(self) -> Deferred[None]:
-        """End what runs, and start nothing more; fires when nothing runs, or cannot be ended."""
+        """Terminate all hooks and refuse new ones; fires when each has exited or is stuck."""
 
 
 class _Process(Protocol):
@@ -78,12 +78,12 @@ Spawn = Callable[[Any, Sequence[bytes], Mapping[bytes, bytes], bytes], _Process]
 
 
 class HookRunner:
-    """Starts hooks and sees them end.
+    """Starts hook processes and supervises them until they exit.
 
-    :param reactor: for IReactorTime and IReactorFDSet.
+    :param reactor: provides IReactorTime and IReactorFDSet.
     :param environ: the daemon's environment, which hooks inherit.
     :param spawn: starts a process; see `Child`.
-    :param running_hooks: where the next process finds what this one leaves running; None: nowhere.
+    :param running_hooks: records running hooks so that the next run can kill them; optional.
     """
 
     def __init__(
@@ -101,42 +101,43 @@ class HookRunner:
         self._ended: Deferred[None] | None = None
 
     def end_former(self) -> None:
-        """Kill the hooks on the roll that still run; the roll must be this process's alone."""
+        """Kill the hooks that the previous run recorded; the state directory must be locked."""
         if self._running_hooks is not None:
             self._running_hooks.end_former()
 
     def end_all(self) -> Deferred[None]:
-        """Terminate what runs, kill what does not heed that, and start nothing more.
+        """Terminate all hooks, with SIGKILL if necessary, and refuse new ones.
 
-        :returns: fires when nothing runs any more, or what does cannot be killed.
+        :returns: fires when every hook has exited or has survived SIGKILL.
         """
         ended = self._ended = Deferred()
         for run in list(self._runs):
-            run.give_up("flip ends")
+            run.give_up("flip is shutting down")
         return ended if self._runs else succeed(None)
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
-        """Run a hook as ``HOOK datum config``, for one member of a group after the other.
+        """Run a hook as ``HOOK datum config``, once for each member of a group, in sequence.
 
-        It has ended when its process exits, whatever it left in the background.
-        To cancel the Deferred kills the hook at once, without grace.
+        A hook is finished when its process exits, even if it leaves background processes.
+        Cancelling the Deferred kills the hook without a grace period.
 
-        :returns: fires with the result, or fails with `HookFailed`: it could not be
-            started, exited with another status than 0, was killed, or took too long.
+        :returns: fires with the result, or fails with `HookFailed` if the hook could not be
+            started, exited with a non-zero status, was killed or timed out.
         """
         if len(call.members) > 1:
             return run_group(call, self._run_one, self._reactor.seconds)
         return self._run_one(call)
 
     def tell(self, call: EventCall) -> Deferred[HookResult]:
-        """Run a program that is told something; it ends, and fails, as a hook does."""
+        """Run a program that receives an event, with the same timeout and errors as a hook."""
         return self._run_one(call)
 
     def _run_one(self, call: Call) -> Deferred[HookResult]:
         if not call.hook.argv:
             return fail(HookFailed(no_executable(call), clean=True))
         if self._ended is not None:
-            return fail(HookFailed(f"{call.hook.name}: not started, flip ends", clean=True))
+            message = f"{call.hook.name}: not started because flip is shutting down"
+            return fail(HookFailed(message, clean=True))
         started = self._reactor.seconds()
         try:
             environ = environment(call, self._environ)
@@ -147,21 +148,21 @@ class HookRunner:
             self._running_hooks.enter(process.pid)
         run = _Run(self._reactor, call, process, started, self._over)
         self._runs.add(run)
-        process.watch(run.output.received, run.ended)  # it may end in this very call
+        process.watch(run.output.received, run.ended)  # may call `ended` synchronously
         return run.done
 
     def _over(self, run: _Run, pid: int, ended: bool) -> None:
-        """A hook has ended, or cannot be ended."""
+        """Stop tracking a hook that has exited or has survived SIGKILL."""
         if ended and self._running_hooks is not None:
             self._running_hooks.strike(pid)
         last = self._runs == {run}
         self._runs.discard(run)
         if last and self._ended is not None:
-            self._reactor.callLater(0, self._ended.callback, None)  # its result comes first
+            self._reactor.callLater(0, self._ended.callback, None)  # after the hook's own result
 
 
 class _Run:
-    """One hook that runs: its clock, its output, its verdict."""
+    """A running hook with its timeout, output and result."""
 
     def __init__(
         self,
@@ -175,27 +176,30 @@ class _Run:
         self._reactor = reactor
         self._call = call
         self._process = process
-        # When it fails, the last that it said is told in any case.
-        said, complained = (_log.debug, _log.debug) if call.frequent else (_log.info, _log.warn)
+        # Debug level is enough for frequent calls, because a failure quotes the last line.
+        log_stdout, log_stderr = (
+            (_log.debug, _log.debug) if call.frequent else (_log.info, _log.warn)
+        )
         self.output = HookOutput(
-            lambda line: self._say(said, line), lambda line: self._say(complained, line)
+            lambda line: self._log_output(log_stdout, line),
+            lambda line: self._log_output(log_stderr, line),
         )
         self._started = started
         self._over = over
         self._escalation = Escalation(started, call.timeout)
         self._ended = False
-        self._timer = reactor.callLater(call.timeout, self._press)
+        self._timer = reactor.callLater(call.timeout, self._escalate)
 
     def give_up(self, reason: str) -> None:
-        """Terminate it now, unless that is under way."""
+        """Start terminating the hook, unless that has already begun."""
         if self._escalation.verdict is None and not self.done.called:
             self._escalation.reason = reason
             _log.warn("{system}: {event} {datum}: {reason}", **self._names(), reason=reason)
             self._timer.cancel()
-            self._press()
+            self._escalate()
 
-    def _press(self) -> None:
-        # After a stall of the daemon its timers come first; the hook may have ended.
+    def _escalate(self) -> None:
+        # After a stall, timers run before SIGCHLD is handled, so the hook may have exited.
         self._process.reapProcess()
         if self._ended:
             return
@@ -205,8 +209,8 @@ class _Run:
             self._send(number, now)
             return
         _log.error(
-            "{system}: {event} {datum}: process {pid} does not end although it was killed"
-            " (stuck in the kernel, state D?); until it does, {datum} stays as it is",
+            "{system}: {event} {datum}: process {pid} has not exited after SIGKILL"
+            " (uninterruptible sleep, state D?); {datum} is blocked until it exits",
             **self._names(),
             pid=self._process.pid,
         )
@@ -218,10 +222,10 @@ class _Run:
         if number is not None:
             self._timer.cancel()
             self._send(number, now)
-        done.errback(HookFailed(f"{self._call.hook.name}: cancelled, and killed"))
+        done.errback(HookFailed(f"{self._call.hook.name}: cancelled and killed"))
 
     def _send(self, number: signal.Signals, now: float) -> None:
-        self._timer = self._reactor.callLater(self._escalation.due - now, self._press)
+        self._timer = self._reactor.callLater(self._escalation.due - now, self._escalate)
         try:
             self._process.signal_group(number)
         except OSError as error:
@@ -234,14 +238,14 @@ class _Run:
             )
 
     def ended(self, code: int | None) -> None:
-        """Its process has exited; see `Child.watch`."""
+        """Handle the exit of the process; see `Child.watch`."""
         self._ended = True
         self._over(self, self._process.pid, True)
         if self._timer.active():
             self._timer.cancel()
-        unsaid = self.output.ended()
-        if unsaid is not None:
-            self._say(_log.debug if self._call.frequent else _log.warn, unsaid)
+        dropped = self.output.ended()
+        if dropped is not None:
+            self._log_output(_log.debug if self._call.frequent else _log.warn, dropped)
         if self.done.called:
             return
         why = self._escalation.verdict or verdict(code)
@@ -251,8 +255,8 @@ class _Run:
         killed = self._escalation.verdict is not None or (code is not None and code < 0)
         self.done.errback(HookFailed(failed(self._call, why, self.output.last), killed=killed))
 
-    def _say(self, log: Callable[..., None], line: str) -> None:
-        log("{system}: {event} {datum} says: {line}", **self._names(), line=line)
+    def _log_output(self, log: Callable[..., None], line: str) -> None:
+        log("{system}: {event} {datum} output: {line}", **self._names(), line=line)
 
     def _names(self) -> dict[str, str]:
         call = self._call
@@ -262,12 +266,12 @@ class _Run:
 def run_group(
     call: HookCall, run: Callable[[HookCall], Deferred[HookResult]], seconds: Callable[[], float]
 ) -> Deferred[HookResult]:
-    """Run a call for all of its members.
+    """Run a call for each of its members; see `GroupCall`.
 
-    To cancel the Deferred cancels the program that runs, and nothing follows.
+    Cancelling the Deferred cancels the running program and skips the rest.
 
     :param run: runs a call with one member; fails with `HookFailed`.
-    :param seconds: the clock.
+    :param seconds: returns the current time.
     :returns: fires with the result, or fails with `HookFailed`.
     """
     group_call = GroupCall(call, call.timeout / len(call.members))
@@ -278,7 +282,7 @@ def run_group(
         running[-1].cancel()
 
     async def go() -> HookResult:
-        began, well = seconds(), 0
+        began, succeeded = seconds(), 0
         failures: list[HookFailed] = []
         while (step := group_call.next(seconds())) is not None:
             running[:] = [run(step)]
@@ -289,13 +293,13 @@ def run_group(
                 failures.append(error)
             else:
                 group_call.ended(None)
-                well += 1
+                succeeded += 1
         if group_call.failure is not None:
-            # One failure of something that is undone is that of the member itself.
+            # A single failure is the member's own, which means that the rollback succeeded.
             undone = call.undo is not None and len(failures) == 1
             raise HookFailed(
                 group_call.failure,
-                clean=undone or (well == 0 and all(error.clean for error in failures)),
+                clean=undone or (succeeded == 0 and all(error.clean for error in failures)),
                 killed=any(error.killed for error in failures),
             )
         return HookResult(seconds() - began)

@@ -1,7 +1,7 @@
-"""The hooks that run, on disk: what a daemon that was killed leaves running, the next one ends.
+"""An on-disk record of running hooks, so that a restarted daemon can kill leftover ones.
 
-Otherwise the `down` of a former life could end after this one's `alive`, and take
-away what this node believes to hold.
+Otherwise a `down` from the previous run could finish after this run's `alive`, and remove a
+resource that the node believes it holds.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from flip.log import Logger
 
 PROC = Path("/proc")
 BOOT_ID = "sys/kernel/random/boot_id"
-STARTED = 22 - 3  # the field in /proc/PID/stat, of those from the third on
+STARTED = 22 - 3  # index of starttime (field 22) in /proc/PID/stat, counted from field 3
 GONE = frozenset("ZX")  # states of a process that has exited
-SLACK = 64  # lines of ended hooks that the file may hold
+SLACK = 64  # obsolete lines allowed before the file is compacted
 
 _log = Logger()
 
 
 @dataclass(frozen=True)
 class Entry:
-    """One process, among all that ever had its number.
+    """The identity of a process, which stays unique even if its PID is reused.
 
-    :ivar started: clock ticks after boot.
-    :ivar boot: the boot_id of the kernel that it ran under.
+    :ivar started: the start time in clock ticks since boot.
+    :ivar boot: the kernel's boot_id.
     """
 
     pid: int
@@ -41,7 +41,7 @@ class Entry:
 
 
 def parse(text: str) -> list[Entry]:
-    """The entries of a roll; a line that was cut off by a full disk or a crash is left out."""
+    """Parse the file's entries, skipping lines truncated by a full disk or a crash."""
     entries = []
     for line in text.splitlines(keepends=True):
         words = line.split()
@@ -56,18 +56,18 @@ def parse(text: str) -> list[Entry]:
 
 
 def started(stat: str) -> int | None:
-    """When a process started, of its /proc/PID/stat; None if it has exited."""
-    fields = stat.rpartition(")")[2].split()  # the name before may hold anything
+    """Return the start time from the content of /proc/PID/stat, or None for a zombie."""
+    fields = stat.rpartition(")")[2].split()  # the command name may contain any character
     return None if fields[0] in GONE else int(fields[STARTED])
 
 
 class RunningHooks:
-    """The hooks of one node that run, on disk.
+    """The file that lists a node's running hooks.
 
-    What cannot be written is reported once and never in the way. Where there is no
-    /proc (the BSDs, macOS) nothing is written, and nothing ended.
+    A write error is logged once and never blocks a hook. Without /proc (the BSDs, macOS), nothing
+    is recorded or killed.
 
-    :param path: the file; its directory is made by others.
+    :param path: the file; its directory must be created elsewhere.
     :param kill: sends a signal to a process group.
     """
 
@@ -80,31 +80,31 @@ class RunningHooks:
         self._running: dict[int, Entry] = {}
         self._boot = ""
         self._lines = 0
-        self._whole = False  # the file says what is in memory
+        self._complete = False  # whether the file is complete, so that appending is enough
         self._reported = False
 
     def enter(self, pid: int) -> None:
-        """A hook has started, as the leader of its own process group."""
+        """Record a hook that has started as the leader of its own process group."""
         entry = self._entry(pid)
         if entry is not None:
             self._running[pid] = entry
-            if self._whole:
+            if self._complete:
                 self._lines += 1
                 self._write((entry,), os.O_APPEND)
             else:
                 self._rewrite()
 
     def strike(self, pid: int) -> None:
-        """A hook has ended."""
+        """Forget a hook that has exited."""
         if self._running.pop(pid, None) is None:
             return
         if not self._running or self._lines > len(self._running) + SLACK:
             self._rewrite()
 
     def end_former(self) -> None:
-        """Kill what hooks of a former life still run, each with its process group.
+        """Kill the process groups of the hooks that the previous run left behind.
 
-        Call it with the state directory locked, and before the first hook runs.
+        Call this with the state directory locked, before the first hook runs.
         """
         try:
             entries = parse(self._path.read_text(errors="replace"))
@@ -122,22 +122,22 @@ class RunningHooks:
         try:
             self._kill(entry.pid, signal.SIGKILL)
         except ProcessLookupError:
-            return  # it was faster
+            return  # it has just exited
         except PermissionError as error:
             _log.error(
-                "process {pid}, a hook that an earlier process of this node started, cannot be"
-                " killed: {error}; what it does may undo what this node does",
+                "cannot kill process {pid}, a hook left over from this node's previous run:"
+                " {error}; it may undo changes that this node makes",
                 pid=entry.pid,
                 error=error.strerror,
             )
             return
         _log.warn(
-            "process {pid}, a hook that an earlier process of this node left running, was killed",
+            "killed process {pid}, a hook left over from this node's previous run",
             pid=entry.pid,
         )
 
     def _entry(self, pid: int) -> Entry | None:
-        """The process that has this number now; None if there is none, or no /proc."""
+        """Return the process that currently has this PID; None if there is none, or no /proc."""
         try:
             with open(f"{self._proc}/{pid}/stat", "rb", buffering=0) as file:
                 began = started(file.read().decode(errors="replace"))
@@ -147,13 +147,13 @@ class RunningHooks:
         return None if began is None else Entry(pid, began, self._boot)
 
     def _rewrite(self) -> None:
-        # In place: what a crash in between costs is one start's look at the hooks that run.
+        # Not atomic: a crash in between only makes the next start miss these hooks.
         self._lines = len(self._running)
         self._write(self._running.values(), os.O_TRUNC)
 
     def _write(self, entries: Iterable[Entry], mode: int) -> None:
         text = "".join(f"{entry}\n" for entry in entries).encode()
-        self._whole = False
+        self._complete = False
         try:
             fd = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | mode, 0o600)
             try:
@@ -164,16 +164,16 @@ class RunningHooks:
         except OSError as error:
             self._report(error)
             return
-        self._whole = True
-        if text:  # to empty it succeeds on a full disk as well
+        self._complete = True
+        if text:  # truncation succeeds even on a full disk, so it does not show recovery
             self._reported = False
 
     def _report(self, error: OSError) -> None:
         if not self._reported:
             self._reported = True
             _log.error(
-                "{path} cannot be used: {error}; should this process be killed, the next one"
-                " will not end the hooks that it left running",
+                "cannot use {path}: {error}; if flip is killed, its next run will not be able"
+                " to kill leftover hooks",
                 path=self._path,
                 error=error.strerror,
             )

@@ -37,7 +37,7 @@ class EscalationTests(SynchronousTestCase):
         escalation = Escalation(100.0, 2.0, grace=0.5)
         assert_that((escalation.due, escalation.press(101.9)), equal_to((101.5, signal.SIGTERM)))
         assert_that((escalation.due, escalation.press(102.0)), equal_to((102.0, signal.SIGKILL)))
-        assert_that(escalation.verdict, equal_to("no end within 2 s: terminated, then killed"))
+        assert_that(escalation.verdict, equal_to("timed out after 2 s: terminated, then killed"))
 
     def test_kill(self) -> None:
         """Happens once, whoever asks for it; the first reason counts."""

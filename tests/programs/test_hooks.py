@@ -123,7 +123,7 @@ class FindHookTests(SynchronousTestCase):
     def test_loop_of_links(self) -> None:
         """A link to itself is an error like others."""
         (self.base / "up").symlink_to("up")
-        assert_that(self.refusal("up"), contains_string("cannot be looked at"))
+        assert_that(self.refusal("up"), contains_string("cannot be accessed"))
 
     def test_link(self) -> None:
         """A link is run by its own name: programs with many names look at theirs."""
@@ -134,7 +134,7 @@ class FindHookTests(SynchronousTestCase):
     def test_no_shebang(self) -> None:
         """A script without #! would fail at the failover (ENOEXEC)."""
         self.write(self.base / "up", "echo hello\n")
-        assert_that(self.refusal("up"), contains_string("without a first line like #!/bin/sh"))
+        assert_that(self.refusal("up"), contains_string("without a #! line such as #!/bin/sh"))
 
     def test_empty(self) -> None:
         """So would an empty file."""
@@ -151,7 +151,7 @@ class FindHookTests(SynchronousTestCase):
     def test_windows_lines(self) -> None:
         """A CR belongs to the interpreter's name, invisibly."""
         self.write(self.base / "up", "#!/bin/sh\r\nexit 0\r\n")
-        assert_that(self.refusal("up"), contains_string("end in CR LF"))
+        assert_that(self.refusal("up"), contains_string("(CR LF) line endings"))
 
     def test_relative_interpreter(self) -> None:
         """`#!python` runs only from one directory."""
@@ -189,7 +189,7 @@ class UnprivilegedFindHookTests(SynchronousTestCase):
             error = self.assertRaises(
                 HookNotFound, find_hook, "up", base=Path(directory), hook_dir=None, path=""
             )
-            assert_that(str(error), contains_string("may not be executed by user"))
+            assert_that(str(error), contains_string("cannot be executed by user"))
 
 
 class NotifiedTests(SynchronousTestCase):

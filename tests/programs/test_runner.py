@@ -162,7 +162,7 @@ class ProcessTests(TestCase):
         group = call(hook, datum="web", members=("a", "b", "c"), undo=hook)
         error = await self.assertFailure(self.runner.run(group), HookFailed)
         assert_that(self.lines(), equal_to(["alive a", "alive b", "down b", "down a"]))
-        assert_that(str(error), contains_string("b: hook: exit status 1 (it said: alive b)"))
+        assert_that(str(error), contains_string("b: hook: exit status 1 (last output: alive b)"))
 
     async def test_group_cancelled(self) -> None:
         """Kills the program that runs, and starts no other."""
@@ -184,8 +184,8 @@ class ProcessTests(TestCase):
         ended = self.runner.end_all()
         error = await self.assertFailure(done, HookFailed)
         await ended
-        assert_that(str(error), contains_string("a: hook: flip ends: terminated"))
-        assert_that(str(error), contains_string("not started, flip ends"))
+        assert_that(str(error), contains_string("a: hook: flip is shutting down: terminated"))
+        assert_that(str(error), contains_string("not started because flip is shutting down"))
 
     async def test_contract(self) -> None:
         """Two arguments, six variables, nothing on standard input, a session of its own."""
@@ -248,12 +248,12 @@ class ProcessTests(TestCase):
     async def test_failure(self) -> None:
         """The reason is the exit status and what the hook said last on standard error."""
         message = await self.failure("echo why >&2; echo because >&2; echo bye; exit 3")
-        assert_that(message, contains_string("hook: exit status 3 (it said: because)"))
+        assert_that(message, contains_string("hook: exit status 3 (last output: because)"))
 
     async def test_failure_without_a_word(self) -> None:
         """A hook that said nothing has only its exit status."""
         message = await self.failure("exit 1")
-        assert_that(message, equal_to("A hook did not end well. hook: exit status 1"))
+        assert_that(message, equal_to("A hook failed. hook: exit status 1"))
 
     async def test_killed(self) -> None:
         """A signal is named."""
@@ -286,7 +286,9 @@ class ProcessTests(TestCase):
         """Past its time a hook is terminated, and everything that it started with it."""
         started = time.monotonic()
         message = await self.timed_out("echo waiting", "sleep 77 & sleep 78")
-        assert_that(message, contains_string("no end within 0.2 s: terminated (it said: waiting)"))
+        assert_that(
+            message, contains_string("timed out after 0.2 s: terminated (last output: waiting)")
+        )
         assert_that(time.monotonic() - started, less_than(60))
 
     async def test_ignoring_terminate(self) -> None:
@@ -300,7 +302,7 @@ class ProcessTests(TestCase):
     async def test_ends_on_terminate(self) -> None:
         """Exit status 0 after the time limit is no success."""
         message = await self.timed_out("trap 'exit 0' TERM", "sleep 77 & wait")
-        assert_that(message, contains_string("no end within 0.2 s: terminated"))
+        assert_that(message, contains_string("timed out after 0.2 s: terminated"))
 
     async def test_rest_of_the_group(self) -> None:
         """What a terminated hook leaves behind is killed: it would act beside the next try."""
@@ -342,16 +344,16 @@ class ProcessTests(TestCase):
         loop.start(0.005)
         message = await self.failure("yes 'a line of output' & yes >&2", timeout=2)
         loop.stop()
-        assert_that(message, matches_regexp(r"terminated \(it said: (y|a line of output)\)"))
+        assert_that(message, matches_regexp(r"terminated \(last output: (y|a line of output)\)"))
         assert_that(self.lines(), has_length(2 * LINES + 1))
-        assert_that(self.lines()[-1], contains_string("more bytes of output are not logged"))
+        assert_that(self.lines()[-1], contains_string("more bytes of output were not logged"))
         assert_that(turns, greater_than(5))
 
     async def test_much_output(self) -> None:
         """A hook that only says too much is no failure, and its last word is known."""
         await self.run_hook("head -c 3000000 /dev/zero | tr '\\0' 'x'")
         message = await self.failure("seq 100000 >&2; exit 1")
-        assert_that(message, contains_string("(it said: 100000)"))
+        assert_that(message, contains_string("(last output: 100000)"))
 
     async def test_interrupt(self) -> None:
         """Ctrl-C at the daemon's terminal does not reach its hooks."""
@@ -386,7 +388,7 @@ class ProcessTests(TestCase):
         pid = int(await self.exists("pid"))
         os.waitpid(pid, 0)
         error = await self.assertFailure(taken, HookFailed)
-        assert_that(str(error), contains_string("took its exit status"))
+        assert_that(str(error), contains_string("exit status unknown"))
         await self.run_hook("exit 0")
 
     async def test_cancel(self) -> None:
@@ -407,9 +409,14 @@ class ProcessTests(TestCase):
         ended = self.runner.end_all()
         await ended
         error = self.failureResultOf(run, HookFailed).value
-        assert_that(str(error), contains_string("flip ends: terminated (it said: bye)"))
+        assert_that(
+            str(error), contains_string("flip is shutting down: terminated (last output: bye)")
+        )
         assert_that(self.runner_still_waits(pid), equal_to(False))
-        assert_that(await self.failure("exit 0"), contains_string("not started, flip ends"))
+        assert_that(
+            await self.failure("exit 0"),
+            contains_string("not started because flip is shutting down"),
+        )
 
     async def test_end_all_ignored(self) -> None:
         """What ignores TERM is killed after the grace."""
@@ -418,7 +425,7 @@ class ProcessTests(TestCase):
         await self.exists("pid")
         await self.runner.end_all()
         error = self.failureResultOf(run, HookFailed).value
-        assert_that(str(error), contains_string("flip ends: terminated, then killed"))
+        assert_that(str(error), contains_string("flip is shutting down: terminated, then killed"))
 
     async def test_end_all_of_nothing(self) -> None:
         """It is over at once; hooks that have ended are forgotten."""
@@ -499,7 +506,7 @@ class SpawnErrorTests(SynchronousTestCase):
 
     def test_deleted(self) -> None:
         """The hook was there when the node started."""
-        assert_that(self.reason(), contains_string(f"{self.path}, or the interpreter in its"))
+        assert_that(self.reason(), contains_string(f"{self.path} or its #! interpreter"))
 
     def test_no_shebang(self) -> None:
         """What the kernel cannot run is not run by a shell instead."""
@@ -514,7 +521,7 @@ class SpawnErrorTests(SynchronousTestCase):
     def test_too_long(self) -> None:
         """Linux allows 128 KiB for one argument."""
         self.write(b"#!/bin/sh\n")
-        assert_that(self.reason(datum="x" * 10**7), contains_string("longer than this system"))
+        assert_that(self.reason(datum="x" * 10**7), contains_string("exceed the kernel's limit"))
 
     def test_nul(self) -> None:
         """No argument of a process can hold a NUL."""
@@ -525,7 +532,7 @@ class SpawnErrorTests(SynchronousTestCase):
         """JSON can spell text that no encoding can write."""
         self.write(b"#!/bin/sh\n")
         for datum in ("\ud800", "\udc80"):
-            assert_that(self.reason(datum=datum), contains_string("is no UTF-8"))
+            assert_that(self.reason(datum=datum), contains_string("is not valid UTF-8"))
 
     def test_unknown(self) -> None:
         """A damaged journal may name no executable."""
@@ -619,7 +626,7 @@ class ClockTests(SynchronousTestCase):
         self.assertNoResult(self.done)
         self.process.end(9)
         error = self.failureResultOf(self.done, HookFailed).value
-        assert_that(str(error), contains_string("no end within 10 s: terminated, then killed"))
+        assert_that(str(error), contains_string("timed out after 10 s: terminated, then killed"))
         assert_that(self.clock.getDelayedCalls(), equal_to([]))
 
     def test_daemon_was_frozen(self) -> None:

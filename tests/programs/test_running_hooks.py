@@ -94,7 +94,7 @@ class RunningHooksTests(SynchronousTestCase):
         lines = self.logged()
         assert_that(self.killed, equal_to([(8, signal.SIGKILL)]))
         assert_that(lines, has_length(1))
-        assert_that(lines[0], contains_string("process 8, a hook that an earlier process"))
+        assert_that(lines[0], contains_string("killed process 8, a hook left over from"))
 
     def test_all_ended(self) -> None:
         """The roll is empty when nothing runs, and there is nothing to say."""
@@ -133,7 +133,7 @@ class RunningHooksTests(SynchronousTestCase):
 
         with capturedLogs() as events:
             RunningHooks(self.path, proc=self.proc, kill=kill).end_former()
-        assert_that(texts(events)[0], contains_string("cannot be killed: Operation not permitted"))
+        assert_that(texts(events)[0], contains_string("previous run: Operation not permitted"))
         assert_that(self.killed, equal_to([(8, signal.SIGKILL)]))
 
     def test_bounded(self) -> None:
@@ -154,9 +154,7 @@ class RunningHooksTests(SynchronousTestCase):
         with capturedLogs() as events:
             self.enter(7, 8)
         assert_that(texts(events), has_length(1))
-        assert_that(
-            texts(events)[0], contains_string(f"{self.path} cannot be used: Is a directory")
-        )
+        assert_that(texts(events)[0], contains_string(f"cannot use {self.path}: Is a directory"))
         self.path.rmdir()
         self.enter(9)
         self.another().end_former()
