@@ -1,1 +1,1 @@
-"""The configuration that all servers agree on, revision by revision."""
+"""Paxos-based consensus on the cluster's configuration, one revision at a time."""

@@ -1,7 +1,7 @@
 """The Paxos acceptor and learner: one decree per revision number.
 
-A promise and an accepted proposal are durable before they are acknowledged. `docs/internals/consensus.md`
-lists the fault that each rule prevents.
+A promise and an accepted proposal are durable before they are acknowledged.
+`docs/internals/consensus.md` lists the fault that each rule prevents.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class Acceptor:
     """Votes on proposals, and stores the committed revision.
 
     :param learnt: called with the number and bytes of each newly committed revision.
-    :param step: whether the second of two revisions has the same file as the first.
+    :param step: returns whether two revisions have the same file.
     :param base: returns the `AcceptorState.base` to store together with a new revision.
     """
 
@@ -41,8 +41,8 @@ class Acceptor:
     def told(self, question: ConsensusRequest) -> ConsensusResponse:
         """Answer `RequestType.TELL`: adopt the sender's revision, or return a later one.
 
-        Two different revisions have the same number only after both sides of a cluster were
-        forced to continue alone. The greater digest then wins on every node.
+        Two different revisions share a number only after a forced reconfiguration on both sides of
+        a partition. The greater digest then wins on every node.
         """
         page, number, document = self._acceptor_store.page, question.number, question.document
         diverged = number == page.number and document != page.document
@@ -67,7 +67,7 @@ class Acceptor:
                 promised=ballot, accepted=ballot, proposal=question.document
             )
             return self.reply(question, promised=ballot)
-        if ballot != NO_BALLOT:  # that one is a read, and promises nothing
+        if ballot != NO_BALLOT:  # NO_BALLOT is a read, which promises nothing
             await self._acceptor_store.write(promised=ballot)
         if self._acceptor_store.page.number != page.number:  # committed during the write
             return self.reply(question, document=self._acceptor_store.page.document)
@@ -88,7 +88,7 @@ class Acceptor:
         document: bytes = b"",
         complaints: tuple[str, ...] = (),
     ) -> ConsensusResponse:
-        """Build an answer from this acceptor's current state."""
+        """Build a response from this acceptor's current state."""
         page = self._acceptor_store.page
         return ConsensusResponse(
             0, question.nonce, page.disk, page.number, promised, accepted, document, complaints
@@ -111,15 +111,15 @@ class Acceptor:
             proposal=b"",
             base=self._base(page, document),
         )
-        written.addErrback(unwritten)  # it is fetched again after a restart
+        written.addErrback(unwritten)  # if the write fails, a restarted node fetches it again
         self._acceptor_store.keep(number, document)
         self._learnt(number, document)
 
 
 def unwritten(failure: Failure) -> None:
-    """Log a failed write of the ledger; only an error other than `OSError` is a bug."""
+    """Log a failed write of the acceptor state; an error other than `OSError` is a bug."""
     if failure.check(OSError):
         error = failure.value
-        _log.warn("revisions cannot be written ({error}); flip goes on", error=error)
+        _log.warn("cannot write the consensus state ({error}); continuing", error=error)
     else:
-        _log.failure("a revision cannot be written", failure)
+        _log.failure("unexpected error while writing the consensus state", failure)

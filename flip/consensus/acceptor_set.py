@@ -1,4 +1,4 @@
-"""Who of those that agree is there, with which disk, and goes by which revision."""
+"""The state of the acceptors: their presence, storage identity and active revision."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from flip.membership.roster import Roster
 
 
 class AcceptorSet:
-    """What one node knows of that.
+    """One node's view of all acceptors.
 
-    :ivar runs: the number of the revision that this node itself goes by.
-    :ivar disks: by which each server asked last, since the revision in force was decided.
+    :ivar runs: the number of this node's active revision.
+    :ivar disks: by node ID, the storage identity in its latest request since the last commit.
     """
 
     def __init__(self, me: str, acceptor_store: AcceptorStore, roster: Roster) -> None:
@@ -31,15 +31,15 @@ class AcceptorSet:
         return self._acceptor_store.page.disk
 
     def present(self, id: str) -> bool:
-        """Whether a server is there."""
+        """Return whether a node is a member that is neither down nor has left."""
         return id in self._roster and self._roster.present(id)
 
     def empty(self, id: str) -> bool:
-        """Whether a server has nothing left that others would have to wait for."""
+        """Return whether a node is absent or has released all of its resources."""
         return not self.present(id) or self._roster[id].claims == {}
 
     def behind(self, ids: Iterable[str]) -> list[str]:
-        """The others of whom it is not known that they go by the revision in force."""
+        """Return the peers among `ids` that are not known to run the committed revision."""
         number = self._acceptor_store.page.number
         return [
             id
@@ -74,30 +74,34 @@ class AcceptorSet:
         ]
 
     def coordinator(self, revision: Revision) -> str | None:
-        """Return the member that takes the steps which every member can see."""
+        """Return the first present member, which proposes the steps that any member could."""
         return next(filter(self.present, revision.members), None)
 
     def all_follow(self, ids: Iterable[str]) -> bool:
-        """Whether those of them that are there go by the revision in force, and this node, too."""
+        """Return whether this node and all present nodes in `ids` run the committed revision."""
         return self.runs == self._acceptor_store.page.number and not self.behind(
             filter(self.present, ids)
         )
 
     def without_vote(self, revision: Revision) -> list[str]:
-        """The members whose vote belongs to a disk that they have no more."""
+        """Return the members that have lost the storage that holds their vote."""
         members = revision.members.items()
         return [id for id, disk in members if self.disks.get(id, disk) != disk]
 
     def has_lost_vote(self) -> bool:
-        """Whether this node's vote belongs to a disk that it has no more.
+        """Return whether this node has lost the storage that holds its vote.
 
-        Those that have votes may have decided without it, also who grants exclusive data.
+        The other acceptors may have committed revisions without it, including changes to the lease
+        voters.
         """
         page = self._acceptor_store.page
         return page.number > 0 and decode(page.document).members.get(self.me) != page.disk
 
     def deciding(self, document: bytes) -> Members:
-        """Who decides what follows a revision: a majority, or all that are left of none."""
+        """Return the acceptors and the quorum for the revision after `document`.
+
+        The quorum is a majority or, if a majority is permanently lost, all remaining acceptors.
+        """
         revision = decode(document)
         members, needed = revision.members, len(revision.members) // 2 + 1
         left = {id: disk for id, disk in members.items() if not self._is_lost(id, disk)}
@@ -111,10 +115,10 @@ class AcceptorSet:
         return Members(left, len(left), encode(anew(revision, document, left)))
 
     def applicants(self) -> dict[str, str]:
-        """`disks`, but for those of whom an operator has said since that they are off."""
+        """Return `disks` without the nodes that an operator has since confirmed down."""
         return {id: disk for id, disk in self.disks.items() if id not in self._roster.confirmed}
 
     def _is_lost(self, id: str, disk: str) -> bool:
-        """Whether a disk is gone for good, by its server's word or an operator's."""
+        """Return whether a vote is lost: its node has new storage, or was confirmed down."""
         known = self._acceptor_store.page.disk if id == self.me else self.disks.get(id, disk)
         return known != disk or id in self._roster.confirmed

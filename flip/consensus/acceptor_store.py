@@ -1,4 +1,4 @@
-"""What a node has said about revisions, and which one it goes by: on disk before it is told."""
+"""Durable storage for a node's Paxos acceptor state and committed revision."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from flip.journal.grant_store import Elsewhere, GroupCommit
 from flip.log import Logger
 from flip.wire.messages import Ballot
 
-AGREEMENT = "agreement.json"  # the file's name
+AGREEMENT = "agreement.json"  # the file name in the state directory
 CHECKSUM = "checksum"
 NO_BALLOT = Ballot(0, 0, "")
 
@@ -21,15 +21,17 @@ _log = Logger()
 
 
 class AcceptorState(msgspec.Struct, frozen=True):
-    """All of it.
+    """The content of the acceptor's state file.
 
-    :ivar disk: names this disk; a node that has lost its own is another one to the others.
-    :ivar number: of the revision in force, 0 while there is none; `document` is that revision.
-    :ivar former: the one before, for whoever wants to go back.
+    :ivar disk: the identity of this storage. A node that loses it counts as a different acceptor.
+    :ivar number: the number of the committed revision, or 0 before the first one.
+    :ivar document: the committed revision, encoded.
+    :ivar former: the last revision with a different file, for `flip revert`.
     :ivar own_file: written by earlier versions, which kept only a digest of the base.
     :ivar base: the cluster-wide settings of this node's file when it last accepted that file, as
         JSON; empty if they are unknown.
-    :ivar promised: about the next revision, as `accepted` and `proposal`.
+    :ivar promised: the highest ballot promised for the next revision.
+    :ivar accepted: the ballot with which `proposal` was accepted as the next revision, if any.
     """
 
     disk: str
@@ -44,12 +46,12 @@ class AcceptorState(msgspec.Struct, frozen=True):
 
 
 class AcceptorStore:
-    """One node's page.
+    """Holds a node's `AcceptorState` and writes changes to disk.
 
-    :param save: replaces what is on disk, and waits until that would survive a power cut.
-    :param elsewhere: waits for the disk, and does what takes long, without holding up the node.
-    :param now: the time in seconds.
-    :param keep: is told of each revision that is in force from now on: its number and bytes.
+    :param save: replaces the file, and blocks until the new content is durable.
+    :param elsewhere: runs disk I/O and other slow work in a thread.
+    :param now: returns the time in seconds.
+    :param keep: called with the number and bytes of each newly committed revision.
     """
 
     def __init__(
@@ -67,7 +69,7 @@ class AcceptorStore:
         self._commits = GroupCommit(self._prepare, elsewhere, now)
 
     def write(self, **changes: object) -> Deferred[None]:
-        """Change the page at once; fires when that is durable, and fails if it never will be."""
+        """Update the state in memory at once; fires when it is durable, or fails on error."""
         self.page = msgspec.structs.replace(self.page, **changes)
         return self._commits.wait()
 
@@ -83,10 +85,10 @@ def serialized(page: AcceptorState) -> bytes:
 
 
 def read(content: bytes | None, fresh: Callable[[], str]) -> AcceptorState:
-    """What is on disk, or the first page of a new disk.
+    """Parse the state file, or return the initial state if there is no file.
 
-    :param fresh: makes its name.
-    :raises ValueError: it is damaged: whatever was promised there nobody knows.
+    :param fresh: returns the identity of new storage.
+    :raises ValueError: the file is damaged, so the promises in it are unknown.
     """
     if content is None:
         return AcceptorState(fresh())

@@ -30,8 +30,8 @@ class ActiveConfig(NamedTuple):
 
     :ivar file: the node's own file; only the node-local settings if the rest is invalid.
     :ivar shared: the cluster-wide settings that `config` was built from.
-    :ivar notified: see `find_notified`.
-    :ivar invalid: why the cluster-wide settings in the file were ignored at the start, if so.
+    :ivar notified: the notify programs; see `find_notified`.
+    :ivar invalid: the error that made the node ignore the file's cluster-wide settings at startup.
     """
 
     config: Config
@@ -95,10 +95,10 @@ def build(host: HostAccess, id: str, file: Values, revision: Revision) -> Active
 
 
 def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> Values:
-    """Return settings with which a removed node serves nothing and asks whether it is wanted."""
+    """Return minimal settings with which a removed node holds nothing and asks to rejoin."""
     if id not in file.get("servers", {}):
         message = (
-            f"{id} was taken out of the cluster. To add it again, run 'flip invite {id}' on a"
+            f"{id} was removed from the cluster. To add it again, run 'flip invite {id}' on a"
             " member and 'flip join' here"
         )
         raise ConfigError(host.path, (Problem("id", message),))
@@ -168,7 +168,7 @@ def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> AcceptorStat
 
 
 def starting(host: HostAccess, document: Document, id: str, page: AcceptorState) -> ActiveConfig:
-    """Choose the configuration for a start, which never applies a cluster-wide edit on its own.
+    """Choose the startup configuration; a start alone never applies a cluster-wide edit.
 
     :raises ConfigError: with every problem.
     """

@@ -17,8 +17,8 @@ from flip.membership.service import Membership
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType, Unservable
 from flip.wire.seal import stretch
 
-OUT = Alarm(AlarmCode.NODE_REMOVED, "this server was taken out of the cluster")
-RECOGNIZED = 7  # latest revoked keys that are recognized, besides the first, which files still have
+OUT = Alarm(AlarmCode.NODE_REMOVED, "this node was removed from the cluster")
+RECOGNIZED = 7  # recently revoked keys to recognize, besides the first, which files may still have
 
 AskEach = Callable[[list[str], ConsensusRequest], Awaitable[dict[str, ConsensusResponse]]]
 
@@ -26,20 +26,20 @@ _log = Logger()
 
 
 class Configurable(Protocol):
-    """The node that runs the revisions."""
+    """The interface through which consensus examines and applies revisions on a node."""
 
     @property
     def shared(self) -> Mapping[str, Any]:
         """The cluster-wide settings that the node runs."""
 
     def annotate(self, answer: ConsensusResponse) -> ConsensusResponse:
-        """Fill in the fields of an answer that describe this node."""
+        """Fill in the fields of a response that describe this node."""
 
     async def examine(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why this host cannot run a revision."""
 
     async def unservable(self, revision: Revision) -> tuple[Unservable, ...]:
-        """Return what this host could not serve under a revision."""
+        """Return the systems and interfaces that this host could not serve under a revision."""
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters of exclusive systems must not change yet."""
@@ -51,18 +51,18 @@ class Configurable(Protocol):
         """
 
     def retire(self, *, retired: bool) -> None:
-        """Release everything and acquire nothing, or resume."""
+        """Release all resources and acquire no more, or resume normal operation."""
 
     def reannounce(self) -> None:
-        """Announce everything that the node holds again, as after a split brain."""
+        """Re-announce all resources that the node holds, as after a split brain."""
 
 
 class RevisionApplier:
     """Keeps one node on the committed revision.
 
-    :param ask_each: sends a question to several nodes; returns the answers of those that replied.
+    :param ask_each: sends a request to several nodes, and returns the responses by node ID.
     :ivar alarm: the reason why this node does not run the committed revision, if any.
-    :ivar retired: whether this node serves nothing, because it was removed or locked out.
+    :ivar retired: whether this node holds no resources, because it was removed or locked out.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class RevisionApplier:
         self._host = host
         self._acceptor_set = acceptor_set
         self._ask_each = ask_each
-        self._applied = acceptor_store.page.document  # the node has started with it
+        self._applied = acceptor_store.page.document  # the revision with which the node started
         self._removed = self._locked_out = False
         self._running = False
         self._lock = DeferredLock()  # held while the active configuration changes
@@ -99,7 +99,7 @@ class RevisionApplier:
         if not self._running and self._applied != self._acceptor_store.page.document:
             self._running = True
             following = self._lock.run(lambda: Deferred.fromCoroutine(self._follow()))
-            following.addErrback(lambda failure: _log.failure("cannot follow a revision", failure))
+            following.addErrback(lambda failure: _log.failure("cannot apply a revision", failure))
 
     def say(self, alarm: Alarm) -> None:
         """Raise an alarm, and log it once."""
@@ -113,18 +113,18 @@ class RevisionApplier:
             self.alarm = None
 
     def lock_out(self, *, locked_out: bool) -> None:
-        """Serve nothing while a live peer rejects this node's key."""
+        """Set whether a live peer rejects this node's key; if so, the node holds no resources."""
         self._locked_out = locked_out
         self._retire(removed=self._removed)
 
     async def blockers(self, wanted: Revision) -> tuple[str, ...]:
         """Return the reasons why a revision has to wait.
 
-        The start of an era never waits, because its voters hold down for long enough.
+        A forced reconfiguration never waits, because its lease voters hold down for long enough.
         """
         if wanted.number > self._acceptor_store.page.number + 1:
             return ()
-        # The node knows since when all run the last revision only once it has applied it.
+        # Wait for the last revision to be applied: the delay counts from when all nodes run it.
         return await self._lock.run(lambda: Deferred.fromCoroutine(self._host.timely(wanted)))
 
     async def _follow(self) -> None:
@@ -141,7 +141,7 @@ class RevisionApplier:
                     await self._host.follow(revision)
                 except FlipError as error:
                     why = "; ".join(map(str.strip, str(error).splitlines()))
-                    message = f"revision {revision.number} cannot be used here: {why}"
+                    message = f"cannot apply revision {revision.number} on this node: {why}"
                     self.say(Alarm(AlarmCode.REVISION_UNUSABLE, message))
                     return
                 self._retire(removed=False)

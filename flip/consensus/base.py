@@ -18,8 +18,8 @@ def base_of(page: AcceptorState) -> Values | None:
 def carried_over(page: AcceptorState, document: bytes) -> bytes:
     """Return the base that remains valid when `document` replaces the committed revision.
 
-    A base stands for edits that the cluster has committed. That does not hold for the file with
-    which a node started after losing its state, nor for edits that a divergence has discarded.
+    A base implies that the cluster has committed its edits. That is not true of the file with which
+    a node started after losing its state, nor of edits that a divergence has discarded.
     """
     if page.number and not has_diverged(page.document, document):
         return page.base
@@ -33,6 +33,6 @@ def carried_over(page: AcceptorState, document: bytes) -> bytes:
 
 
 def legacy_base(page: AcceptorState, file: Values) -> Values | None:
-    """Return the base of an earlier version, which stored only its digest, if it is at hand."""
+    """Return the base of which an earlier flip version stored only a digest, if it is found."""
     stored = (decode(document).file for document in (page.document, page.former) if document)
     return next((one for one in (file, *stored) if file_digest(one) == page.own_file), None)

@@ -22,7 +22,7 @@ async def first_revision(paxos: Paxos, membership: Membership, file: Values) -> 
     records = (one.record for one in roster if roster.present(one.id))
     old = [record.member for record in records if record is not None and record.revision == 0]
     if old:
-        raise NoFirstRevision(f"{', '.join(old)}: its flip is too old for that; upgrade it first")
+        raise NoFirstRevision(f"{', '.join(old)}: flip version too old; upgrade it first")
     servers = [member.id for member in roster]
     answers = await paxos.poll(filter(roster.present, servers))
     if paxos.in_force:
@@ -44,10 +44,10 @@ async def first_revision(paxos: Paxos, membership: Membership, file: Values) -> 
 
 
 def firewalled(membership: Membership, silent: list[str]) -> dict[str, str]:
-    """Explain, for each node that gave no answer over TCP, if it does answer over UDP."""
+    """Return a firewall hint for each node in `silent` that responds over UDP but not TCP."""
     roster, reachable = membership.roster, membership.quorum_tracker.reachable
     return {
-        id: "answers over UDP but not over TCP: allow TCP to its gossip port in the firewall"
+        id: "responds over UDP but not over TCP; allow TCP to its gossip port in the firewall"
         for id in silent
         if id in roster and roster.present(id) and reachable.get(id)
     }
@@ -58,7 +58,7 @@ def _absence(missing: list[str], blocked: Mapping[str, str]) -> str:
     absent = [id for id in missing if id not in blocked]
     if absent:
         reasons.append(
-            f"{', '.join(absent)}: not there, and the first revision needs every node. Remove a"
+            f"{', '.join(absent)}: unreachable, and the first revision needs every node. Remove a"
             " node that is permanently off from all files; without exclusive systems, 'flip"
             " confirm-down' is enough"
         )

@@ -1,4 +1,4 @@
-"""Offers the committed revision to servers that may lack it, and notices their rejection."""
+"""Sends the committed revision to nodes that may lack it, and detects rejection by peers."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from flip.errors import OwnKeyRevoked, SyncFailed
 from flip.membership.service import Membership
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
 
-SELDOM = 16  # beats between two attempts to reach a server that is probably gone
+SELDOM = 16  # ticks between attempts to reach a node that is probably gone
 REJECTIONS = 2  # closed connections that raise an alarm
 
 
 class RevisionCatchUp:
-    """Sends at most a few questions per beat, whatever the size of the cluster.
+    """Exchanges revisions with at most two peers per tick, whatever the size of the cluster.
 
-    :param learn: adopts the revision in an answer if it is a later one.
-    :param met: called with each server that has answered.
+    :param learn: adopts the revision in a response if it is a later one.
+    :param met: called with the ID of each node that responds.
     """
 
     def __init__(
@@ -46,46 +46,44 @@ class RevisionCatchUp:
         self._learn = learn
         self._met = met
         self._beats = 0
-        self._alone = 0  # consecutive beats without a revision and without a peer
+        self._alone = 0  # consecutive ticks without a revision and without a peer
         self._rejections = 0
         self._revoked_by: str | None = None
 
     def beat(self, revision: Revision | None) -> None:
-        """Contact the servers that are due."""
+        """Contact the nodes that are due in this tick."""
         self._beats += 1
         roster, me = self._membership.roster, self._acceptor_set.me
         if self._rejections and self._has_peers():
             self._rejections = 0
             self._applier.clear(AlarmCode.NODE_REJECTED)
         if self._revoked_by is not None:
-            self._quorum_tracker([self._revoked_by])
+            self._exchange([self._revoked_by])
         elif revision is None:
             # This node may be new to a cluster that has a revision. Back off, because many nodes
             # that start at once would otherwise keep each other from becoming ready.
             self._alone = 0 if self._has_peers() else self._alone + 1
             if self._alone.bit_count() == 1 or self._alone % SELDOM == SELDOM - 1:
-                self._quorum_tracker(roster.others)
+                self._exchange(roster.others)
         elif (
             self._membership.in_touch and revision.members.get(me) == self._acceptor_store.page.disk
         ):
             known = [*revision.wanted, *revision.leaving]
-            self._quorum_tracker(
-                [*self._acceptor_set.behind(known), *self._acceptor_set.diverged()]
-            )
-            # A server outside the membership may have continued as a cluster of its own.
+            self._exchange([*self._acceptor_set.behind(known), *self._acceptor_set.diverged()])
+            # A node outside the membership may have continued as a cluster of its own.
             outside = [*revision.wanted, *(revision.lost if self._beats % SELDOM == 1 else ())]
-            self._quorum_tracker([id for id in outside if id not in roster])
+            self._exchange([id for id in outside if id not in roster])
         else:
-            self._quorum_tracker(roster.others)
+            self._exchange(roster.others)
 
     def _has_peers(self) -> bool:
-        """Return whether this node has a quorum, and has heard more than a witness."""
+        """Return whether this node has quorum and has heard from a peer, not only a witness."""
         roster = self._membership.roster
         heard = any(roster[id].record is not None for id in roster.others)
         return heard and self._membership.in_touch
 
-    def _quorum_tracker(self, ids: Sequence[str]) -> None:
-        """Exchange committed revisions with one of these servers."""
+    def _exchange(self, ids: Sequence[str]) -> None:
+        """Exchange committed revisions with a random one of these nodes."""
         if ids:
             page, peer = self._acceptor_store.page, self._rng.choice(ids)
             question = ConsensusRequest(
@@ -107,7 +105,7 @@ class RevisionCatchUp:
             # With a witness this node would otherwise take over from a peer that is alive.
             self._revoked_by = peer
             self._applier.lock_out(locked_out=True)
-            message = f"{peer} reports that this node's key was revoked; it serves nothing"
+            message = f"{peer} reports that this node's key was revoked; releasing all resources"
             self._applier.say(Alarm(AlarmCode.KEY_REVOKED, message, action=action))
             return
         self._resume(peer)

@@ -1,4 +1,4 @@
-"""The default owner (home) of each data point, carried from one revision to the next."""
+"""The default owner of each data point, carried from one revision to the next."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from flip.consensus.revision import Revision
 
 
 def at_home(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
-    """Return, per sharded system, the homes where they differ from those of a fresh placement.
+    """Return the default owners of each sharded system that differs from a fresh placement.
 
-    Newcomers have no share yet, because nodes that have not heard of them consider them down.
+    Newcomers get no share yet, because nodes that have not heard of them consider them down.
     """
     homes, former, current = {}, layout(before.file), layout(now.file)
     for name, system in current.systems.items():
@@ -40,5 +40,5 @@ def _homes(
         return {}
     system = cluster.systems[name]
     prefer = {id: one.prefer for id, one in system.special.items() if one.prefer in weights}
-    wishes = PlacementPreferences(weights if len({*weights.values()}) > 1 else {}, prefer)
-    return rehome(system.data, [*weights], wishes, old)
+    preferences = PlacementPreferences(weights if len({*weights.values()}) > 1 else {}, prefer)
+    return rehome(system.data, [*weights], preferences, old)

@@ -1,4 +1,4 @@
-"""The last revisions that a server went by, for people who look or go back: flip needs none."""
+"""A node's recent revisions, kept for inspection and `flip revert`; consensus needs none."""
 
 from __future__ import annotations
 
@@ -16,43 +16,43 @@ from flip.consensus.revision import Revision, verified
 from flip.errors import NoSuchRevision
 from flip.log import Logger, few
 
-REVISIONS = "revisions"  # the directory's name
-MOST = 20  # revisions
-ROOM = 64 * 1024 * 1024  # bytes that they may take
+REVISIONS = "revisions"  # the directory name in the state directory
+MOST = 20  # revisions kept
+ROOM = 64 * 1024 * 1024  # the most bytes that they may occupy in total
 
 _log = Logger()
 
 
 class RevisionHistory:
-    """A file for each revision, whose time is when it was learnt.
+    """Stores one file per revision; its modification time is when the node learned it.
 
-    :param directory: made when there is something to keep.
-    :param elsewhere: calls that without holding up the node.
+    :param directory: created on the first write.
+    :param elsewhere: runs a function in a thread.
     """
 
     def __init__(self, directory: Path, elsewhere: Callable[..., Deferred[Any]]) -> None:
         self._directory = directory
         self._elsewhere = elsewhere
-        self._writing = DeferredLock()  # two at once would remove the same files
+        self._writing = DeferredLock()  # concurrent writes would prune the same files
 
     def keep(self, number: int, document: bytes) -> None:
-        """Write down a revision, if the disk takes it."""
+        """Store a revision in the background; a failure is only logged."""
         self._writing.run(self._elsewhere, self._write, number, document).addErrback(
             lambda failure: _log.info(
-                "revision {number} is not kept for 'flip revert': {error}",
+                "cannot save revision {number} for 'flip revert': {error}",
                 number=number,
                 error=failure.value,
             )
         )
 
     def answer(self, request: Mapping[str, Any]) -> Deferred[Any]:
-        """Answers `flip config --history`, and with a `number` what was in force then.
+        """Answer `flip config --history` or, given a `number`, return that revision's file.
 
-        :returns: of each revision its `number`, `time` and `changes`; or the `file` of one.
+        :returns: the `number`, `time` and `changes` of each revision, or the `file` of one.
         """
         number = request.get("number")
         if number is None:
-            return self._elsewhere(self._told)
+            return self._elsewhere(self._summaries)
         return self._elsewhere(self._file, number)
 
     def keys(self) -> Deferred[list[str]]:
@@ -72,7 +72,7 @@ class RevisionHistory:
                 file.write(document)
             os.replace(fresh, self._path(number))
         except OSError:
-            fresh.unlink(missing_ok=True)  # a full disk needs its room
+            fresh.unlink(missing_ok=True)  # free the space, because the disk may be full
             raise
         room = ROOM
         for place, earlier in enumerate(reversed(self._numbers())):
@@ -88,18 +88,18 @@ class RevisionHistory:
         return sorted(int(name) for name in names if name.isdecimal())
 
     def _read(self) -> Iterator[tuple[float, Revision]]:
-        """Each with its time; what is damaged is left out."""
+        """Yield each stored revision with its time, skipping damaged files."""
         for path in map(self._path, self._numbers()):
             with suppress(OSError, ValueError):
                 yield path.stat().st_mtime, verified(path.read_bytes())
 
-    def _told(self) -> list[dict[str, Any]]:
+    def _summaries(self) -> list[dict[str, Any]]:
         found = [*self._read()]
-        news = [["the first that this server knows"]]
-        news += [_news(before, now) for (_, before), (_, now) in pairwise(found)]
+        summaries = [["oldest revision stored on this node"]]
+        summaries += [_changes(before, now) for (_, before), (_, now) in pairwise(found)]
         return [
             {"number": revision.number, "time": time, "changes": changes}
-            for (time, revision), changes in zip(found, news, strict=False)
+            for (time, revision), changes in zip(found, summaries, strict=False)
         ]
 
     def _file(self, number: object) -> dict[str, Any]:
@@ -109,20 +109,20 @@ class RevisionHistory:
             if revision.number == number:
                 return {"file": revision.file}
         raise NoSuchRevision(
-            f"It has {few(known) or 'none'}, not {number}; another server may have others."
+            f"Requested: {number}; stored here: {few(known) or 'none'}. Try a different node."
         )
 
 
-def _news(before: Revision, now: Revision) -> list[str]:
-    """What one revision has changed, or several if some are missing."""
-    came = [id for id, disk in now.members.items() if before.members.get(id) != disk]
+def _changes(before: Revision, now: Revision) -> list[str]:
+    """Describe the changes between two revisions, which need not be consecutive."""
+    joined = [id for id, disk in now.members.items() if before.members.get(id) != disk]
     left = [id for id in before.members if id not in now.members]
     settled = [id for id in before.newcomers if id in now.members and id not in now.newcomers]
     return [
         *differences(before.file, now.file),
-        *(f"{id} came in" for id in came),
+        *(f"{id} joined" for id in joined),
         *(f"{id} left" for id in left),
-        *(f"{id} got its share of the data" for id in settled),
-        *(["the new key seals"] if now.sealing and not before.sealing else []),
-        *(["the old key opens nothing any more"] if before.old_key and not now.old_key else []),
+        *(f"{id} received its share of the data points" for id in settled),
+        *(["traffic is encrypted with the new key"] if now.sealing and not before.sealing else []),
+        *(["the previous key was revoked"] if before.old_key and not now.old_key else []),
     ]

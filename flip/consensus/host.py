@@ -1,4 +1,4 @@
-"""Everything that reconfiguration needs from the host; the simulator supplies its own."""
+"""The host interface that reconfiguration uses; the simulator has its own implementation."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Programs(NamedTuple):
 
 
 class HostAccess(Protocol):
-    """A node's file, programs and network. All methods may block."""
+    """Access to a node's configuration file, programs and network. All methods may block."""
 
     path: str
 
@@ -49,7 +49,7 @@ class HostAccess(Protocol):
         """Return whether an address is assigned to this host."""
 
     def bind_error(self, ip: str, port: int) -> str | None:
-        """Return the reason why UDP or TCP cannot listen there, if any."""
+        """Return the reason why this address cannot be bound for UDP or TCP, if any."""
 
     def route_error(self, ip: str) -> str | None:
         """Return the reason why this host cannot send to an address, if any."""
@@ -59,7 +59,7 @@ class HostAccess(Protocol):
 
 
 class LocalHost:
-    """The real `HostAccess`."""
+    """The `HostAccess` implementation for the real host."""
 
     def __init__(self, path: str) -> None:
         self.path = path

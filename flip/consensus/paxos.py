@@ -1,4 +1,4 @@
-"""One node's Paxos roles, and the dispatch of questions to them."""
+"""One node's Paxos roles, and the dispatch of requests to them."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ Annotate = Callable[[ConsensusRequest, ConsensusResponse], Awaitable[ConsensusRe
 
 
 class Paxos:
-    """Connects an `Acceptor` and a `Proposer`, which describe most parameters, to the peers.
+    """Connects an `Acceptor` and a `Proposer`, which document most parameters, to the peers.
 
-    :param ask: sends a question to another node; fails if there is no answer.
+    :param ask: sends a request to a peer; fails if there is no response.
     :param examine: returns the reasons why this host cannot use a revision.
-    :param annotate: adds facts about this node to its answers to TELL and EXAMINE.
+    :param annotate: adds facts about this node to its responses to TELL and EXAMINE.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class Paxos:
         return self._acceptor_store.page.number
 
     async def answer(self, sender: str, question: ConsensusRequest) -> ConsensusResponse:
-        """Return this node's answer to a question."""
+        """Return this node's response to a request."""
         carries_revision = question.matter is RequestType.TELL and question.document
         if question.number > self.in_force + 1 and not carries_revision:
             await Deferred.fromCoroutine(self.fetch(sender)).addErrback(silent)
@@ -93,7 +93,7 @@ class Paxos:
     async def ask_each(
         self, ids: list[str], question: ConsensusRequest
     ) -> dict[str, ConsensusResponse]:
-        """Send a question to several nodes; return the answers of those that replied."""
+        """Send a request to several nodes, and return the responses by node ID."""
         answers: dict[str, ConsensusResponse] = {}
 
         def ask(id: str) -> Deferred[Any]:

@@ -43,7 +43,7 @@ class Members(NamedTuple):
 
     :ivar disks: by node ID, the identity of the storage that holds the vote.
     :ivar needed: the size of a quorum.
-    :ivar base: the revision to change: the committed one, or the start of a new era.
+    :ivar base: the revision to change: the committed one, or the start of a forced reconfiguration.
     """
 
     disks: Mapping[str, str]
@@ -67,10 +67,10 @@ class Decision:
 class Proposer:
     """Runs Paxos rounds.
 
-    :param ask: sends a question to any acceptor, including the local one.
+    :param ask: sends a request to any acceptor, including the local one.
     :param members: returns the acceptors of the revision that follows the given one.
     :param number: returns the number of a revision.
-    :param follows: whether the first of two revisions descends from the second.
+    :param follows: returns whether the first of two revisions descends from the second.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class Proposer:
         self._members = members
         self._number = number
         self._follows = follows
-        self._unable: dict[str, str] = {}  # the last complaint of each acceptor
+        self._errors: dict[str, str] = {}  # the last error that each acceptor reported
         self._highest = 0  # the highest ballot number seen
 
     async def confirm(self) -> Decision:
@@ -104,7 +104,7 @@ class Proposer:
         page = self._acceptor_store.page
         members = self._members(page.document)
         # A quorum that has promised nothing shows, without a write, that nothing later is chosen.
-        answers = await self._put(members, RequestType.PREPARE, NO_BALLOT, b"")
+        answers = await self._broadcast(members, RequestType.PREPARE, NO_BALLOT, b"")
         if (
             _is_quorum(answers, NO_BALLOT, members)
             and self._acceptor_store.page.number == page.number
@@ -130,7 +130,7 @@ class Proposer:
                 return decision
             attempt += 1
             members, ballot = self._members(page.document), self._next_ballot()
-            promises = await self._put(members, RequestType.PREPARE, ballot, b"")
+            promises = await self._broadcast(members, RequestType.PREPARE, ballot, b"")
             self._note_missing(decision, members, promises)
             if _is_quorum(promises, ballot, members) and self._is_at(page.document):
                 value = _highest_accepted(promises)
@@ -139,7 +139,7 @@ class Proposer:
                     if value is None:
                         return Decision(Outcome.DECIDED)
                     decision.outcome, mine = Outcome.UNKNOWN, (page.number + 1, value)
-                answers = await self._put(members, RequestType.ACCEPT, ballot, value)
+                answers = await self._broadcast(members, RequestType.ACCEPT, ballot, value)
                 self._note_missing(decision, members, answers)
                 if _is_quorum(answers, ballot, members) and self._is_at(page.document):
                     self._acceptor.adopt(self._number(value), value)
@@ -151,13 +151,13 @@ class Proposer:
 
     def _note_missing(self, decision: Decision, members: Members, answers: Answers) -> None:
         decision.missing = tuple(id for id in members.disks if id not in answers)
-        unable = self._unable
-        decision.complaints = {id: unable[id] for id in decision.missing if id in unable}
+        errors = self._errors
+        decision.complaints = {id: errors[id] for id in decision.missing if id in errors}
 
-    def _put(
+    def _broadcast(
         self, members: Members, matter: RequestType, ballot: Ballot, document: bytes
     ) -> Deferred[dict[str, ConsensusResponse]]:
-        """Ask all acceptors; fire with the valid answers after a quorum, or after the last one."""
+        """Ask all acceptors; fire with the valid responses once a quorum agrees or all end."""
         number, answers = self._acceptor_store.page.number + 1, dict[str, ConsensusResponse]()
         question = ConsensusRequest(0, 0, matter, number, ballot, document)
         waiting, done = {*members.disks}, Deferred[dict[str, ConsensusResponse]]()
@@ -165,9 +165,9 @@ class Proposer:
         def heard(answer: ConsensusResponse, id: str) -> None:
             self._highest = max(self._highest, answer.promised.number)
             self._acceptor.learn(answer)
-            self._unable.pop(id, None)
+            self._errors.pop(id, None)
             if answer.complaints:
-                self._unable[id] = answer.complaints[0]
+                self._errors[id] = answer.complaints[0]
             elif answer.disk == members.disks[id] and answer.in_force == number - 1:
                 answers[id] = answer
 
@@ -199,6 +199,6 @@ def _highest_accepted(answers: Answers) -> bytes | None:
 
 
 def silent(failure: Failure) -> None:
-    """Ignore a peer that does not answer; log any other failure as a bug."""
+    """Ignore a peer that does not respond; log any other failure as a bug."""
     if not failure.check(FlipError, OSError, ConnectError):
-        _log.failure("a question about a revision ended in an error", failure)
+        _log.failure("unexpected error in a consensus request", failure)

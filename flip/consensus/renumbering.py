@@ -31,7 +31,7 @@ def is_local(ip: str) -> bool:
 def renumbered(
     settings: Values, me: str, file: Values, has_address: Callable[[str], bool] = is_local
 ) -> Values:
-    """Return `settings`, with the addresses from the node's own file if only those fit this host.
+    """Return `settings`, with the own file's addresses if this host has only the file's address.
 
     Otherwise a renumbered node could not start, and renumbered nodes would never find each other.
     """

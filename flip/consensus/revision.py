@@ -1,4 +1,4 @@
-"""One revision of what the cluster has agreed on: what is wanted, and how far it is."""
+"""A revision of the cluster's configuration: the desired settings and the progress to them."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from flip.config.partial import PartialDocument, listed
 from flip.config.points import Written
 from flip.errors import CannotAgree
 
-# What a server takes from its own file. All else is the same for all.
+# The node-local settings, which each node takes from its own file. All others are cluster-wide.
 OWN = (
     "id", "bind", "witness", "hook_dir", "state_dir", "control", "log_level", "log_format",
     "realtime", "http", "notify", "key_file",
 )  # fmt: skip
-LARGEST = 15 * 1024 * 1024  # bytes of a revision; an exchange over TCP carries one of them
-REMEMBERED = 100  # earlier revisions, and files, of which each knows
+LARGEST = 15 * 1024 * 1024  # bytes; a revision must fit into one TCP exchange
+REMEMBERED = 100  # the number of ancestors, and of their files, that a revision lists
 
 Values = Mapping[str, Any]  # a file's JSON
 
@@ -44,19 +44,21 @@ class Fence(msgspec.Struct, frozen=True):
 
 
 class Revision(msgspec.Struct, frozen=True):
-    """It is proposed, decided, sent and written as bytes, which are the same everywhere.
+    """A value that Paxos commits. Its encoding is byte-identical on every node.
 
-    :ivar number: one more for each.
-    :ivar file: the settings that all share, as an administrator wrote them.
-    :ivar members: the servers that have come in, each with the disk by which it has a say.
-    :ivar leaving: by id, where members are that the file does not name any more.
-    :ivar left: who is no member any more, for they have to hear of it.
-    :ivar newcomers: the members that have no share of the data yet.
-    :ivar old_key: the one before the file's, while servers may be away that know no other.
-    :ivar sealing: the file's key seals; else only the one before does, until all know both.
-    :ivar homes: per system, the server of each data point that is not where the deal puts it.
-    :ivar earlier: digests of the revisions before, and `files` of their files, the last at the
-        end.
+    :ivar number: increases by one per revision, and jumps on a forced reconfiguration.
+    :ivar file: the cluster-wide settings, as the operator wrote them.
+    :ivar members: the nodes that have joined, each with the storage identity that holds its vote.
+    :ivar leaving: by ID, the addresses of members that the file no longer lists.
+    :ivar left: the removed nodes, which must still be able to learn of their removal.
+    :ivar newcomers: the members that have no share of the data points yet.
+    :ivar old_key: the previous cluster key, still accepted because offline nodes may know no other.
+    :ivar sealing: whether the file's key encrypts traffic. `old_key` does until all present nodes
+        know both keys.
+    :ivar homes: the default owner of each data point, for systems in which these differ from a
+        fresh placement.
+    :ivar earlier: the digests of the preceding revisions, oldest first.
+    :ivar files: the digests of the files up to and including this revision's, oldest first.
     :ivar revoked: every key that the cluster has stopped accepting, oldest first.
     :ivar lost: the addresses of members that a forced reconfiguration has excluded. They may have
         continued on their own, so the cluster keeps looking for them.
@@ -85,7 +87,7 @@ class Revision(msgspec.Struct, frozen=True):
 
     @property
     def keys(self) -> list[str]:
-        """All that open what members say; the first one seals."""
+        """The accepted cluster keys; the first one encrypts."""
         key = self.file["key"]
         keys = [key] if isinstance(key, str) else list(key)
         if not self.old_key:
@@ -155,12 +157,12 @@ def local(file: Values) -> dict[str, Any]:
 
 
 def digest(content: bytes) -> str:
-    """Names a revision or a file."""
+    """Return the short hash that identifies a revision or a file."""
     return hashlib.sha256(content).hexdigest()[:16]
 
 
 def file_digest(file: Values) -> str:
-    """Names what a file says, however it is written."""
+    """Return a digest of a file's JSON value, independent of key order and whitespace."""
     return digest(msgspec.json.encode(file, order="sorted"))
 
 
@@ -173,9 +175,12 @@ encode = msgspec.json.Encoder(order="deterministic").encode
 _decoder = msgspec.json.Decoder(Revision)
 
 
-@lru_cache(maxsize=3)  # the one in force, the one before, and one that is proposed
+@lru_cache(maxsize=3)  # the committed, the previous and the proposed revision
 def decode(document: bytes) -> Revision:
-    """:raises ValueError: it is none."""
+    """Decode a revision.
+
+    :raises ValueError: the bytes are not a revision.
+    """
     return _decoder.decode(document)
 
 
@@ -191,24 +196,30 @@ def verified(document: bytes) -> Revision:
 
 
 def check_whole(file: Values) -> None:
-    """:raises CannotAgree: the file is no more than a new server needs to ask the others."""
+    """Reject the minimal file with which a new node joins.
+
+    :raises CannotAgree: the file has no `cluster` setting.
+    """
     if "cluster" not in file:
         raise CannotAgree(
-            'This file has no "cluster": it is for a new server, which asks the others for all else'
+            'This file has no "cluster" setting; it can only be used to join an existing cluster.'
         )
 
 
 def check_size(document: bytes) -> None:
-    """:raises CannotAgree: no exchange could carry it."""
+    """Reject a revision that is too large to send to peers.
+
+    :raises CannotAgree: it exceeds `LARGEST`.
+    """
     if len(document) > LARGEST:
         size, limit = (count / 1024 / 1024 for count in (len(document), LARGEST))
-        raise CannotAgree(f"It has {size:.1f} MiB, and {limit:.0f} are the limit")
+        raise CannotAgree(f"The configuration is {size:.1f} MiB; the limit is {limit:.0f} MiB.")
 
 
 def first(file: Values, members: Mapping[str, str]) -> Revision:
-    """What all run already.
+    """Return revision 1 for the file that all nodes already run.
 
-    :raises CannotAgree: it is not all of it.
+    :raises CannotAgree: the file is incomplete.
     """
     check_whole(file)
     return Revision(1, dict(file), dict(members), files=(file_digest(file),))

@@ -46,10 +46,10 @@ from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
 
-BEAT = 1.0  # seconds between two looks at what is left to do
+BEAT = 1.0  # seconds between checks for outstanding steps
 HASTE = 0.1  # seconds; the longest random delay before fetching a later revision
 RELEASE_TIME = 2.0  # seconds for a returned node to learn the revision and release
-FENCE_POLLS, FENCE_PAUSE = 20, 0.05  # per beat, while a fence keeps a resource unserved
+FENCE_POLLS, FENCE_PAUSE = 20, 0.05  # per tick, while a fence leaves a resource without an owner
 
 Amend = Callable[[Revision, bytes], Revision | None]
 
@@ -57,12 +57,12 @@ _log = Logger()
 
 
 class ConsensusService:
-    """The revisions of one node.
+    """Commits, learns and applies configuration revisions on one node.
 
     :param warn: logs a warning and records it as an event of the given kind.
-    :ivar acceptor_set: which acceptors are present.
-    :ivar discarded: the report of the last divergence since the start, if any.
-    :ivar file_note: says that the node's file is behind the committed revision, if it is.
+    :ivar acceptor_set: this node's view of the acceptors.
+    :ivar discarded: the report of the last divergence since startup, if any.
+    :ivar file_note: a notice that the node's file is behind the committed revision, if it is.
     """
 
     def __init__(
@@ -83,13 +83,13 @@ class ConsensusService:
         self._membership = membership
         self._host = host
         self._warn = warn
-        self._founders: Mapping[str, str] = {}
+        self._initial_members: Mapping[str, str] = {}
         self._document = acceptor_store.page.document
         self.acceptor_set = acceptor_set = AcceptorSet(me, acceptor_store, membership.roster)
         self.discarded: str | None = None
         self.file_note: str | None = None
-        self._accepted: Ballot | None = None  # at the last beat, and not committed
-        self._returned: set[str] = set()  # the lost nodes that were heard again
+        self._accepted: Ballot | None = None  # accepted but not committed at the last tick
+        self._returned: set[str] = set()  # the lost nodes that have made contact again
         self._fetching = self._stepping = False
         self._paxos = paxos = Paxos(
             me,
@@ -111,14 +111,14 @@ class ConsensusService:
         self._applier = applier = RevisionApplier(
             acceptor_store, membership, host, acceptor_set, paxos.ask_each
         )
-        self._outreach = RevisionCatchUp(
+        self._catch_up = RevisionCatchUp(
             rng, acceptor_store, membership, acceptor_set, applier, paxos.learn, self._met
         )
         self._fences = FenceWatch(acceptor_set, clock.seconds, paxos.poll)
-        self._loop: LoopingCall = repeating(clock, self._tend, "tending the agreement")
+        self._loop: LoopingCall = repeating(clock, self._tick, "consensus maintenance")
 
     def start(self) -> None:
-        """Start answering and tending."""
+        """Start answering consensus requests and running the periodic maintenance."""
         self._membership.sync.answers = self._answer
         self._membership.amend(revision=self.acceptor_set.runs + 1)
         self._membership.roster.subscribe(self._heard)
@@ -126,7 +126,7 @@ class ConsensusService:
         self._applier.start()
 
     def stop(self) -> None:
-        """Stop answering and tending."""
+        """Stop answering consensus requests and running the periodic maintenance."""
         self._membership.sync.answers = None
         if self._loop.running:
             self._loop.stop()
@@ -149,7 +149,7 @@ class ConsensusService:
 
     @property
     def predecessor(self) -> bytes:
-        """The revision that a change follows: the committed one, or the start of a new era."""
+        """The base of the next change: the committed revision, or a forced reconfiguration."""
         return self._members(self._acceptor_store.page.document).base
 
     @property
@@ -198,11 +198,11 @@ class ConsensusService:
 
     @property
     def majority_lost(self) -> bool:
-        """Whether a majority is lost permanently, so that a change starts a new era."""
+        """Whether a majority is permanently lost, so a change is a forced reconfiguration."""
         return self.predecessor != self._acceptor_store.page.document
 
     def behind(self) -> list[str]:
-        """Return the other servers that are not known to run the committed revision."""
+        """Return the peers that are not known to run the committed revision."""
         revision = self.revision
         if revision is None:
             return []
@@ -219,7 +219,7 @@ class ConsensusService:
         return self._explained(await self._paxos.confirm())
 
     async def examine(self, revision: Revision) -> dict[str, ConsensusResponse]:
-        """Ask every present member what a revision would mean on its host."""
+        """Ask every present member to check a revision against its host."""
         number = self.number + 1
         question = ConsensusRequest(0, 0, RequestType.EXAMINE, number, NO_BALLOT, encode(revision))
         present = filter(self.acceptor_set.present, revision.members)
@@ -233,7 +233,7 @@ class ConsensusService:
         :raises CannotAgree: with the reason.
         """
         if not self.number:
-            await self._found()
+            await self._bootstrap()
         decision = None
         while decision is None:
             base = self.predecessor
@@ -241,15 +241,15 @@ class ConsensusService:
             if wanted is None:
                 return Decision(Outcome.DECIDED)
             check_size(encode(wanted))
-            if hindrances := await self._applier.blockers(wanted):
-                raise CannotAgree("\n".join(("Not yet:", *hindrances)))
+            if blockers := await self._applier.blockers(wanted):
+                raise CannotAgree("\n".join(("It cannot be applied yet:", *blockers)))
             if not force and (found := complaints(await self.examine(wanted))):
-                raise CannotAgree("\n".join(("Nothing has changed:", *found)))
+                raise CannotAgree("\n".join(("These nodes cannot apply it:", *found)))
             decision = await self._propose(base, wanted)
         return self._explained(decision)
 
     def _explained(self, decision: Decision) -> Decision:
-        """Name the firewall for acceptors that are alive but did not answer."""
+        """Add a firewall hint for acceptors that are alive but did not respond."""
         silent_ones = [id for id in decision.missing if id not in self.without_vote]
         decision.complaints = firewalled(self._membership, silent_ones) | {**decision.complaints}
         return decision
@@ -267,23 +267,23 @@ class ConsensusService:
         except _Overtaken:
             return None
 
-    async def _found(self) -> None:
+    async def _bootstrap(self) -> None:
         revision = await first_revision(self._paxos, self._membership, self.shared)
         if revision is None:
             return
-        self._founders = revision.members
+        self._initial_members = revision.members
         decision = await self._paxos.decide(lambda page: None if page else encode(revision))
         if not self.number:
             reasons = (
-                f"{id}: {decision.complaints.get(id, 'no answer')}" for id in decision.missing
+                f"{id}: {decision.complaints.get(id, 'no response')}" for id in decision.missing
             )
             # A first revision that may still be chosen would override a local reload.
             error = NoFirstRevision if decision.outcome is Outcome.UNCHANGED else CannotAgree
-            raise error("; ".join(reasons) or "Other nodes are changing it, too; try again.")
+            raise error("; ".join(reasons) or "A concurrent change is in progress; try again.")
 
     def _members(self, document: bytes) -> Members:
         if not document:
-            return Members(self._founders, len(self._founders), document)
+            return Members(self._initial_members, len(self._initial_members), document)
         return self.acceptor_set.deciding(document)
 
     def _answer(self, sender: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
@@ -293,7 +293,10 @@ class ConsensusService:
         return Deferred.fromCoroutine(self._paxos.answer(sender, question))
 
     def _met(self, peer: str) -> None:
-        """End the split brain with a lost node, which may release before any claim is heard."""
+        """Schedule a re-announcement when a lost node returns, which ends a split brain.
+
+        That node may release its resources before any of its claims arrive here.
+        """
         revision = self.revision
         self._returned &= revision.lost.keys() if revision is not None else set()
         if revision is not None and peer in revision.lost and peer not in self._returned:
@@ -334,9 +337,9 @@ class ConsensusService:
         if decode(document).fenced:
             self._clock.callLater(FENCE_PAUSE, self._advance)
 
-    def _tend(self) -> None:
+    def _tick(self) -> None:
         self._applier.catch_up()
-        self._outreach.beat(self.revision)
+        self._catch_up.beat(self.revision)
         before, self._accepted = self._accepted, self._acceptor_store.page.accepted
         if before is not None and before == self._accepted and self._may_step():
             # The proposal may be chosen, and the only node that knows it may be dead.
@@ -378,7 +381,7 @@ class ConsensusService:
             self._stepping = False
 
         deciding = Deferred.fromCoroutine(step)
-        deciding.addErrback(lambda failure: _log.failure("cannot take a step", failure))
+        deciding.addErrback(lambda failure: _log.failure("reconfiguration step failed", failure))
         deciding.addBoth(ended)
 
     async def _decide(self, base: bytes, step: Step) -> None:
@@ -396,5 +399,5 @@ def _amended(amend: Amend, base: bytes) -> Revision | None:
 
 
 def complaints(answers: Mapping[str, ConsensusResponse]) -> list[str]:
-    """Return the complaints in some answers, each with the name of its node."""
+    """Return the objections in some responses, each prefixed with its node's ID."""
     return [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]

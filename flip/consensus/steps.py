@@ -1,4 +1,4 @@
-"""What is left to do until all is as it is wanted, one revision at a time."""
+"""The steps, one revision each, that take the cluster to its desired configuration."""
 
 from __future__ import annotations
 
@@ -11,21 +11,22 @@ from flip.consensus.successors import after, with_member, with_new_seal, with_sh
 from flip.exclusive.lease import kept, majority
 from flip.wire.messages import ConsensusResponse
 
-Step = Callable[[], Revision]  # takes long where there is much data
+Step = Callable[[], Revision]  # may be slow with many data points
 
 
 def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step | None:
-    """What brings the members nearer to what is wanted; None: nothing that this node should do.
+    """Return the next step towards the desired configuration that this node should propose.
 
-    :param document: the bytes of `now`.
+    :param document: the encoding of `now`.
+    :returns: None if there is no such step.
     """
     if acceptor_set.has_lost_vote() and now.members.get(acceptor_set.me) == acceptor_set.disk:
-        return partial(after, now, document)  # only the era that `now` starts restores the votes
+        return partial(after, now, document)  # commit the forced reconfiguration to restore votes
     for id, disk in acceptor_set.applicants().items():
         if id in now.wanted and now.members.get(id) != disk:
             return partial(with_member, now, document, id, disk)
     if acceptor_set.coordinator(now) != acceptor_set.me:
-        return None  # one is enough for what all see
+        return None  # one proposer is enough for the steps that every member can see
     if (now.newcomers or not now.sealing) and acceptor_set.all_follow(now.wanted):
         return partial(with_shares if now.newcomers else with_new_seal, now, document)
     if not _succeeded(now, acceptor_set):
@@ -35,9 +36,10 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
 
 
 def _succeeded(now: Revision, acceptor_set: AcceptorSet) -> bool:
-    """Whether most of those that are wanted have come in, and go by this.
+    """Return whether a majority of the desired members have joined and run this revision.
 
-    Before that nobody leaves: of a file with wrong names one server would be left to decide.
+    No member leaves before that. Otherwise a file with wrong server names could leave a single node
+    as the only acceptor.
     """
     away = {*acceptor_set.behind(now.wanted), *(now.wanted.keys() - now.members.keys())}
     return 2 * len(away) < len(now.wanted)

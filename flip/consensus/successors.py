@@ -1,4 +1,4 @@
-"""What may follow a revision: another file, a server more, a server less."""
+"""Pure functions that derive the next revision: a new file, a key change, a join or a removal."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ from flip.consensus.revision import (
 
 
 def after(before: Revision, document: bytes, **changes: Any) -> Revision:
-    """The next one.
+    """Return the successor of a revision, with `changes` applied to its fields.
 
-    :param document: the bytes of `before`.
+    :param document: the encoding of `before`.
     """
     earlier = (*before.earlier, digest(document))[-REMEMBERED:]
     now = msgspec.structs.replace(before, number=before.number + 1, earlier=earlier, **changes)
@@ -39,9 +39,9 @@ def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:
 
 
 def anew(before: Revision, document: bytes, members: Mapping[str, str]) -> Revision:
-    """What the next one follows when only these are left of a majority: the start of an era.
+    """Return the base of a forced reconfiguration, in which only `members` remain.
 
-    Its number is greater than all that the others may reach, should they be alive after all.
+    Its number is higher than any that the excluded nodes can reach if they are in fact alive.
     """
     start = (before.number // ERA + 1) * ERA - 1
     earlier = (*before.earlier, digest(document))[-REMEMBERED:]
@@ -54,9 +54,9 @@ def anew(before: Revision, document: bytes, members: Mapping[str, str]) -> Revis
 
 
 def with_file(before: Revision, document: bytes, file: Values) -> Revision:
-    """Another file is wanted from now on; servers come in and leave by steps of their own.
+    """Return the successor with a new file. Nodes join and leave in separate, later steps.
 
-    :raises CannotAgree: it is not all of it.
+    :raises CannotAgree: the file is incomplete.
     """
     check_whole(file)
     servers = file.get("servers", {})
@@ -71,12 +71,16 @@ def with_file(before: Revision, document: bytes, file: Values) -> Revision:
     reused = {(one.ip, one.port) for one in layout(file).servers.values()}
     lost = {id: at for id, at in before.lost.items() if id in servers or at not in reused}
     changes = {"file": dict(file), "leaving": leaving, "left": left, "files": files, "lost": lost}
-    now = after(before, document, **changes, **_another_key(before, file))
+    now = after(before, document, **changes, **_key_rotation(before, file))
     return msgspec.structs.replace(now, fences=fences_after(before, now))
 
 
-def _another_key(before: Revision, file: Values) -> dict[str, Any]:
-    """A new key first opens only, or who takes it a moment later would hear nothing meanwhile."""
+def _key_rotation(before: Revision, file: Values) -> dict[str, Any]:
+    """Return the key rotation fields for a new file.
+
+    A new key is at first used only to decrypt, because a node that applies the revision a moment
+    later could otherwise not read its peers' traffic.
+    """
     listed = msgspec.structs.replace(before, old_key="").keys
     wanted = msgspec.structs.replace(before, file=dict(file), old_key="").keys
     if wanted[0] != before.keys[0]:
@@ -86,7 +90,7 @@ def _another_key(before: Revision, file: Values) -> dict[str, Any]:
 
 
 def with_new_seal(before: Revision, document: bytes) -> Revision:
-    """All that are there know the new key: it seals from now on."""
+    """Start encrypting with the new key, once all present nodes know it."""
     return after(before, document, sealing=True)
 
 
@@ -98,12 +102,12 @@ def without_old_key(before: Revision, document: bytes) -> Revision:
 
 
 def without_fences(before: Revision, document: bytes, lifted: Collection[Fence]) -> Revision:
-    """Lift fences: no node holds their resources under the old leases any more."""
+    """Lift fences whose resources no node still holds under the old leases."""
     return after(before, document, fences=tuple(one for one in before.fences if one not in lifted))
 
 
 def with_member(before: Revision, document: bytes, id: str, disk: str) -> Revision:
-    """A server has come in, maybe with another disk than before."""
+    """Add a node that has joined, or record the new storage identity of a member."""
     newcomers = before.newcomers if id in before.members else (*before.newcomers, id)
     members = before.members | {id: disk}
     lost = {other: address for other, address in before.lost.items() if other != id}
@@ -111,12 +115,12 @@ def with_member(before: Revision, document: bytes, id: str, disk: str) -> Revisi
 
 
 def with_shares(before: Revision, document: bytes) -> Revision:
-    """All have heard of the newcomers: they get their share."""
+    """Give the newcomers their share of the data points, once all present nodes know them."""
     return after(before, document, newcomers=())
 
 
 def without(before: Revision, document: bytes, id: str) -> Revision:
-    """A server is not wanted any more, and has nothing left."""
+    """Remove a leaving member that is absent or has released all of its resources."""
     members = {one: disk for one, disk in before.members.items() if one != id}
     leaving = {one: where for one, where in before.leaving.items() if one != id}
     left = (*(one for one in before.left if one != id), id)[-REMEMBERED:]

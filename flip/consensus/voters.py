@@ -1,7 +1,8 @@
-"""When the voters of an exclusive system may change: a node may live on what earlier ones granted.
+"""The conditions for changing the lease voters of an exclusive system.
 
-Two lists one after the other share a voter in each majority; two with another list between them
-need not. So the next change waits until nothing counts any more that was granted before the last.
+A node may still hold leases from earlier voters. The majorities of two consecutive voter lists
+overlap, but those of lists two changes apart need not. A change therefore waits until every lease
+granted before the previous change has expired.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ from flip.membership.roster import Roster
 def blockers(
     before: Config, after: Config, roster: Roster, *, since: float, now: float
 ) -> Iterator[ValidationIssue]:
-    """What stands against it now.
+    """Yield the reasons why the voters cannot change from `before` to `after` now.
 
-    :param since: when all that are there began to go by `before`; infinite while one does not.
+    :param since: the time since which all present nodes run `before`; infinite if one does not.
     """
     yield from split_voters(before, after)
     for name, system in after.systems.items():
@@ -35,17 +36,17 @@ def blockers(
             id for id in former.voters if id != before.id and not follows(id, before, roster)
         ]
         if len(former.voters) - len(missing) < majority(len(former.voters)):
-            message = f"most of the voters before have to be there ({', '.join(missing)} missing)"
+            message = f"a majority of the current voters must be up ({', '.join(missing)} missing)"
             yield ValidationIssue(path, message)
         left = since + kept(max(system.lease, former.lease)) - now
         if left > 0:
-            when = "when all go by the last change" if left == math.inf else f"in {left:.0f} s"
+            when = "once all nodes run the last change" if left == math.inf else f"in {left:.0f} s"
             yield ValidationIssue(
-                path, f"grants by an earlier list may be in force: try again {when}"
+                path, f"leases granted by earlier voters may still be valid; try again {when}"
             )
 
 
 def follows(id: str, config: Config, roster: Roster) -> bool:
-    """Whether a member is there, and goes by a configuration."""
+    """Return whether a member is present and runs a configuration."""
     record = roster[id].record if id in roster else None
     return record is not None and roster.present(id) and record.config_digest == config.digest

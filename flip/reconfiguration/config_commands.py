@@ -80,22 +80,22 @@ class ConfigCommands:
         """The node's part in the consensus."""
         consensus = self._running().consensus
         if consensus is None:
-            raise CannotAgree("This node takes no part in the consensus.")
+            raise CannotAgree("This node does not take part in the consensus.")
         return consensus
 
     def apply(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Make the cluster match `file` or, with `dry`, only report the effect.
 
-        With `seen`, the change is made only if that is still the committed file.
+        With `seen`, the change is made only if that is still the digest of the committed file.
 
-        :returns: `outcome`, a `Outcome`, "in force", "not asked" or "overtaken"; `revision`; `seen`;
-            `changes`, `doubts` and `moves`; `refusals`, which need `force`; `ignored`, the
-            node-local settings that differ from this node's; `missing`, the nodes that did not
-            vote, with their `complaints`, and those `without_vote`.
+        :returns: `outcome`, which is an `Outcome` value, "in force", "not asked" or "overtaken";
+            `revision`; `seen`; `changes`, `doubts` (warnings) and `moves`; `refusals`, which need
+            `force`; `ignored`, the node-local settings that differ from this node's; `missing`, the
+            nodes that did not vote, with their `complaints`; and `without_vote`.
         """
         file = request.get("file")
         if not isinstance(file, dict):
-            raise BadRequest("file has to be an object: the configuration.")
+            raise BadRequest("'file' must be an object that contains the configuration.")
         dry, force = (request.get(name) is True for name in ("dry", "force"))
         own = self._host.loaded.file
         ignored = [
@@ -124,7 +124,7 @@ class ConfigCommands:
             if unchanged:
                 decision = await consensus.confirm()
                 if decision.outcome is not Outcome.DECIDED:
-                    return answer | self._told(decision)
+                    return answer | self._decision_fields(decision)
                 if self._predecessor().file == now.file:
                     return answer | {"outcome": IN_FORCE, "revision": consensus.number}
                 continue
@@ -136,17 +136,17 @@ class ConfigCommands:
             if answer["refusals"] and not force:
                 raise refusal(answer["refusals"])
             if (committed := await self._commit(now, file)) is not None:
-                return answer | self._told(committed)
+                return answer | self._decision_fields(committed)
         return {"outcome": OVERTAKEN, "changes": [], "moves": [], "revision": consensus.number}
 
     def _predecessor(self) -> Revision:
-        """Return the revision that a change follows; before the first one, what that would be."""
+        """Return the base of the next change; before the first revision, what that would be."""
         consensus, config = self.consensus, self._running().config
         if not consensus.number:
             return first(consensus.shared, dict.fromkeys(config.servers, ""))
         revision = decode(consensus.predecessor)
         if not revision.includes(config.id):
-            raise CannotAgree("This server was taken out of the cluster: ask another one.")
+            raise CannotAgree("This node was removed from the cluster; use a different node.")
         return revision
 
     def _resolve(self, target: Target, now: Revision) -> tuple[Values, bool]:
@@ -180,35 +180,35 @@ class ConfigCommands:
         except ConfigError as error:
             raise ConfigError(NEW_FILE, error.problems) from None
         # Nodes that are lost permanently neither vote nor grant leases any more.
-        hindering = own_obstacles if consensus.majority_lost else obstacles
-        if problems := tuple(one.problem for one in hindering(before, after)):
+        find_obstacles = own_obstacles if consensus.majority_lost else obstacles
+        if problems := tuple(one.problem for one in find_obstacles(before, after)):
             raise ConfigError(NEW_FILE, problems)
         answers = await consensus.examine(wanted)
         present = [*filter(consensus.acceptor_set.present, wanted.members)]
         change = effects.Proposal(before, after, final, self._held(), present, answers)
         outages, moved = await self._host.elsewhere(_predict, change)
         # Before the first revision, an older node objects to any file but its own.
-        heeded = [id for id, one in answers.items() if one.running or consensus.number]
+        considered = [id for id, one in answers.items() if one.running or consensus.number]
         informed = {id for id, one in answers.items() if one.in_force >= consensus.number}
         behind = [id for id in consensus.behind() if id not in informed]
         refusals = [
-            *complaints({id: answers[id] for id in heeded}),
+            *complaints({id: answers[id] for id in considered}),
             *outages,
             *effects.partitions(change),
             *effects.unfenced(wanted, answers),
             *effects.lockouts(now, wanted, behind),
         ]
-        doubts = [str(one) for one in final.warnings if one not in before.warnings]
-        doubts += effects.degradations(change)
+        warnings = [str(one) for one in final.warnings if one not in before.warnings]
+        warnings += effects.degradations(change)
         if (
             now.sealing
             and now.old_key
             and wanted.old_key != now.old_key
             and now.old_key in wanted.keys
         ):
-            doubts.append("key: this is the previous key, so the last rotation is undone")
+            warnings.append("key: this is the previous key, so the last rotation is undone")
         described = _settings(before, after, wanted) + _servers(now, wanted)
-        answer = {"changes": described, "doubts": doubts, "moves": moved, "refusals": refusals}
+        answer = {"changes": described, "doubts": warnings, "moves": moved, "refusals": refusals}
         return Review(answer, outages)
 
     def _held(self) -> set[tuple[str, str]]:
@@ -222,17 +222,17 @@ class ConfigCommands:
 
         def amend(now: Revision, document: bytes) -> Revision | None:
             nonlocal stale
-            stale = _essence(now) != _essence(reviewed)
+            stale = _review_inputs(now) != _review_inputs(reviewed)
             return None if stale else with_file(with_revoked(now, former_keys), document, file)
 
         decision = await self.consensus.change(amend, force=True)
         return None if stale else decision
 
     def drop_key(self, request: Mapping[str, Any]) -> Deferred[Answer]:
-        """Revoke every key but the current one, after a rotation has completed.
+        """Revoke every key except the current one, after a rotation has completed.
 
-        :returns: as `apply`; and `away`, the nodes that this may lock out.
-        :raises CannotAgree: some are away, and `force` is false.
+        :returns: the fields of `apply`, and `away`, the nodes that this may lock out.
+        :raises CannotAgree: `away` is not empty, and `force` is false.
         """
         # Clients of earlier versions send no `force`; they check `away` themselves.
         dry, force = request.get("dry") is True, request.get("force") is not False
@@ -242,7 +242,7 @@ class ConfigCommands:
         consensus, clock = self.consensus, self._running().clock
         decision = await consensus.confirm()
         if decision.outcome is not Outcome.DECIDED:
-            return self._told(decision) | {"away": []}
+            return self._decision_fields(decision) | {"away": []}
         deadline = clock.seconds() + KEY_WAIT
         while self._is_rotating() and clock.seconds() < deadline:
             await deferLater(clock, KEY_POLL)
@@ -250,7 +250,7 @@ class ConfigCommands:
         if len(reviewed.keys) == 1:
             return {"outcome": IN_FORCE, "revision": consensus.number, "away": []}
         if not reviewed.sealing:
-            raise CannotAgree(f"{', '.join(away)}: the new key is not active there; see its log.")
+            raise CannotAgree(f"The new key is not active on {', '.join(away)}; see the log there.")
         if dry:
             return {"outcome": NOT_ASKED, "revision": consensus.number, "away": away}
         if away and not force:
@@ -263,7 +263,7 @@ class ConfigCommands:
                 raise CannotAgree("The key was changed again in the meantime.")
             return without_old_key(now, document)
 
-        return self._told(await consensus.change(amend)) | {"away": away}
+        return self._decision_fields(await consensus.change(amend)) | {"away": away}
 
     def _is_rotating(self) -> bool:
         """Return whether a present node does not encrypt with the newest key yet."""
@@ -286,7 +286,7 @@ class ConfigCommands:
             "key_file": config.key_file and str(config.key_file),
         }
 
-    def _told(self, decision: Decision) -> Answer:
+    def _decision_fields(self, decision: Decision) -> Answer:
         return {
             "outcome": decision.outcome.value,
             "missing": decision.missing,
@@ -298,11 +298,11 @@ class ConfigCommands:
 
 def refusal(reasons: list[str]) -> CannotAgree:
     """Return the error for a change that needs to be forced."""
-    advice = "Correct the change, or make it with --force (for a file: 'flip apply FILE --force')."
-    return CannotAgree("\n".join(("It is refused:", *(f"  {one}" for one in reasons), advice)))
+    advice = "Correct the change, or force it with --force (for a file: 'flip apply FILE --force')."
+    return CannotAgree("\n".join(("It is unsafe:", *(f"  {one}" for one in reasons), advice)))
 
 
-def _essence(revision: Revision) -> object:
+def _review_inputs(revision: Revision) -> object:
     """Return the parts of a revision that a review depends on."""
     return revision.file, revision.members.keys(), {*revision.keys}
 

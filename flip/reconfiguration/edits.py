@@ -1,4 +1,4 @@
-"""The rule for a node's file: a reload submits the edits since the base, and nothing else."""
+"""Reloads as a three-way merge: only the file's edits since its base are submitted."""
 
 from __future__ import annotations
 
@@ -135,10 +135,10 @@ class FileEdits:
 
 
 class Comparison(NamedTuple):
-    """How a file relates to the base and to the committed revision.
+    """The relation of a file to the base and to the committed revision.
 
-    :ivar outstanding: its edits that are not committed.
-    :ivar behind: all differences from it to the committed settings.
+    :ivar outstanding: the file's edits that are not committed.
+    :ivar behind: all differences between the file and the committed settings.
     :ivar is_earlier: whether the base is unknown, and an earlier revision had this file.
     """
 
@@ -187,23 +187,30 @@ def edited(
 
 
 def _check_combination(host: HostAccess, merged: Values) -> None:
-    """:raises EditConflict: the edits and the cluster's changes are invalid together."""
+    """Validate the merge of the file's edits with the cluster's changes.
+
+    :raises EditConflict: the merged configuration is invalid.
+    """
     try:
         configure(host, merged)
     except ConfigError as error:
         lines = [f"  {problem}" for problem in error.problems[:LISTED]]
         places = tuple(problem.place for problem in error.problems)
-        raise EditConflict("\n".join(("Together they give:", *lines, RESOLVE)), places) from None
+        message = "\n".join(("The merged configuration is invalid:", *lines, RESOLVE))
+        raise EditConflict(message, places) from None
 
 
 def _check(answer: Answer) -> None:
-    """:raises CannotAgree: the answer of `ConfigCommands.submit` says that nothing was committed."""
+    """Check the result of `ConfigCommands.submit`.
+
+    :raises CannotAgree: the change is not known to be committed.
+    """
     outcome = answer["outcome"]
     if outcome in (IN_FORCE, Outcome.DECIDED.value):
         return
     if outcome == OVERTAKEN:
-        raise CannotAgree("Other changes kept coming first; reload again.")
+        raise CannotAgree("It kept conflicting with concurrent changes; reload again.")
     complaints: Mapping[str, str] = answer["complaints"]
-    reasons = few([f"{id}: {complaints.get(id, 'no answer')}" for id in answer["missing"]])
+    reasons = few([f"{id}: {complaints.get(id, 'no response')}" for id in answer["missing"]])
     error = OutcomeUnknown if outcome == Outcome.UNKNOWN.value else CannotAgree
     raise error(f"There is no quorum ({reasons or 'concurrent changes'}); reload again later.")

@@ -36,7 +36,7 @@ class Proposal(NamedTuple):
 
 
 def outages(change: Proposal) -> list[str]:
-    """Return the reasons why something that is served now could be served nowhere."""
+    """Return the reasons why a resource that is served now would have no eligible node."""
     systems = change.before.systems.values()
     served = {one.resource for each in systems for one in slots(each) if one[1:] in change.held}
     found: list[str] = []
@@ -75,7 +75,7 @@ def _without_voters(change: Proposal, name: str) -> Iterator[str]:
     if system is not None and system.exclusive:
         absent = [id for id in system.voters if id not in change.present]
         if len(system.voters) - len(absent) < majority(len(system.voters)):
-            yield f"{name}: no majority of its voters is running ({few(absent)} missing)"
+            yield f"{name}: a majority of its voters must be running ({few(absent)} missing)"
 
 
 def partitions(change: Proposal) -> Iterator[str]:
@@ -122,8 +122,8 @@ def unfenced(revision: Revision, answers: Mapping[str, ConsensusResponse]) -> It
     for id, answer in answers.items():
         if revision.fenced and not answer.running:
             yield (
-                f"{id}: its version cannot keep a resource exclusive that moves to a different"
-                " system or group; upgrade it first"
+                f"{id}: its flip version cannot keep a resource exclusive while it moves to a"
+                " different system or group; upgrade it first"
             )
 
 
@@ -132,8 +132,8 @@ def lockouts(before: Revision, after: Revision, behind: Collection[str]) -> Iter
     affected = [id for id in behind if id in after.wanted]
     if affected and {*before.keys} - {*after.keys}:
         yield (
-            f"key: {', '.join(affected)} may know only a key that this revokes, and would have to"
-            " be invited again; wait until it is back"
+            f"key: {', '.join(affected)} may know only a key that this change revokes, and would"
+            " have to be invited again; wait until all nodes are back"
         )
 
 

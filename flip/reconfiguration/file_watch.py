@@ -19,7 +19,7 @@ from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.edits import Comparison, FileEdits, compare
 from flip.reconfiguration.reload import Reload
 
-PAUSE = 1.0  # seconds between two looks while something is outstanding
+PAUSE = 1.0  # seconds between checks while a requested file is not in effect
 SLOW_PAUSE = 3.0  # while the file merely differs from the committed configuration
 RETRY = 10.0  # seconds before a refused commit is tried again
 LISTED = 3  # differences in an alarm or a note
@@ -60,7 +60,7 @@ class FileWatch:
         return self._config_commands.consensus
 
     def start(self) -> None:
-        """Compare the file with which the node has started with the base."""
+        """Compare the file that the node started with against the base, and start watching."""
         if self._running().consensus is None:
             return
         loaded, consensus = self._node.loaded, self._consensus
@@ -84,7 +84,7 @@ class FileWatch:
         self._schedule(0)
 
     def stop(self) -> None:
-        """Stop looking at the file."""
+        """Stop watching the file."""
         self._stopped = True
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
@@ -114,20 +114,22 @@ class FileWatch:
             self._note((await self._compare(self._node.loaded.file)).behind)
         behind = self._consensus.file_note
         if not report:
-            _log.info("{path} says nothing new", path=self._node.host.path)
+            _log.info("reloaded {path}: no changes", path=self._node.host.path)
         return [*report, behind] if behind else report
 
     def _schedule(self, delay: float) -> None:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         if not self._stopped:
-            self._timer = self._running().clock.callLater(delay, self._begin_look)
+            self._timer = self._running().clock.callLater(delay, self._start_check)
 
-    def _begin_look(self) -> None:
-        looking = self._lock.run(lambda: Deferred.fromCoroutine(self._look()))
-        looking.addErrback(lambda failure: _log.failure("cannot compare the file", failure))
+    def _start_check(self) -> None:
+        checking = self._lock.run(lambda: Deferred.fromCoroutine(self._check_file()))
+        checking.addErrback(
+            lambda failure: _log.failure("cannot check the configuration file", failure)
+        )
 
-    async def _look(self) -> None:
+    async def _check_file(self) -> None:
         if self._stopped:
             return
         try:
@@ -143,7 +145,7 @@ class FileWatch:
             self._schedule(PAUSE if self._requested else SLOW_PAUSE)
 
     async def _compare_with_revision(self) -> bool:
-        """Advance the base if the file's edits are committed; return whether to look again."""
+        """Advance the base if the file's edits are committed; return whether to check again."""
         consensus, loaded = self._consensus, self._node.loaded
         self._running().alarms.set(AlarmCode.CONFIG_MISMATCH, None, "file")
         if loaded.invalid is None and "cluster" not in loaded.file and not consensus.has_base:
@@ -179,7 +181,7 @@ class FileWatch:
         return self._compared[1]
 
     async def _compare_with_peers(self) -> bool:
-        """Before the first revision, compare with the peers; return whether to look again."""
+        """Before the first revision, compare with the peers; return whether to check again."""
         node = self._node
         if node.pending:
             await self._resolve_restart()
@@ -196,7 +198,7 @@ class FileWatch:
         return self._requested or bool(self._unreloaded)
 
     async def _resolve_restart(self) -> None:
-        """Apply the file of the start, unless a peer still runs the previous one without it."""
+        """Apply the startup file, unless a peer that lacks it still runs the previous one."""
         node, peers = self._node, self._running().membership.roster.others
         answers = await self._consensus.poll(filter(self._consensus.acceptor_set.present, peers))
         if self._consensus.number:
@@ -215,7 +217,7 @@ class FileWatch:
         return bool(self._node.pending) and self._running().clock.seconds() >= self._retry_at
 
     async def _all_restarted(self, file: Values) -> bool:
-        """Return whether every member that the file keeps has started with it uncommitted."""
+        """Return whether all members that the file keeps were restarted with this file."""
         consensus, parts = self._consensus, self._running()
         revision = consensus.revision
         if revision is None or not parts.membership.settled:
@@ -223,7 +225,7 @@ class FileWatch:
         members = [id for id in revision.members if id in file["servers"]]
         if len(members) < majority(len(revision.members)):
             return False
-        # One at a time, starting with the last that disagreed: usually one question is enough.
+        # Ask one at a time, starting with the last that disagreed: one request is usually enough.
         for id in sorted(members, key=lambda id: id != self._laggard):
             answers = await consensus.poll([id] if consensus.acceptor_set.present(id) else [])
             if id not in answers or answers[id].pending != self._node.pending:
@@ -232,7 +234,7 @@ class FileWatch:
         return True
 
     async def _attempt(self, file: Values, *, locally: bool = False) -> None:
-        """Commit the file of the start; where no first revision is possible, just run it."""
+        """Commit the startup file, or apply it locally if no first revision is possible."""
         node, consensus = self._node, self._consensus
         try:
             if not locally:
@@ -244,7 +246,7 @@ class FileWatch:
                     locally = True
             if locally:
                 await node.take(node.loaded.file, restarting=True)
-                if consensus.number:  # it was learnt in the meantime, and takes precedence
+                if consensus.number:  # a revision arrived meanwhile, and takes precedence
                     return
                 await consensus.accept(file)
         except FlipError as error:

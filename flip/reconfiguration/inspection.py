@@ -1,4 +1,4 @@
-"""What a new configuration would mean on this host. The functions may block."""
+"""Checks of a new configuration against this host. The functions may block."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list
 
 
 def sets_addresses(system: System) -> bool:
-    """Return whether flip's provider or its own hook treats a system's data as IP addresses."""
+    """Return whether a system manages IP addresses, by the provider or the bundled hook."""
     return system.provider is not None or system.alive == ADDRESS_HOOK
 
 

@@ -71,7 +71,7 @@ class Reload:
 
     @property
     def shared(self) -> Mapping[str, Any]:
-        """See `Configurable`."""
+        """The active cluster-wide settings."""
         return self.loaded.shared
 
     @property
@@ -86,7 +86,7 @@ class Reload:
         self._observers.append(observer)
 
     def annotate(self, answer: ConsensusResponse) -> ConsensusResponse:
-        """See `Configurable`."""
+        """Add this node's file fingerprints and its progress on fences to a response."""
         released = self.loaded.config.revision if self._has_released() else 0
         return replace(answer, running=self.fingerprint, pending=self.pending, released=released)
 
@@ -98,10 +98,10 @@ class Reload:
         return aware and not parts.reconciler.holds_outdated
 
     async def examine(self, revision: Revision) -> tuple[str, ...]:
-        """See `Configurable`."""
+        """Return the reasons why this host cannot run a revision."""
         founding = revision.number == 1 and self._revision is None
         if founding and not equivalent(revision.file, self.shared):
-            return ("it runs a different file; the first revision needs the same on all nodes",)
+            return ("runs a different file; the first revision needs the same file on all nodes",)
         if not revision.includes(self._id):
             return ()
         # If the revision moves this node, its own file must not stand in for a wrong address.
@@ -114,7 +114,7 @@ class Reload:
         return tuple(await self.elsewhere(connectivity, self.host, self.loaded.config, after))
 
     async def unservable(self, revision: Revision) -> tuple[Unservable, ...]:
-        """See `Configurable`."""
+        """Return the systems that would lack an interface or fail a new health check here."""
         if revision.number == 1 or not revision.includes(self._id):
             return ()
         before, loaded = self.loaded.config, await self.load(revision)
@@ -128,17 +128,17 @@ class Reload:
         return tuple(found)
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
-        """See `Configurable`."""
+        """Return the reasons why the voters of exclusive systems must not change yet."""
         return tuple(str(one.problem) for one in self._voters(await self.view(revision)))
 
     async def follow(self, revision: Revision) -> None:
-        """See `Configurable`."""
+        """Apply a revision, then notify the observers; see `Configurable.follow`."""
         await self._lock.run(lambda: Deferred.fromCoroutine(self._follow(revision)))
         for observer in self._observers:
             observer()
 
     def retire(self, *, retired: bool) -> None:
-        """See `Configurable`."""
+        """Release all resources and acquire no more, or resume normal operation."""
         reconciler = self._running().reconciler
         if retired:
             reconciler.release_all()
@@ -146,7 +146,7 @@ class Reload:
             reconciler.readiness.stay()
 
     def reannounce(self) -> None:
-        """See `Configurable`."""
+        """Re-announce all resources that the node holds."""
         self._running().reconciler.reannounce()
 
     def read(self) -> Deferred[Values]:
@@ -245,14 +245,14 @@ class Reload:
         self.loaded = loaded
         changed = changes(before.config, loaded.config)
         if before.programs != loaded.programs and not changed:
-            changed = ["a hook is another program now"]
-        text = f"another configuration is in force: {'; '.join(changed)}"
+            changed = ["a hook resolves to a different program"]
+        text = f"configuration changed: {'; '.join(changed)}"
         if not changed:
-            text = f"all servers agree on what they run (revision {loaded.config.revision})"
+            text = f"revision {loaded.config.revision} is active; no settings changed"
         _log.info("{text}", text=text)
         self._running().journal.note_event("reloaded", text)
         for doubt in set(loaded.config.warnings) - set(before.config.warnings):
-            _log.warn("doubtful configuration: {doubt}", doubt=doubt)
+            _log.warn("configuration warning: {doubt}", doubt=doubt)
         return changed
 
     def _blockers(self, after: Config) -> Iterator[ValidationIssue]:
@@ -261,7 +261,7 @@ class Reload:
         before, membership = self.loaded.config, parts.membership
         for id in before.servers.keys() - after.servers.keys():
             if membership.roster.present(id) and membership.quorum_tracker.reachable.get(id):
-                message = f"{id} still runs: stop it first, so that it releases its data points"
+                message = f"{id} is still running; stop it first so that it releases its resources"
                 yield ValidationIssue(("servers",), message)
         if not counts_otherwise(before, after):
             return
@@ -273,7 +273,7 @@ class Reload:
             )
             yield ValidationIssue(("servers",), message)
         if not any(follows(id, after, membership.roster) for id in membership.roster.others):
-            yield from self._voters(after)  # else others have taken it already
+            yield from self._voters(after)  # unless a peer has already applied the change
 
     def _voters(self, after: Config) -> Iterator[ValidationIssue]:
         parts = self._running()
@@ -288,7 +288,7 @@ class Reload:
     def _follows(self, id: str, after: Config) -> bool | None:
         """Return whether a member runs the current configuration or the new one.
 
-        Returns None if the member is absent or has not been heard.
+        :returns: None if the member is absent or its record is unknown.
         """
         roster = self._running().membership.roster
         record = roster[id].record

@@ -1,4 +1,4 @@
-"""Tests for `flip.consensus.active_config`: what a node goes by, on a host with a file and a disk."""
+"""The configuration with which a node starts, built from its file and the committed revision."""
 
 from __future__ import annotations
 

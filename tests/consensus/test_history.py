@@ -55,7 +55,7 @@ class HistoryTests(SynchronousTestCase):
             [one["changes"] for one in told],
             equal_to(
                 [
-                    ["the first that this server knows"],
+                    ["oldest revision stored on this node"],
                     [
                         "cluster.system.ip.config.password: added",
                         "cluster.system.ip.data: v added",
@@ -64,8 +64,8 @@ class HistoryTests(SynchronousTestCase):
                         "key: changed",
                         "servers.b: added",
                     ],
-                    ["b came in"],
-                    ["b came in", "a left"],
+                    ["b joined"],
+                    ["b joined", "a left"],
                 ]
             ),
         )
@@ -77,7 +77,7 @@ class HistoryTests(SynchronousTestCase):
             revision = Revision(number, self.file, members, newcomers=newcomers)
             self.history.keep(number, encode(revision))
         told = self.successResultOf(self.history.answer({}))
-        assert_that(told[1]["changes"], equal_to(["b got its share of the data"]))
+        assert_that(told[1]["changes"], equal_to(["b received its share of the data points"]))
 
     def test_file(self) -> None:
         """One can be had again, and only its owner can read it; of others it says which it has."""
@@ -86,7 +86,7 @@ class HistoryTests(SynchronousTestCase):
         assert_that(answer, has_entries(file=FILE))
         assert_that(stat.S_IMODE((self.directory / "7.json").stat().st_mode), equal_to(0o600))
         refusal = self.failureResultOf(self.history.answer({"number": 8}), NoSuchRevision)
-        assert_that(str(refusal.value), contains_string("It has 7, not 8;"))
+        assert_that(str(refusal.value), contains_string("Requested: 8; stored here: 7."))
 
     def test_room(self) -> None:
         """The last ones stay, so many and so large as there is room, but the last one always."""

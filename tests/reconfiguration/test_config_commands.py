@@ -50,7 +50,7 @@ class RequestTests(ReconfigurationCase):
         """A file that no message could carry is refused with its size."""
         self.running()
         error = self.refused(self.apply, self.file | {"padding": "x" * 16 * 1024 * 1024})
-        assert_that(error, contains_string("16.0 MiB, and 15 are the limit"))
+        assert_that(error, contains_string("16.0 MiB; the limit is 15 MiB"))
 
     def test_wrong_types(self):
         """A client may send anything; each problem is reported with its place."""
@@ -64,7 +64,7 @@ class RequestTests(ReconfigurationCase):
         self.running(larger(3, 3, quorum=2))
         answer = self.apply(with_servers(self.file, n3=N3), dry=True)
         assert_that(answer["changes"], equal_to(["servers: n3 joins when it starts"]))
-        assert_that(answer["doubts"], has_item(starts_with("quorum: 2 of 4 is no majority")))
+        assert_that(answer["doubts"], has_item(starts_with("quorum: 2 of 4 is not a majority")))
         error = self.refused(self.apply, with_servers(self.file, n3=N3 | {"ip": "10.0.0.300"}))
         assert_that(error, contains_string("servers.n3.ip"))
         self.apply(with_servers(self.file, n3=N3))
@@ -105,7 +105,7 @@ class RequestTests(ReconfigurationCase):
         self.apply(with_servers(self.file, n0=None), "n1")
         world.run(5)
         assert_that(self.alarms("n0"), has_key("node-removed"))
-        assert_that(self.refused(self.apply, self.file), contains_string("ask another one"))
+        assert_that(self.refused(self.apply, self.file), contains_string("use a different node"))
         self.restart("n0")
         assert_that(self.alarms("n0"), has_key("node-removed"))
         world["n0"].kill()

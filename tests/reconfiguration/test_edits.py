@@ -87,7 +87,9 @@ class ReloadTests(ReconfigurationCase):
         self.running()
         self.apply(with_data(self.file, ["d0", "new"], "d1", "d2"))
         error = self.refused(self.reload, "n1", with_data(self.file, *MORE))
-        assert_that(error, all_of(contains_string("conflict"), contains_string('"new" is in')))
+        assert_that(
+            error, all_of(contains_string("conflict"), contains_string('"new" is already listed'))
+        )
 
     def test_already_committed_needs_a_quorum(self):
         """An isolated node does not acknowledge anything by its outdated revision."""
@@ -167,7 +169,9 @@ class NewClusterTests(ReconfigurationCase):
         world.run(5)
         edited = self.file | {"ping_timeout": 1600}
         report = self.reload("n0", edited)
-        assert_that(report, all_of(contains_string("this node only"), contains_string("n2: not")))
+        assert_that(
+            report, all_of(contains_string("this node only"), contains_string("n2: unreachable"))
+        )
         assert_that(self.alarms("n0"), has_entry("config-mismatch", contains_string("n1")))
         self.reload("n1", edited)
         world.run(15)
@@ -178,7 +182,7 @@ class NewClusterTests(ReconfigurationCase):
         self.running(founded=False)
         self.restart("n2", self.file | {"max_packet": 1000}, lose_state=True)
         report = self.reload("n0", self.file | {"ping_timeout": 1600})
-        assert_that(report, contains_string("n2: it runs a different file"))
+        assert_that(report, contains_string("n2: runs a different file"))
         assert_that(self.node().committed, none())
 
 

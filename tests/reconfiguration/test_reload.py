@@ -69,7 +69,7 @@ class ReloadTests(ClusterTestCase):
         """It stays in use until the process ends."""
         self.begin()
         self.write(state_dir="/elsewhere")
-        assert_that(self.refused(), contains_string("until it is restarted"))
+        assert_that(self.refused(), contains_string("without a restart"))
 
     async def switch(self, loaded: ActiveConfig) -> None:
         if self.refusal is not None:
@@ -96,7 +96,7 @@ class ReloadTests(ClusterTestCase):
         assert_that(self.successResultOf(self.reload.reload()), equal_to(["ping_timeout: changed"]))
         assert_that([one.config.ping_timeout for one in self.switched], equal_to([0.7]))
         events = self.world["flip1"].running_node.journal.events(50)
-        text = "another configuration is in force: ping_timeout: changed"
+        text = "configuration changed: ping_timeout: changed"
         assert_that([(one.kind, one.text) for one in events], has_items(("reloaded", text)))
         assert_that(self.successResultOf(self.reload.reload()), empty())
 
@@ -125,7 +125,7 @@ class ReloadTests(ClusterTestCase):
         self.begin()
         servers = {id: one for id, one in self.description["servers"].items() if id != "flip2"}
         self.write(servers=servers)
-        assert_that(self.refused(), contains_string("flip2 still runs: stop it first"))
+        assert_that(self.refused(), contains_string("flip2 is still running; stop it first"))
         self.world["flip2"].leave()
         self.world.await_end(self.world["flip2"], 10)
         self.world.run(5)
