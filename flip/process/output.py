@@ -1,8 +1,9 @@
-"""Between the log and whatever takes it, so that nothing that takes it can stop the node.
+"""The log pipeline, which keeps a slow destination from blocking the node and drops noise.
 
-twistd has many ways to choose who observes the log (``--logfile``, ``--syslog``, ``--logger``, a
-component of the application), and ``twist`` has its own. All of them end in one call of
-`twisted.logger.globalLogBeginner`: there a thread comes between each observer and the log.
+twistd selects log observers in several ways (``--logfile``, ``--syslog``, ``--logger``, an
+application component), and ``twist`` has its own. All of them end in one call to
+`twisted.logger.globalLogBeginner`, which this module intercepts to put a filter and a thread in
+front of each observer.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import atexit
 import io
 import os
+import re
 import sys
 import threading
 from collections.abc import Callable, Iterable, Sequence
@@ -23,6 +25,7 @@ from twisted.logger import (
     LogBeginner,
     LogEvent,
     Logger,
+    LogLevel,
     LogPublisher,
     globalLogBeginner,
 )
@@ -30,21 +33,42 @@ from twisted.python import logfile
 from zope.interface import implementer
 
 from flip.escaping import escape_text
+from flip.log import debugging
 from flip.process.log_format import as_object, escaped, is_journal, with_severity
 from flip.process.sinks import LogFile, SharedStream
 from flip.process.spool import Spool
 
-PATIENCE = 3.0  # seconds that the end of the process waits for who reads the log
+PATIENCE = 3.0  # seconds to wait at exit for the log to be flushed
+
+# Twisted's routine startup and shutdown messages. They are listed one by one because Twisted also
+# logs useful events at info level, such as the signal that stopped it or a lack of descriptors.
+NOISE_FORMATS = frozenset(
+    (
+        "twistd {version} ({exe} {pyVersion}) starting up.",
+        "reactor class: {reactor}.",
+        "Starting reactor...",
+        "Starting factory {factory!r}",
+        "Stopping factory {factory!r}",
+        "Main loop terminated.",
+        "Server Shut Down.",
+    )
+)
+# Ports and datagram protocols use Twisted's legacy API, which provides only the formatted text.
+NOISE_TEXT = re.compile(
+    r"[\w.]+( \(TLS\))? starting on (\d+|b?['\"].*['\"])"
+    r"|\((TCP|TLS|UDP|UNIX) Port .+ Closed\)"
+    r"|(Starting|Stopping) protocol <.+>"
+)
 
 T = TypeVar("T")
 
 
 class Output:
-    """All that takes this process's log.
+    """All log destinations of this process.
 
-    :param beginner: what twistd, or twist, gives its observers to.
-    :ivar files: those that this process writes itself.
-    :ivar json: whether their lines are JSON objects from now on.
+    :param beginner: the object to which twistd or twist passes its observers.
+    :ivar files: the files and streams that this process writes itself.
+    :ivar json: whether new lines in `files` are formatted as JSON objects.
     """
 
     def __init__(self, beginner: LogBeginner = globalLogBeginner) -> None:
@@ -56,32 +80,32 @@ class Output:
         self._leaving = threading.Event()
 
     def intercept(self) -> None:
-        """Be there when the log begins."""
+        """Arrange to wrap the observers when twistd or twist starts logging."""
         if isinstance(sys.stdout, io.TextIOWrapper):
-            # What a locale has no signs for is escaped: else the whole line would be lost.
+            # Escape characters that the locale cannot encode, instead of losing the whole line.
             sys.stdout.reconfigure(errors="backslashreplace")
 
         def begin(observers: Iterable[ILogObserver], *args: Any, **options: Any) -> None:
-            del self._beginner.beginLoggingTo  # what is left is the class's
+            del self._beginner.beginLoggingTo  # uncovers the class's method
             self._beginner.beginLoggingTo(map(self._spooled, observers), *args, **options)
             atexit.register(self.finish)
 
         self._beginner.beginLoggingTo = begin  # type: ignore[method-assign]
 
     def start(self) -> None:
-        """Begin to write what was logged by now; not before the fork of a daemon."""
+        """Start the writer threads; call this only after daemonizing."""
         self._started = True
         for spool in self._spools:
             spool.start()
 
     def finish(self, patience: float = PATIENCE) -> None:
-        """The process ends: wait a little for who reads the log, now and after each line."""
+        """Flush the log before exit, and after each later line, for up to `patience` seconds."""
         self._leaving.set()
         for spool in self._spools:
             spool.finish(patience)
 
     def renew(self) -> None:
-        """Have the next line open anew what was renamed; may be called anywhere."""
+        """Reopen renamed log files before the next line; safe in a signal handler or thread."""
         for sink in self.files:
             sink.renew()
 
@@ -97,8 +121,8 @@ class Output:
                 stream = SharedStream(file.fileno(), self._leaving)
                 journal = is_journal(file.fileno(), os.environ)
                 return self._written(observer, stream, file.encoding, journal=journal)
-        # Somebody else's: even what it does with an event may take for ever.
-        publisher = LogPublisher(observer)  # takes care of its exceptions
+        # Any other observer may block anywhere, so all of it runs in the thread.
+        publisher = LogPublisher(observer)  # handles the observer's exceptions
         return self._add(Spool(partial(_publish, publisher), _gap), escaped)
 
     def _written(
@@ -109,7 +133,7 @@ class Output:
         *,
         journal: bool = False,
     ) -> ILogObserver:
-        """Make the text here and now, as events may change, and have only that written."""
+        """Format each event immediately, because it is mutable, and write it in the thread."""
 
         def write(lines: Sequence[str]) -> None:
             sink.write("".join(lines).encode(encoding, "backslashreplace"))
@@ -123,23 +147,34 @@ class Output:
 
     def _add(self, spool: Spool[T], make: Callable[[LogEvent], T | None]) -> ILogObserver:
         self._spools.append(spool)
-        if self._started:  # twist starts the services first
+        if self._started:  # twist starts the services before the log
             spool.start()
         return _Spooled(spool, make)
 
 
 @implementer(ILogObserver)
 class _Spooled(Generic[T]):
-    """An observer that never waits."""
+    """A non-blocking observer that queues events for a writer thread."""
 
     def __init__(self, spool: Spool[T], make: Callable[[LogEvent], T | None]) -> None:
         self._spool = spool
         self._make = make
 
     def __call__(self, event: LogEvent) -> None:
+        if _is_noise(event) and not debugging():
+            return
         item = self._make(event)
         if item:
             self._spool.put(item)
+
+
+def _is_noise(event: LogEvent) -> bool:
+    """Return whether an event is one of Twisted's routine startup or shutdown messages."""
+    if event.get("log_level") is not LogLevel.info:
+        return False
+    if event.get("log_namespace") == "log_legacy":
+        return NOISE_TEXT.fullmatch(str(event.get("log_text"))) is not None
+    return event.get("log_format") in NOISE_FORMATS
 
 
 def _publish(publisher: LogPublisher, events: Sequence[LogEvent]) -> None:
@@ -148,10 +183,10 @@ def _publish(publisher: LogPublisher, events: Sequence[LogEvent]) -> None:
 
 
 def _gap(count: int, seconds: float) -> LogEvent:
-    """What the log says in place of lines that it has lost."""
+    """Return the warning that takes the place of dropped log lines."""
     made: list[LogEvent] = []
     Logger("flip.log", observer=cast(ILogObserver, made.append)).warn(
-        "{count} lines are missing here: what takes this log took nothing for {seconds:.0f} s",
+        "{count} log lines were dropped: the log destination was blocked for {seconds:.0f} s",
         count=count,
         seconds=seconds,
     )

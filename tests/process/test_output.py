@@ -9,11 +9,13 @@ import sys
 import threading
 import warnings
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 from hamcrest import assert_that, contains_string, equal_to, has_length
+from twisted.internet.protocol import DatagramProtocol, Factory
 from twisted.logger import (
     FilteringLogObserver,
     ILogObserver,
@@ -21,9 +23,11 @@ from twisted.logger import (
     LogBeginner,
     Logger,
     LogPublisher,
+    globalLogPublisher,
     textFileLogObserver,
 )
 from twisted.python.failure import Failure
+from twisted.python.log import LogPublisher as LegacyPublisher
 from twisted.python.logfile import LogFile
 from twisted.python.syslog import SyslogObserver
 from twisted.trial.unittest import SynchronousTestCase
@@ -92,7 +96,7 @@ class OutputTests(SynchronousTestCase):
         for number in range(3 * LIMIT):
             self.log.info("line {number}", number=number)
         text = b""
-        while b"lines are missing here" not in text:
+        while b"log lines were dropped" not in text:
             text += os.read(there, 1 << 16)
         lines = text.decode().splitlines()
         told = int(lines[-1].partition("#warn] ")[2].split()[0])
@@ -143,6 +147,35 @@ class OutputTests(SynchronousTestCase):
         self.begin(lambda: LegacyLogObserverWrapper(SyslogObserver("flip").emit))
         self.log_controls()
         self.assert_escaped("\n".join(lines))
+
+    def test_noise_in_syslog(self) -> None:
+        """Only the known routine messages are dropped, and only at info level."""
+        lines = []
+        self.patch(SyslogObserver, "openlog", lambda *_: None)
+        self.patch(SyslogObserver, "syslog", lambda _, priority, line: lines.append(line))
+        self.begin(lambda: LegacyLogObserverWrapper(SyslogObserver("flip").emit))
+        legacy = LegacyPublisher(LogPublisher(), self.publisher)
+        globalLogPublisher.addObserver(self.publisher)
+        self.addCleanup(globalLogPublisher.removeObserver, self.publisher)
+        for noisy in (Factory(), DatagramProtocol()):
+            noisy.doStart()
+            noisy.doStop()
+        self.log.info("Main loop terminated.")
+        legacy.msg("(UDP Port 2200 Closed)")
+        legacy.msg("TLSMemoryBIOFactory (TLS) starting on 2280")
+        kept = (
+            (self.log.warn, "Main loop terminated."),
+            (partial(legacy.msg, isError=True), "(UDP Port 2200 Closed)"),
+            (self.log.info, "EMFILE encountered; releasing reserved file descriptor."),
+            (self.log.info, "nginx starting on 80"),
+            (legacy.msg, "Warning: No permission to delete pid file"),
+            (legacy.msg, "set uid/gid 100/100"),
+        )
+        for emit, text in kept:
+            emit(text)
+        self.output.finish()
+        texts = [line.partition("] ")[2] for line in lines]
+        assert_that(texts, equal_to([text for _, text in kept]))
 
     def test_controls_in_other_observers(self) -> None:
         file = io.StringIO()
