@@ -1,4 +1,4 @@
-"""``twistd flip``: options, and the service they make."""
+"""The options and the service of ``twistd flip``."""
 
 from __future__ import annotations
 
@@ -56,33 +56,31 @@ from flip.reconfiguration.reload import Reload
 from flip.web.service import WebService
 from flip.wire.seal import stretch
 
-BAD_CONFIGURATION = 2  # the exit code; two nodes with one id are one, too
-GIVE_WAY = (
-    0.001  # seconds for which a thread that works holds up the reactor; Python's own are 5 ms
-)
-TWISTD_PIDFILE = "twistd.pid"  # what twistd takes when nobody says otherwise
+BAD_CONFIGURATION = 2  # exit status; also used for a duplicate node ID
+GIVE_WAY = 0.001  # seconds for which a busy thread can block the reactor; Python's default is 5 ms
+TWISTD_PIDFILE = "twistd.pid"  # twistd's default
 
 _log = log.Logger()
 
 
 class Options(usage.Options):
-    """``twistd flip``'s command line."""
+    """The command line of ``twistd flip``."""
 
     synopsis = "[-c FILE] [--id NODE]"
     optParameters = (
         ("config", "c", "flip.json", "The cluster's configuration file."),
-        ("id", None, None, "Which of its servers this node is (default: FLIP_ID, then the file)."),
+        ("id", None, None, "This node's ID in 'servers' (default: FLIP_ID, then the file's 'id')."),
     )
 
     def postOptions(self) -> None:
-        """Let several nodes run in one directory.
+        """Choose a pidfile that lets several nodes run in one directory.
 
-        twistd's one pidfile would refuse the second node. That no node runs twice
-        is for the lock in the state directory to see, so a node in the foreground
-        needs no such file, and a daemon takes its node's name for it.
+        twistd's default pidfile would block the second node. The lock in the state directory
+        already keeps a node from running twice, so a foreground node needs no pidfile, and a
+        daemonized node names it after its ID.
         """
         twistd = self.parent
-        if twistd is None or "pidfile" not in twistd:  # twist has none
+        if twistd is None or "pidfile" not in twistd:  # twist has no such option
             return
         node = self["id"] or os.environ.get("FLIP_ID")
         if twistd["pidfile"] == TWISTD_PIDFILE:
@@ -97,15 +95,15 @@ class Options(usage.Options):
 def makeService(options: Mapping[str, Any]) -> IService:
     """Read the configuration and build the node.
 
-    A bad configuration prints its report and exits with `BAD_CONFIGURATION`:
-    here, before twistd becomes a daemon, somebody still reads what is printed.
+    An invalid configuration is reported on standard error, with exit status `BAD_CONFIGURATION`.
+    This happens before twistd daemonizes, while the operator can still see the output.
     """
     from twisted.internet import reactor
 
     use_monotonic_clock(reactor)
     sys.setswitchinterval(GIVE_WAY)
     reactor.installNameResolver(ThreadedResolver(reactor))  # type: ignore[attr-defined]
-    gc.freeze()  # it is looked through once, when all is there: `Daemon.startService`
+    gc.freeze()  # `Daemon.startService` runs one full collection after startup
     try:
         loaded, page = start(options["config"], options["id"], lambda: secrets.token_hex(8))
     except FlipError as error:
@@ -119,17 +117,17 @@ def makeService(options: Mapping[str, Any]) -> IService:
 
 
 def use_monotonic_clock(reactor: Any) -> None:
-    """Make the reactor's time immune to steps of the wall clock, and count suspends.
+    """Give the reactor a clock that ignores wall-clock steps and includes suspended time.
 
-    Twisted follows the wall clock by default: an NTP step of -5 s would delay
-    every timer by 5 s. Nothing has been scheduled yet when twistd calls us.
+    Twisted uses the wall clock by default, so an NTP step of -5 s would delay every timer by 5 s.
+    Switching is safe here because twistd has not scheduled anything yet.
     """
     clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
     reactor.seconds = lambda: time.clock_gettime(clock)
 
 
 class Daemon(MultiService):
-    """The node and its control socket, with the process around them."""
+    """The top-level service: the node, its control socket, HTTP API, notifier and signals."""
 
     def __init__(
         self,
@@ -139,15 +137,16 @@ class Daemon(MultiService):
         output: Output | None = None,
         agreed: tuple[ActiveConfig, AcceptorState] | None = None,
     ) -> None:
-        """
-        :param output: what takes the log.
-        :param agreed: from `flip.consensus.active_config.start`; without it this node takes no part in
-            what all agree on.
+        """Build the services without starting them.
+
+        :param output: the log pipeline.
+        :param agreed: the result of `flip.consensus.active_config.start`. Without it, the node does
+            not take part in the consensus on the configuration.
         """
         super().__init__()
         self._reactor = reactor
         self._output = output or Output()
-        self._signals = Signals(reactor, self._output, self._hung_up)
+        self._signals = Signals(reactor, self._output, self._reload_on_signal)
         self._prepared = False
         self._not_realtime: str | None = None
         running_hooks = RunningHooks(config.state_dir / "hooks")
@@ -155,14 +154,14 @@ class Daemon(MultiService):
         self._guard = _guard(config, reactor, runner)
         disk = StateDirectory(config.state_dir)
         loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {})
-        history = RevisionHistory(config.state_dir / REVISIONS, self._elsewhere)
+        history = RevisionHistory(config.state_dir / REVISIONS, self._in_thread)
         acceptor_store = None
         if agreed is not None:
             loaded, page = agreed
             save = partial(disk.save, name=AGREEMENT)
-            acceptor_store = AcceptorStore(page, save, self._elsewhere, time.time, history.keep)
+            acceptor_store = AcceptorStore(page, save, self._in_thread, time.time, history.keep)
         reload = Reload(
-            loaded, lambda: self.node.parts, self._elsewhere, self._switch, prober=self._prober
+            loaded, lambda: self.node.parts, self._in_thread, self._switch, prober=self._prober
         )
         self.node = Node(
             config,
@@ -170,7 +169,7 @@ class Daemon(MultiService):
             random.SystemRandom(),
             keys=loaded.keys,
             wall=time.time,
-            journal=Journal(disk, now=time.time, elsewhere=self._elsewhere),
+            journal=Journal(disk, now=time.time, elsewhere=self._in_thread),
             runner=runner,
             hooks=hooks,
             failed=self._fail,
@@ -207,22 +206,22 @@ class Daemon(MultiService):
         )
 
     def privilegedStartService(self) -> None:
-        """What may take root, before --uid gives that away, and after the fork of a daemon."""
+        """Do the setup that may need root, after daemonizing and before --uid takes effect."""
         self._prepared = True
-        self._output.start()  # its thread must not be real-time, nor lost in the fork
+        self._output.start()  # after the fork, and before its thread could inherit real-time
         realtime.precede()
         self._not_realtime = realtime.enter(self.node.config.realtime)
         super().privilegedStartService()
 
     def startService(self) -> None:
-        """Start; what an operator can mend is one line in the log, not a traceback."""
-        if not self._prepared:  # twist has no such step
+        """Start the services; log an error that an operator can fix without a traceback."""
+        if not self._prepared:  # twist does not call privilegedStartService
             self.privilegedStartService()
         self._signals.listen()
         adopt(self._reactor)
-        _log.info("this is flip {version}", version=flip.__version__)
-        for doubt in self.node.config.warnings:  # Twisted has its own idea of a key "warning"
-            _log.warn("doubtful configuration: {doubt}", doubt=doubt)
+        _log.info("starting flip {version}", version=flip.__version__)
+        for doubt in self.node.config.warnings:  # Twisted reserves the event key "warning"
+            _log.warn("configuration warning: {doubt}", doubt=doubt)
         try:
             self.node.setServiceParent(self)
             self.control.setServiceParent(self)
@@ -231,42 +230,44 @@ class Daemon(MultiService):
             super().startService()
         except FlipError as error:
             _log.critical("{error}", error=error)
-            # Not SystemExit: of that twistd tells nothing to its first process, which waits in the
-            # terminal until the daemon has started, and leaves the pidfile behind.
-            sys.excepthook = _say_no_more
+            # Do not raise SystemExit: twistd would not report it to the parent process, which waits
+            # in the terminal for the daemon to start, and would leave the pidfile behind.
+            sys.excepthook = _suppress_traceback
             raise
         self._file.start()
-        # All this stays. To look through it for garbage takes 20 ms, and comes when much is new:
-        # in the middle of a takeover.
+        # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
+        # allocations would trigger that scan in the middle of a failover.
         gc.unfreeze()
         gc.collect()
         gc.freeze()
         if self._not_realtime is not None:
-            self._tell_priority(self._not_realtime)
+            self._report_priority(self._not_realtime)
 
-    def _tell_priority(self, why: str | None) -> None:
-        message = why and f"this node is not real-time, and may be late on a busy host: {why}"
+    def _report_priority(self, why: str | None) -> None:
+        message = why and f"no real-time priority, so timers may be late on a busy host: {why}"
         self.node.parts.alarms.set(AlarmCode.REALTIME_DENIED, message)
 
-    def _elsewhere(self, work: Callable[..., Any], *args: object) -> Deferred[Any]:
-        """What would hold up the reactor runs in a thread."""
+    def _in_thread(self, work: Callable[..., Any], *args: object) -> Deferred[Any]:
+        """Run blocking work in the reactor's thread pool."""
         return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), work, *args)
 
     def _prober(self, loaded: ActiveConfig) -> Probes:
         return Probes(loaded.config, self._reactor, self._runner, loaded.hooks)
 
-    def _hung_up(self) -> None:
+    def _reload_on_signal(self) -> None:
         def refused(failure: Failure) -> None:
             failure.trap(FlipError)
             error: Any = failure.value
-            _log.error("the old configuration stays in force: {error}", error=summary(error))
+            _log.error(
+                "reload failed; keeping the old configuration: {error}", error=summary(error)
+            )
 
         self._file.reload().addErrback(refused).addErrback(
-            lambda failure: _log.failure("an error while reloading", failure)
+            lambda failure: _log.failure("unexpected error while reloading", failure)
         )
 
     async def _switch(self, loaded: ActiveConfig) -> None:
-        """Go by another configuration, all or nothing."""
+        """Activate a different configuration, completely or not at all."""
         config, reactor, before = loaded.config, self._reactor, self.node.config
         longest = longest_hook(config)
         if self._guard is None:
@@ -289,34 +290,34 @@ class Daemon(MultiService):
         if config.realtime != before.realtime:
             if not config.realtime:
                 realtime.leave()
-            self._tell_priority(realtime.enter(config.realtime))
+            self._report_priority(realtime.enter(config.realtime))
 
     def stopService(self) -> Deferred[None]:
-        """Leave in order."""
+        """Shut down gracefully."""
         self._signals.leaving()
-        # Twisted takes no notice of how this ends.
+        # Twisted ignores the result of this Deferred, so log a failure here.
         return Deferred.fromCoroutine(self._stop()).addErrback(
-            lambda failure: _log.failure("an error while stopping", failure)
+            lambda failure: _log.failure("unexpected error while stopping", failure)
         )
 
     async def _stop(self) -> None:
         self._file.stop()
-        # The node leaves first, so that ``flip status`` can be asked meanwhile.
+        # Stop the node first, so that ``flip status`` keeps working during the handover.
         await self.node.stopService()
         await self.notifier.stopService()
         await self.control.stopService()
         await self.web.stopService()
-        self._output.finish()  # from here on it does no harm to wait for who reads the log
+        self._output.finish()  # blocking on the log's reader is harmless from here on
 
     def _fail(self) -> None:
-        # twistd itself ends with 0 whenever the reactor stops without a signal.
+        # twistd exits with status 0 whenever the reactor stops without a signal.
         atexit.register(os._exit, BAD_CONFIGURATION)
-        with suppress(ReactorNotRunning):  # a signal was faster
+        with suppress(ReactorNotRunning):  # a signal has already stopped it
             self._reactor.stop()
 
 
 def _guard(config: Config, reactor: Any, runner: HookRunner) -> RemoteGuard | None:
-    """The guard of this server's exclusive systems; where it has none, nothing is spent on it."""
+    """Return the guard for this node's exclusive systems, or None if none of them needs one."""
     longest = longest_hook(config)
     if longest is None:
         return None
@@ -331,20 +332,20 @@ def _guard(config: Config, reactor: Any, runner: HookRunner) -> RemoteGuard | No
         reactor,
         lambda received, lost: ProcessLink(reactor, words, os.environ, received, lost),
         runner,
-        GuardLock(lock, lambda text: _log.warn("guard: {text}", text=text), daemon=None),
+        GuardLock(lock, lambda text: _log.warn("lease watchdog: {text}", text=text), daemon=None),
         longest,
     )
 
 
 def _kernel(reactor: Any) -> Kernel:
-    """The host's addresses; a node whose addresses are the work of hooks needs none of it."""
+    """Return the kernel interface, imported lazily because only the address provider needs it."""
     from flip.kernel.linux import LinuxKernel
 
     return LinuxKernel(reactor)
 
 
 def _echo(config: Config, reactor: Any) -> Echo | None:
-    """What pings the witnesses, where there are some."""
+    """Return a pinger for the witnesses, or None if none is configured."""
     if config.witness is None:
         return None
     from flip.membership.ping import Pinger
@@ -352,5 +353,5 @@ def _echo(config: Config, reactor: Any) -> Echo | None:
     return Pinger(reactor, random.SystemRandom())
 
 
-def _say_no_more(*_: object) -> None:
-    """In place of a traceback, for an error that the log has told."""
+def _suppress_traceback(*_: object) -> None:
+    """Suppress the traceback of an error that has already been logged (a `sys.excepthook`)."""

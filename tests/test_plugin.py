@@ -26,7 +26,7 @@ class PluginTests(SynchronousTestCase):
         assert_that(maker.module, equal_to("flip.tap"))
         assert_that(maker.options, same_instance(tap.Options))
         assert_that(maker.makeService, equal_to(tap.makeService))
-        assert_that(maker.description, starts_with("Keeps every data point"))
+        assert_that(maker.description, starts_with("High-availability failover"))
 
     def test_no_package(self) -> None:
         """twisted/ holds plugins only: an __init__.py there would hide Twisted itself."""

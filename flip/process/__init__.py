@@ -1,1 +1,1 @@
-"""What surrounds a node's process: its log's reader, signals, and the files that name it."""
+"""Process-level support for a node: log output, signals, pidfiles and scheduling priority."""

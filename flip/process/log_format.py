@@ -1,4 +1,4 @@
-"""How the log's lines look to programs: as JSON objects, and with a level for systemd's journal."""
+"""Machine-readable log formats: JSON objects, and severity prefixes for journald."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from twisted.logger import LogEvent, LogLevel, eventAsText
 
 from flip.escaping import escape_text
 
-# Those of syslog, which journald reads at the beginning of a line: "<3>".
+# Syslog severities, which journald reads from a line prefix such as "<3>".
 SEVERITIES = {
     LogLevel.debug: 7,
     LogLevel.info: 6,
@@ -19,12 +19,12 @@ SEVERITIES = {
     LogLevel.error: 3,
     LogLevel.critical: 2,
 }
-# Fields from which observers, including legacy ones, build a text instead of from `log_format`.
+# Fields that observers, including legacy ones, format in preference to `log_format`.
 _TEXT_FIELDS = {"log_failure", "log_flattened", "log_text", "failure", "format", "message", "why"}
 
 
 def as_object(event: LogEvent) -> str:
-    """A JSON object on a line; empty for an event that says nothing."""
+    """Format an event as one line of JSON; return an empty string if it has no text."""
     text = eventAsText(event, includeTimestamp=False, includeSystem=False)
     if not text:
         return ""
@@ -40,7 +40,8 @@ def as_object(event: LogEvent) -> str:
 def escaped(event: LogEvent) -> LogEvent:
     """Copy an event for an observer that formats it itself, escaping unprintable characters.
 
-    They can be in any nested value or in a traceback, so such an event is formatted here.
+    Such characters can occur in any nested value or traceback, so an affected event is formatted
+    here.
     """
     text = eventAsText(event, includeTimestamp=False, includeSystem=False)
     safe = escape_text(text)
@@ -55,13 +56,13 @@ def escaped(event: LogEvent) -> LogEvent:
 
 
 def with_severity(text: str, event: LogEvent) -> str:
-    """The same lines, such that journald knows how severe each is."""
+    """Prefix each line with the event's severity, for journald."""
     prefix = f"<{SEVERITIES[_level(event)]}>"
     return "".join(f"{prefix}{line}\n" for line in text.removesuffix("\n").split("\n"))
 
 
 def is_journal(fd: int, environ: Mapping[str, str]) -> bool:
-    """Whether a descriptor leads to systemd's journal."""
+    """Return whether a descriptor is connected to journald."""
     found = os.fstat(fd)
     return environ.get("JOURNAL_STREAM") == f"{found.st_dev}:{found.st_ino}"
 

@@ -1,8 +1,8 @@
-"""Pidfiles that outlived what they speak of.
+"""Removal of stale pidfiles.
 
-twistd refuses to start while the number in its pidfile is that of any process. After a reboot that
-may be anybody's, and in a container it is always somebody's. That no node runs twice is for the
-lock in the state directory to see.
+twistd refuses to start while any process has the PID in its pidfile. After a reboot that PID may
+belong to an unrelated process, and in a container it nearly always does. The lock in the state
+directory, not the pidfile, keeps a node from running twice.
 """
 
 from __future__ import annotations
@@ -19,26 +19,30 @@ _log = Logger()
 
 
 def clear(path: Path, node: str | None) -> None:
-    """Remove a pidfile that names no process of this node, as far as the system tells.
+    """Remove a pidfile if its process is known not to be this node.
 
-    :param node: the id of this node; None: any may be meant.
+    :param node: this node's ID; None matches any node.
     """
-    with suppress(OSError, ValueError):  # twistd says what is wrong with it
-        content = path.read_text("ascii").strip("\0 \n")  # empty after a power cut
+    with suppress(OSError, ValueError):  # twistd reports an unusable pidfile itself
+        content = path.read_text("ascii").strip("\0 \n")  # may be empty after a power failure
         if content and _may_be(int(content), node):
             return
         path.unlink()
-        _log.warn("removed {path}: process {pid} is not this node", path=path, pid=content or "-")
+        _log.warn(
+            "removed stale pidfile {path}: process {pid} is not this node",
+            path=path,
+            pid=content or "-",
+        )
 
 
 def _may_be(pid: int, node: str | None) -> bool:
-    """Whether a process may be this node; also where the system does not tell."""
+    """Return whether a process may be this node; true if /proc cannot rule it out."""
     if pid == os.getpid():
         return False
     try:
         words = (PROC / str(pid) / "cmdline").read_text("utf-8", "replace").split("\0")
     except FileNotFoundError:
-        return True  # twistd knows what to do when there is no such process
+        return True  # twistd handles a PID that does not exist
     if not any("twist" in word for word in words):
         return False
     other = _id_in(words)

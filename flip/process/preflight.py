@@ -1,4 +1,4 @@
-"""Whether a node could use its state directory and its control socket, before it has to."""
+"""Preflight checks that a node could use its state directory and control socket."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from pathlib import Path
 
 
 def complaints(state_dir: Path, control: Path) -> dict[str, str]:
-    """What is wrong with them, by the name of the setting.
+    """Return the problems with both paths, keyed by setting name.
 
-    Root may write everywhere. So it looks with the eyes of whom `state_dir` belongs to: that is who
-    runs the node.
+    Root can write anywhere, so it checks as the owner of `state_dir`, who is assumed to run the
+    node.
     """
     with _as_owner(state_dir):
         found = {"state_dir": _unwritable(state_dir), "control": _unusable(control)}
-    return {name: trouble for name, trouble in found.items() if trouble is not None}
+    return {name: problem for name, problem in found.items() if problem is not None}
 
 
 @contextmanager
@@ -32,7 +32,7 @@ def _as_owner(path: Path) -> Iterator[None]:
         return
     groups, group = os.getgroups(), os.getegid()
     try:
-        with suppress(KeyError):  # a number without a name has no groups
+        with suppress(KeyError):  # a UID without a passwd entry has no groups
             user = pwd.getpwuid(owner)
             os.setgroups(os.getgrouplist(user.pw_name, user.pw_gid))
             os.setegid(user.pw_gid)
@@ -45,52 +45,52 @@ def _as_owner(path: Path) -> Iterator[None]:
 
 
 def _unwritable(directory: Path) -> str | None:
-    """Why nothing can be made there; a directory that is missing will be made."""
-    trouble = _closed(directory)
-    if trouble is not None or not directory.exists():
-        return trouble
+    """Return why a directory cannot be written or, if missing, created; None if it can."""
+    problem = _inaccessible(directory)
+    if problem is not None or not directory.exists():
+        return problem
     for path in directory.iterdir():
         if not os.access(path, os.R_OK | os.W_OK, effective_ids=True):
-            return f"{path} belongs to another user, and {_user()} cannot write it"
+            return f"{path} belongs to a different user, and {_user()} cannot write to it"
     return None
 
 
-def _closed(directory: Path) -> str | None:
+def _inaccessible(directory: Path) -> str | None:
     here = directory
     while not os.path.lexists(here) and here != here.parent:
         here = here.parent
     if not here.is_dir():
         return f"{here} is not a directory"
     if not os.access(here, os.R_OK | os.W_OK | os.X_OK, effective_ids=True):
-        make = "" if here == directory else f", so {directory} cannot be made"
+        make = "" if here == directory else f", so {directory} cannot be created"
         return f"{_user()} cannot write to {here}{make}"
     return None
 
 
 def _unusable(control: Path) -> str | None:
-    """Why no socket can be made there; one of a node that runs is as it should be."""
+    """Return why the control socket cannot be created; a running node's socket is no error."""
     try:
         found = control.lstat()
-    except OSError:  # it is not there, or the directory says why
-        return _closed(control.parent) or _no_socket(control)
+    except OSError:  # the socket does not exist, or its directory is inaccessible
+        return _inaccessible(control.parent) or _no_socket(control)
     if not stat.S_ISSOCK(found.st_mode):
-        return f"{control} is in the way: it is not a socket"
+        return f"{control} exists and is not a socket"
     try:
         if answers(control):
             return None
     except OSError as error:
-        return f"{control} is another user's: {error.strerror} for {_user()}"
+        return f"{control} belongs to a different user: {error.strerror} for {_user()}"
     directory = control.parent.stat()
     owners = {0, found.st_uid, directory.st_uid}
     if directory.st_mode & stat.S_ISVTX and os.geteuid() not in owners:
-        return f"{control} is left from another user's node, and {_user()} cannot remove it"
-    return _closed(control.parent) or _no_socket(control)
+        return f"{control} is a stale socket of a different user, and {_user()} cannot remove it"
+    return _inaccessible(control.parent) or _no_socket(control)
 
 
 def answers(control: Path) -> bool:
-    """Whether somebody listens on a socket, or it is left from a node that was killed.
+    """Return whether a process listens on a socket, as opposed to the socket being stale.
 
-    :raises OSError: this user may not ask.
+    :raises OSError: this user may not connect to it.
     """
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
         probe.setblocking(False)
@@ -98,13 +98,13 @@ def answers(control: Path) -> bool:
             probe.connect(str(control))
         except ConnectionRefusedError:
             return False
-        except BlockingIOError:  # its queue is full: somebody is there
+        except BlockingIOError:  # the backlog is full, so there is a listener
             return True
         return True
 
 
 def _no_socket(control: Path) -> str | None:
-    """Try it: not every file system has sockets."""
+    """Bind a test socket, because some file systems do not support them; return any error."""
     if not control.parent.exists():
         return None
     trial = control.with_name(f".{os.getpid()}")
@@ -113,7 +113,7 @@ def _no_socket(control: Path) -> str | None:
             one.bind(str(trial))
         trial.unlink()
     except OSError as error:
-        return f"no socket can be made in {control.parent}: {error.strerror or error}"
+        return f"cannot create a socket in {control.parent}: {error.strerror or error}"
     return None
 
 

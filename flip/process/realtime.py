@@ -1,8 +1,8 @@
-"""Running before other processes of a host (Linux), so that timers are on time under load.
+"""Scheduling priority on Linux, which keeps timers punctual under load.
 
-Before most of them wherever that is allowed; before all ordinary ones on request, by SCHED_RR with
-SCHED_RESET_ON_FORK. Hooks are ordinary again. It needs nothing but Python's own, because the guard
-needs it, too. sched(7) and sched_setscheduler(2) say more.
+flip raises its session's CPU share wherever that is permitted. On request it also uses SCHED_RR,
+with SCHED_RESET_ON_FORK so that hooks run at normal priority. The guard imports this module, so it
+uses only the standard library. See sched(7) and sched_setscheduler(2).
 """
 
 from __future__ import annotations
@@ -14,22 +14,23 @@ from contextlib import suppress
 
 LIMIT = "RLIMIT_RTPRIO"
 TERMINAL = "/dev/tty"
-PREFERENCE = -10  # niceness of a session: little work, that cannot wait
+PREFERENCE = -10  # autogroup niceness; flip needs little CPU, but needs it promptly
 CAP_SYS_NICE = 23  # <linux/capability.h>
 
 
 def precede(pid: int | None = None) -> None:
-    """Give a process's session a greater share of a busy host's processor, where that is allowed.
+    """Give a process's session a larger CPU share, if permitted.
 
-    Linux shares the processor among sessions first (autogroup): niceness counts within one only.
-    Each hook begins a session of its own, without this. A person's session stays as it is.
+    Linux divides CPU time among sessions first (autogroup), so process niceness counts only within
+    a session. Hooks start their own sessions and do not inherit the share. An interactive session
+    is left unchanged.
 
-    :param pid: leads a session of its own; None: this process, whatever its session.
+    :param pid: a session leader; None for this process's session, unless that has a terminal.
     """
     if pid is None:
         try:
             os.close(os.open(TERMINAL, os.O_RDWR | os.O_NOCTTY))
-        except OSError:  # none belongs to this session
+        except OSError:  # no controlling terminal
             pid = os.getpid()
         else:
             return
@@ -38,7 +39,7 @@ def precede(pid: int | None = None) -> None:
 
 
 def enter(priority: int) -> str | None:
-    """Make this process real-time; returns what is missing when it may not be, else None.
+    """Switch this process to real-time scheduling; return the reason on failure, else None.
 
     :param priority: 1 to 99; 0 changes nothing.
     """
@@ -52,22 +53,23 @@ def enter(priority: int) -> str | None:
     except PermissionError:
         return _missing(priority)
     except OSError as error:
-        return f"the kernel refuses priority {priority}: {error.strerror}"
+        return f"the kernel rejected priority {priority}: {error.strerror}"
     return None
 
 
 def leave() -> None:
-    """Make this process, which was real-time by `enter`, an ordinary one again."""
-    if hasattr(os, "SCHED_RESET_ON_FORK"):  # which who lacks CAP_SYS_NICE cannot give up
+    """Return this process to normal scheduling after `enter`."""
+    if hasattr(os, "SCHED_RESET_ON_FORK"):  # clearing this flag requires CAP_SYS_NICE, so keep it
         os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
 
 
 def complaint(priority: int) -> str | None:
-    """What keeps this process from being real-time; None: nothing.
+    """Return the reason why this process cannot use real-time scheduling, or None if it can.
 
-    A thread tries it and ends: who lacks CAP_SYS_NICE could not give up SCHED_RESET_ON_FORK again.
+    The attempt runs in a temporary thread, because SCHED_RESET_ON_FORK cannot be cleared again
+    without CAP_SYS_NICE.
     """
-    import threading  # the guard needs none
+    import threading  # imported late, because the guard does not need it
 
     found: list[str | None] = []
     trial = threading.Thread(target=lambda: found.append(enter(priority)))
@@ -80,16 +82,16 @@ def _missing(priority: int) -> str:
     limit = resource.getrlimit(resource.RLIMIT_RTPRIO)[0]
     if _capable():
         return (
-            "this cgroup has no real-time budget (cpu.rt_runtime_us), or a container keeps the"
-            " capability CAP_SYS_NICE to itself"
+            "this cgroup has no real-time budget (cpu.rt_runtime_us), or CAP_SYS_NICE applies only"
+            " inside this container"
         )
     if limit == resource.RLIM_INFINITY or limit >= priority:
         return (
-            f"{LIMIT} would permit it, but this cgroup has no real-time budget"
-            " (cpu.rt_runtime_us), or a container's filter refuses it"
+            f"{LIMIT} permits it, but this cgroup has no real-time budget"
+            " (cpu.rt_runtime_us), or the container's system call filter denies it"
         )
     return (
-        f"it takes CAP_SYS_NICE, or {LIMIT} of {priority} or more, and that is {limit}"
+        f"requires CAP_SYS_NICE or an {LIMIT} of at least {priority}, but the limit is {limit}"
         f" (systemd: LimitRTPRIO={priority})"
     )
 
@@ -98,6 +100,6 @@ def _capable() -> bool:
     try:
         with open("/proc/self/status", encoding="utf-8", errors="replace") as status:
             found = next((line for line in status if line.startswith("CapEff:")), "CapEff: 0")
-    except OSError:  # a chroot, or another system
+    except OSError:  # a chroot, or not Linux
         return False
     return bool(int(found.split()[1], 16) >> CAP_SYS_NICE & 1)

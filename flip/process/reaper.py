@@ -1,7 +1,7 @@
-"""The first process of a container is the last parent of all others, and has to reap them.
+"""Reaping of orphaned processes when flip runs as PID 1 in a container.
 
-What a hook leaves in the background is nobody's child when the hook has ended, so it becomes this
-process's. Nobody waits for its end: it would stay a zombie, and take a number, for ever.
+A hook's background processes are reparented to PID 1 when the hook exits. Unless they are reaped,
+they remain zombies and use up PIDs.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.process import reapAllProcesses, reapProcessHandlers
 from twisted.internet.task import LoopingCall
 
-FIRST = 1  # the process id of a container's first process
-PAUSE = 1.0  # seconds between two looks
+FIRST = 1  # the PID of a container's init process
+PAUSE = 1.0  # seconds between checks
 
 
 def adopt(clock: IReactorTime) -> None:
-    """Reap orphans from now on, if they come to this process."""
+    """Start reaping orphans periodically if this process is PID 1."""
     if os.getpid() == FIRST:
         looking = LoopingCall(reap)
         looking.clock = clock
@@ -25,7 +25,7 @@ def adopt(clock: IReactorTime) -> None:
 
 
 def reap() -> None:
-    """Reap the children that have ended, but for those whose status somebody waits for."""
+    """Reap the children that have exited, except those with a Twisted reap handler."""
     reapAllProcesses()
     while True:
         try:

@@ -1,6 +1,6 @@
-"""What takes the text of a log: a terminal, a pipe, a file that others may rename or cut short.
+"""Log destinations: a terminal, a pipe, or a file that other tools may rename or truncate.
 
-Everything but `renew` is called in the thread that writes the log: it waits as long as it must.
+All I/O happens in the log's writer thread and may block. Only `renew` is called from other threads.
 """
 
 from __future__ import annotations
@@ -13,16 +13,17 @@ import stat
 import threading
 from pathlib import Path
 
-RETRY = 1.0  # seconds after which a full disk, or a pipe without a reader, is tried again
+RETRY = 1.0  # seconds before retrying a full disk or a pipe without a reader
 STANDARD_ERROR = 2
 
 
 class SharedStream:
-    """A descriptor that somebody else has opened, and may share.
+    """An inherited descriptor that other processes may share.
 
-    It stays as it is, blocking or not: that is of the open file, hence of all who share it.
+    Its blocking mode is left unchanged, because the mode belongs to the open file and would change
+    for all of those processes.
 
-    :param leaving: set when the process ends: then nothing is tried again.
+    :param leaving: set when the process is exiting, which stops retries.
     """
 
     def __init__(self, fd: int, leaving: threading.Event) -> None:
@@ -32,11 +33,11 @@ class SharedStream:
         self._path = _path_of(fd)
         for file in (fd, STANDARD_ERROR):
             if _path_of(file) is not None:
-                # Who cuts it short for rotation finds the next line at the new end, and no hole.
+                # With O_APPEND, rotation by truncation (copytruncate) leaves no hole in the file.
                 fcntl.fcntl(file, fcntl.F_SETFL, fcntl.fcntl(file, fcntl.F_GETFL) | os.O_APPEND)
 
     def write(self, data: bytes) -> None:
-        """Write all of it, however long that takes."""
+        """Write all of `data`, blocking and retrying for as long as necessary."""
         rest = memoryview(data)
         while rest:
             if self._renewed:
@@ -44,14 +45,14 @@ class SharedStream:
                 self._renew()
             try:
                 rest = rest[os.write(self._fd, rest) :]
-            except BlockingIOError:  # somebody who shares it has made it so
+            except BlockingIOError:  # another process has made the open file non-blocking
                 self._wait_for_room()
             except OSError:
                 if self._leaving.wait(RETRY):
                     return
 
     def renew(self) -> None:
-        """Go on in a file of the old name, if this one was renamed; may be called anywhere."""
+        """Reopen the file on the next write if it was renamed; safe in a signal handler."""
         self._renewed = True
 
     def _wait_for_room(self) -> None:
@@ -65,11 +66,12 @@ class SharedStream:
         created = not self._path.exists()
         try:
             fresh = _open(self._path, 0o600)
-            if created:  # whoever may read the old one may read this one
+            if created:  # keep the old file's permissions
                 os.fchmod(fresh, stat.S_IMODE(os.fstat(self._fd).st_mode))
         except OSError as error:
-            why = f"{self._path} cannot be opened anew ({error.strerror}): the log goes on here\n"
-            os.write(self._fd, os.fsencode(why))  # rather there than nowhere
+            why = f"cannot reopen {self._path} ({error.strerror}); still logging to this file\n"
+            # the old file is the only place left to report this
+            os.write(self._fd, os.fsencode(why))
             return
         streams = {self._fd}
         if _same(self._fd, STANDARD_ERROR):
@@ -88,11 +90,11 @@ class SharedStream:
 
 
 class LogFile(SharedStream):
-    """The file of ``--logfile``, which twistd's way is to rotate by itself.
+    """The ``--logfile`` destination, which rotates by size as twistd's own does.
 
-    :param length: in bytes, beyond which it becomes `PATH.1`, the one before it `PATH.2`, and so
-        on; None: never.
-    :param kept: how many of them; None: all.
+    :param length: the size in bytes at which the file becomes `PATH.1`, `PATH.1` becomes `PATH.2`,
+        and so on; None disables rotation.
+    :param kept: the number of rotated files to keep; None keeps all of them.
     """
 
     def __init__(
@@ -110,9 +112,9 @@ class LogFile(SharedStream):
 
     def _renew(self) -> None:
         if not stat.S_ISREG(os.fstat(self._fd).st_mode):
-            return  # /dev/null, which is everybody's
+            return  # never rotate a device such as /dev/null
         if self._moved():
-            self._length = None  # somebody else cares for it
+            self._length = None  # an external tool rotates this file
         else:
             self._rotate()
         super()._renew()
@@ -130,7 +132,7 @@ class LogFile(SharedStream):
                     here.rename(self._path.with_name(f"{self._path.name}.{number + 1}"))
             self._path.rename(self._path.with_name(f"{self._path.name}.1"))
         except OSError:
-            self._length = None  # the directory is not ours: the file grows
+            self._length = None  # the directory is not writable, so let the file grow
 
 
 def _open(path: Path, mode: int) -> int:
@@ -145,7 +147,7 @@ def _same(one: int, other: int) -> bool:
 
 
 def _path_of(fd: int) -> Path | None:
-    """Where an open file was opened; None: it is no file, or the system does not tell."""
+    """Return the path of an open regular file, or None if it has none or it is unknown."""
     try:
         if not stat.S_ISREG(os.fstat(fd).st_mode):
             return None

@@ -1,4 +1,4 @@
-"""A queue between who must never wait and what may take for ever: the reader of a log, a disk."""
+"""A bounded queue between a producer that must not block and a slow consumer, such as a log."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
-LIMIT = 10_000  # items that wait; a line of a log has 1 or 2 KB at most
+LIMIT = 10_000  # queued items; a log line takes at most about 2 KB
 
 T = TypeVar("T")
 
 
 class Spool(Generic[T]):
-    """Delivers in order what it is given, by a thread of its own.
+    """Delivers items in order from a dedicated thread.
 
-    What does not fit any more is counted, and told of in its place.
+    When the queue is full, new items are dropped, and one item that reports the gap replaces them.
 
-    :param deliver: called in the thread with all that has gathered; may take for ever.
-    :param gap: makes an item that stands for so many lost ones, in which the reader stood still
-        for so many seconds.
+    :param deliver: called in the thread with all queued items; may block indefinitely.
+    :param gap: builds the replacement item from the number of dropped items and the seconds for
+        which the consumer was blocked.
     """
 
     def __init__(
@@ -28,24 +28,24 @@ class Spool(Generic[T]):
     ) -> None:
         self._deliver = deliver
         self._gap = gap
-        # Its lock is reentrant: a signal may come, and log, while the main thread has it.
+        # The lock is reentrant, because a signal handler may log while the main thread holds it.
         self._changed = threading.Condition()
         self._waiting: list[T] = []
         self._lost = 0
-        self._since = 0.0  # the thread is at its delivery
+        self._since = 0.0  # the time at which the current delivery began
         self._delivering = False
         self._thread: threading.Thread | None = None
         self._deadline: float | None = None
 
     def start(self) -> None:
-        """Begin to deliver; threads do not survive a fork, so call this after the last one."""
+        """Start the thread; call this after the last fork, which threads do not survive."""
         self._thread = threading.Thread(target=self._run, name="log", daemon=True)
         self._thread.start()
 
     def put(self, item: T) -> None:
-        """Take an item; waits only after `finish`."""
+        """Queue an item. This blocks only after `finish` has been called."""
         with self._changed:
-            # After a first loss nothing fits until all is taken: a gap is one gap.
+            # After one drop, keep dropping until the queue is drained, so the gap is contiguous.
             if self._lost or len(self._waiting) >= LIMIT:
                 self._lost += 1
             else:
@@ -53,20 +53,20 @@ class Spool(Generic[T]):
                 if len(self._waiting) == 1:
                     self._changed.notify_all()
         if self._deadline is not None:
-            self._settle()
+            self._flush()
 
     def finish(self, patience: float) -> None:
-        """Wait until all is delivered, and do so after each `put` from now on.
+        """Wait until all items are delivered, and make each later `put` wait as well.
 
-        :param patience: seconds from now after which nothing is waited for any more.
+        :param patience: the seconds from now after which all waiting stops.
         """
         if self._deadline is None:
             self._deadline = time.monotonic() + patience
         if self._thread is None:
             self._deliver_here(patience)
-        self._settle()
+        self._flush()
 
-    def _settle(self) -> None:
+    def _flush(self) -> None:
         if self._deadline is None or threading.current_thread() is self._thread:
             return
         with self._changed:
@@ -76,9 +76,9 @@ class Spool(Generic[T]):
             )
 
     def _deliver_here(self, patience: float) -> None:
-        """The process ends before it has begun, and can start no thread any more."""
+        """Deliver in the calling thread, because an exiting process cannot start a new one."""
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
-        signal.setitimer(signal.ITIMER_REAL, patience)  # ends it, should this hang
+        signal.setitimer(signal.ITIMER_REAL, patience)  # kills the process if the delivery hangs
         items, self._waiting = self._waiting, []
         self._deliver(items)
         signal.setitimer(signal.ITIMER_REAL, 0)

@@ -71,7 +71,7 @@ class PlacesTests(SynchronousTestCase):
         os.chown(self.run, NOBODY, NOBODY)
         assert_that(self.complaints(), empty())
         (self.state / "lock").touch(0o600)
-        told = contains_string("lock belongs to another user")
+        told = contains_string("lock belongs to a different user")
         assert_that(self.complaints(), has_entries(state_dir=told))
 
     def test_left_by_another(self) -> None:
@@ -83,9 +83,9 @@ class PlacesTests(SynchronousTestCase):
         left = self.leave_socket()
         self.control.chmod(0o600)
         left.listen()
-        told = contains_string("is another user's: Permission denied")
+        told = contains_string("belongs to a different user: Permission denied")
         assert_that(self.complaints(), has_entries(control=told))
         left.close()
         self.control.chmod(0o666)
-        told = contains_string("left from another user's node")
+        told = contains_string("stale socket of a different user")
         assert_that(self.complaints(), has_entries(control=told))

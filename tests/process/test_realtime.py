@@ -90,7 +90,7 @@ class EnterTests(SynchronousTestCase):
         self.patch(realtime, "_capable", lambda: False)
         self.patch(resource, "getrlimit", lambda which: (3, 3))
         expected = (
-            "it takes CAP_SYS_NICE, or RLIMIT_RTPRIO of 10 or more, and that is 3"
+            "requires CAP_SYS_NICE or an RLIMIT_RTPRIO of at least 10, but the limit is 3"
             " (systemd: LimitRTPRIO=10)"
         )
         assert_that(realtime.enter(10), equal_to(expected))
@@ -108,7 +108,7 @@ class EnterTests(SynchronousTestCase):
         self.patch(realtime, "_capable", lambda: False)
         for limit in (10, resource.RLIM_INFINITY):
             self.patch(resource, "getrlimit", lambda which, limit=limit: (limit, limit))
-            assert_that(str(realtime.enter(10)), contains_string("would permit it, but"))
+            assert_that(str(realtime.enter(10)), contains_string("permits it, but"))
 
     def test_no_proc(self) -> None:
         """Without /proc nobody knows of capabilities, and nothing breaks."""

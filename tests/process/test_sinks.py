@@ -66,7 +66,7 @@ class StreamTests(SinkTestCase):
         stream.renew()
         stream.write(b"one\n")
         told, line = (moved / "log").read_text().splitlines()
-        assert_that(told, starts_with(f"{self.path} cannot be opened anew"))
+        assert_that(told, starts_with(f"cannot reopen {self.path}"))
         assert_that(line, equal_to("one"))
 
     def test_others_do_not_block(self) -> None:

@@ -1,7 +1,7 @@
-"""The signpost by which twistd finds flip; everything else is in flip.tap."""
+"""The twistd plugin that registers the ``flip`` command, which `flip.tap` implements."""
 
 from twisted.application.service import ServiceMaker
 
 flip = ServiceMaker(
-    "flip", "flip.tap", "Keeps every data point of a cluster on exactly one node.", "flip"
+    "flip", "flip.tap", "High-availability failover for virtual IPs and other resources.", "flip"
 )
