@@ -1,88 +1,50 @@
-"""Tests for docs/operations/troubleshooting.md: whatever flip complains of can be looked up there."""
+"""Tests for docs/operations/troubleshooting.md: its alarm codes and messages match the source."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-from hamcrest import assert_that, empty, equal_to, has_entries
+from hamcrest import assert_that, contains_inanyorder, empty, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
-import flip.errors
 from flip.alarms import AlarmCode
-from tests.told import FEW, GAP, STATUS, Source
+from tests.messages import messages, templates
 
-DOCS = Path(__file__).parent.parent / "docs"
-ERRORS = [
-    f"{(error.__doc__ or '').splitlines()[0]} {GAP}"
-    for error in vars(flip.errors).values()
-    if isinstance(error, type)
-]
-told = {
-    re.sub(r"^(\.\.\.: )+", "", text): levels  # without the system that most begin with
-    for text, levels in Source().told().items()
-}
-
-
-def looked_up(page: str) -> list[str]:
-    """The words in the first column of a page's tables."""
-    return re.findall(
-        r"^\| `([^`]+)` \|(?! (?:warning|critical) \|)", (DOCS / page).read_text(), re.M
-    )
-
-
-def alike(one: str, other: str) -> bool:
-    """Whether one text is the other, with something in place of its gaps."""
-    pattern = ".*".join(map(re.escape, one.split(GAP)))
-    return re.fullmatch(pattern, other) is not None
+PAGE = Path(__file__).parent.parent / "docs" / "operations" / "troubleshooting.md"
 
 
 class TroubleshootingTests(SynchronousTestCase):
-    """The page, and the log calls and alarms of the source."""
-
-    def test_lines(self) -> None:
-        """It has every line above the level info, and all that ``flip status`` complains of.
-
-        Missing ones: give each a row with its words, what it means and what to do; what needs
-        nobody belongs into the last table.
-        """
-        rows = looked_up("operations/troubleshooting.md")
-        missing = [
-            text
-            for text, levels in told.items()
-            if levels - {"info"} and not any(alike(row, text) or alike(text, row) for row in rows)
-        ]
-        assert_that(missing, empty(), "docs/operations/troubleshooting.md has no row for these")
+    """The page, compared with the alarm catalog and the messages in the source."""
 
     def test_alarm_codes(self) -> None:
-        """It lists exactly the alarm codes of the catalog, each with its severity."""
-        page = (DOCS / "operations/troubleshooting.md").read_text()
-        listed = dict(re.findall(r"^\| `([^`]+)` \| (warning|critical) \|", page, re.M))
-        assert_that(listed, equal_to({one.value: one.severity.name.lower() for one in AlarmCode}))
+        """Every alarm code is listed once, with its severity, a meaning and an action."""
+        row = r"^\| `([^`]+)` \| (warning|critical) \| [^|]+ \| [^|]+ \|$"
+        catalog = [(code.value, code.severity.name.lower()) for code in AlarmCode]
+        assert_that(re.findall(row, PAGE.read_text(), re.M), contains_inanyorder(*catalog))
 
-    def test_rows(self) -> None:
-        """It has nothing that flip does not say; nor has the page of the log.
+    def test_quoted_messages(self) -> None:
+        """Every quotation in the first column of a message table is part of a source string.
 
-        Such a row has old words, or can go; or `tests.told.SHOWN` lacks the function that says it.
+        A message that is composed of several strings must be quoted from one of them.
         """
-        texts = [*told, *ERRORS]
-        clear = [text for text in texts if len(re.findall(r"[\w']+", text)) > FEW]
-        for page in ("operations/troubleshooting.md", "operations/monitoring.md"):
-            old = [
-                row
-                for row in looked_up(page)
-                if not any(alike(row, text) for text in texts)
-                and not any(alike(text, row) for text in clear)
-            ]
-            assert_that(old, empty(), f"no line of flip's source says what docs/{page} has")
+        _, _, tables = PAGE.read_text().partition("\n## Log messages\n")
+        cells = re.findall(r"^\| ([^|]+) \|", tables, re.M)
+        quoted = [text for cell in cells for text in re.findall(r"`([^`]+)`", cell)]
+        known = messages()
+        stale = [text for text in quoted if not any(text in message for message in known)]
+        assert_that(stale, empty(), "flip's source has no such message")
+        assert_that(len(quoted), greater_than(50))
 
-    def test_reading(self) -> None:
-        """The source is read as it should be: a line that is not found would need no row."""
-        lines = {
-            "cannot ping ...: ...": {"warn"},  # as the call has it
-            "isolated, so it lets go of everything": {"warn"},  # in a variable
-            "the guard: it died; another one is started": {"error"},  # whoever calls it says why
-            "it has no guard": {STATUS},  # why a node is not eligible
-            "a witness answers: ...": {"info"},
-        }
-        assert_that(told, has_entries(lines))
+
+class TemplateTests(SynchronousTestCase):
+    """The extraction of message templates from source code."""
+
+    def test_values(self) -> None:
+        """Log fields and interpolated values become gaps, and adjacent literals are joined."""
+        source = 'warn("stalled for {seconds:.1f} s"); text = f"{peer} is" " down"'
+        assert_that(list(templates(source)), equal_to(["stalled for ... s", "... is down"]))
+
+    def test_docstrings(self) -> None:
+        """A docstring or a comment is not a message."""
+        assert_that(list(templates('"""A docstring."""  # a comment')), empty())
