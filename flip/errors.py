@@ -211,6 +211,10 @@ class CannotConfirm(FlipError):
     """No node was confirmed down."""
 
 
+class CannotRestart(FlipError):
+    """The node was not restarted."""
+
+
 class CannotPing(FlipError):
     """This process is not permitted to send pings."""
 

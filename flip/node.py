@@ -39,14 +39,15 @@ from flip.monitoring.parts import NodeParts
 from flip.process.lifecycle import Component, OrderedService
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
+from flip.reconciler.guard_supervisor import GuardSupervisor
 from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.restart import GracefulRestart
+from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RELEASE_LIMIT, leave
 from flip.reconciler.state_hooks import StateHooks
-from flip.wire.eligibility import EligibilityState
 from flip.wire.seal import Cipher, Ciphers, Seal
 
 STATE_HOOK_GRACE = 1.0  # seconds for `on_release` if the `down` hooks have used up their time
-UNGUARDED = "the lease watchdog is not running"
 
 
 class Node(OrderedService):
@@ -67,6 +68,9 @@ class Node(OrderedService):
     :param ciphers: see `Seal`.
     :param agreed: the stored consensus state, and the object that applies revisions. Without it,
         the node takes no part in consensus.
+    :param ticket: from the previous run, if it ended in a graceful restart.
+    :ivar restart: prepares a graceful restart; available once the node has started.
+    :ivar next_ticket: set after the node has stopped for a graceful restart.
     """
 
     def __init__(
@@ -87,6 +91,7 @@ class Node(OrderedService):
         echo: Echo | None = None,
         ciphers: Ciphers = Cipher,
         agreed: tuple[AcceptorStore, Configurable] | None = None,
+        ticket: RestartTicket | None = None,
     ) -> None:
         super().__init__()
         self.setName("flip")
@@ -103,10 +108,10 @@ class Node(OrderedService):
         self._ciphers = ciphers
         self._agreed = agreed
         self._guard = guard
-        self._guard_started = False
-        self._guard_absent = False
         self._prober = prober
         self._kernel = kernel
+        self._ticket = ticket
+        self.next_ticket: RestartTicket | None = None
         self._previous = config
         self._release_deadline = 0.0
         self._left = True
@@ -123,7 +128,20 @@ class Node(OrderedService):
         self.journal.open()
         if self.journal.locked:
             self._runner.end_former()
-        self.parts = self._assemble()
+        if self._ticket is not None and not self._ticket.valid(self.reactor.seconds()):
+            self._ticket = None
+        self.parts = parts = self._assemble()
+        self._supervisor = GuardSupervisor(
+            self.config, parts.reconciler.eligibility, parts.alarms.set
+        )
+        self.restart = GracefulRestart(
+            self.reactor,
+            self._rng,
+            parts.membership,
+            parts.reconciler,
+            parts.state_hooks,
+            self.journal,
+        )
         for component in self._components():
             component.setServiceParent(self)
         super().startService()
@@ -136,6 +154,15 @@ class Node(OrderedService):
         local_moves = LocalMoves(
             config.id, self.reactor, self.journal, parts.reconciler, parts.moves
         )
+        eligible = self._ticket.eligible if self._ticket else ()
+
+        def stop_addresses() -> None:
+            if self.parts.addresses is not None:
+                self.parts.addresses.stop()
+
+        def start_guard() -> None:
+            self._supervisor.start(self._guard)
+
         return [
             Component("state database", stop=self.journal.close),
             Component("event log", stop=parts.events.stop),
@@ -152,10 +179,8 @@ class Node(OrderedService):
                 start=lambda: maintenance.start(RETRY, now=False),
                 stop=maintenance.stop,
             ),
-            Component("addresses", start=self._start_addresses, stop=self._stop_addresses),
-            Component(
-                "guard", start=self._start_guard, stop=self._stop_guard, switch=self._start_guard
-            ),
+            Component("addresses", start=self._start_addresses, stop=stop_addresses),
+            Component("guard", start=start_guard, stop=self._supervisor.stop, switch=start_guard),
             Component(
                 "voter hold-down",
                 start=parts.silence.begin,
@@ -167,7 +192,7 @@ class Node(OrderedService):
             Component("lease client", stop=parts.grants.stop),
             Component(
                 "reconciler",
-                start=parts.reconciler.start,
+                start=lambda: parts.reconciler.start(self._ticket),
                 stop=parts.reconciler.stop,
                 switch=self._switch_systems,
             ),
@@ -180,7 +205,7 @@ class Node(OrderedService):
             ),
             Component(
                 "health checks",
-                start=parts.health.start,
+                start=lambda: parts.health.start(eligible),
                 stop=parts.health.stop,
                 switch=lambda: parts.health.switch(
                     self.config, self._prober, self._previous.me.systems
@@ -335,22 +360,8 @@ class Node(OrderedService):
     def _start_addresses(self) -> None:
         parts = self.parts
         if parts.addresses is not None:
+            parts.addresses.resume(self._ticket.anchors if self._ticket else {})
             parts.addresses.start(self.config, parts.reconciler, parts.membership.roster)
-
-    def _stop_addresses(self) -> None:
-        if self.parts.addresses is not None:
-            self.parts.addresses.stop()
-
-    def _start_guard(self) -> None:
-        if self._guard is not None and not self._guard_started:
-            self._guard_started = True
-            self._guard.on_trouble(self._guard_failed)
-            self._guard.on_absence(self._unguarded)
-            self._guard.start()
-
-    async def _stop_guard(self) -> None:
-        if self._guard is not None:
-            await self._guard.stop()
 
     def _switch_voter(self) -> None:
         config, parts = self.config, self.parts
@@ -378,8 +389,7 @@ class Node(OrderedService):
         elif addresses is not None:
             addresses.start(config, parts.reconciler, parts.membership.roster)
         self.parts = replace(parts, config=self.config, guard=self._guard, addresses=addresses)
-        if self._guard_absent:
-            self._unguarded(True)
+        self._supervisor.switch(self.config)
 
     def _publish(self) -> None:
         """Tell the peers about the new configuration."""
@@ -393,42 +403,34 @@ class Node(OrderedService):
         if before.revision or self.journal.clean or revision is None:
             return
         if self.config.id in revision.members.keys() - {*revision.newcomers}:
-            for name, system in self.parts.reconciler.systems.items():
-                known = before.systems[name].points if name in before.me.systems else ()
-                system.doubt([datum for datum in system.system.data if datum not in known])
-            self.parts.membership.amend(claims=self.parts.reconciler.claims())
+            self.parts.reconciler.claim_added(before)
 
     async def _leave(self) -> None:
         self._release_deadline = self.reactor.seconds() + RELEASE_LIMIT
-        self._left = False
-        self._left = await leave(self.reactor, self.parts.membership, self.parts.reconciler)
+        self._left, deadline, addresses = False, self.restart.deadline, self.parts.addresses
+        if deadline is None:
+            self.restart.cancel()
+            self._left = await leave(self.reactor, self.parts.membership, self.parts.reconciler)
+            return
+        if addresses is not None:
+            await addresses.extend(deadline)
+        self.next_ticket = self.restart.ticket(deadline, addresses.anchors if addresses else {})
 
     async def _stop_state_hooks(self) -> None:
+        if self.next_ticket is not None:
+            self.parts.state_hooks.abort()
+            return
         remaining = self._release_deadline - self.reactor.seconds()
         await self.parts.state_hooks.stop(max(STATE_HOOK_GRACE, remaining))
 
     async def _kill_hooks(self) -> None:
-        """Kill unfinished `down` hooks, which would undo the work of the next run."""
+        """Kill unfinished hooks, which would undo the work of the next run."""
         if not self._left:
             await self._runner.end_all()
 
     def _maintain(self) -> None:
         self.journal.tend()  # retries failed writes
         self._alarms.publish()
-
-    def _guard_failed(self, reason: str | None) -> None:
-        message = reason and f"lease watchdog: {reason}; no alive hook starts until it runs"
-        self._alarms.set(AlarmCode.GUARD_UNAVAILABLE, message)
-
-    def _unguarded(self, absent: bool) -> None:
-        """Yield guarded systems to other nodes while the guard cannot start their hooks."""
-        eligibility = self.parts.reconciler.eligibility
-        systems = (self.config.systems[name] for name in self.config.me.systems)
-        guarded = [one.name for one in systems if one.exclusive and one.provider is None]
-        self._guard_absent = absent
-        eligibility.admit(UNGUARDED)
-        if absent and guarded:
-            eligibility.exclude(UNGUARDED, None, guarded, EligibilityState.FAILING)
 
     def _duplicate_id(self, younger: bool) -> None:
         prefix = f"duplicate node ID {self.config.id}"

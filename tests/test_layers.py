@@ -59,7 +59,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.journal": {"flip.wire"},
     "flip.guard": {"flip.config", "flip.process", "flip.programs"},
     "flip.exclusive": CLUSTER | HOST | {"flip.guard"},
-    "flip.reconciler": CLUSTER | HOST | {"flip.exclusive"},
+    "flip.reconciler": CLUSTER | HOST | {"flip.exclusive", "flip.guard"},
     "flip.checks": CLUSTER | HOST | {"flip.reconciler"},
     "flip.addresses": CLUSTER | HOST | {"flip.guard", "flip.reconciler"},
     "flip.consensus": CLUSTER | HOST | {"flip.exclusive"},

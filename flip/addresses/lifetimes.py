@@ -36,11 +36,13 @@ class Lifetimes:
     :param rng: picks anchors. They are random so that this process does not renew addresses of an
         earlier run or of a different cluster.
     :ivar anchors: the anchor address of each system with `shared_lease`.
+    :ivar until: kernel leases last at least until this time, to cover a graceful restart.
     """
 
     def __init__(self, systems: Mapping[str, System], rng: random.Random) -> None:
         self._rng = rng
         self.anchors: dict[str, str] = {}
+        self.until = -math.inf
         self._parted: set[str] = set()  # systems whose anchor cannot be renewed: see `look`
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
         self._distinct: dict[str, list[float]] = {}  # cache of sorted distinct deadlines
@@ -129,7 +131,8 @@ class Lifetimes:
         :raises HookFailed: an exclusive data point's grants end too soon.
         """
         if point[0] not in self._exclusive:
-            return self._leases.get(point[0]) or None
+            lease = self._leases.get(point[0])
+            return math.floor(max(lease, self.until - now)) if lease else None
         left = self._end(point) - now
         if left < SHORTEST:
             raise HookFailed(

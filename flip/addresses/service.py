@@ -8,6 +8,7 @@ from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any, NamedTuple
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
@@ -226,6 +227,22 @@ class AddressService:
         if self.provider.ready:
             self._begin(self._systems)
             self._remind()
+
+    @property
+    def anchors(self) -> dict[str, str]:
+        """The anchor address of each system with `shared_lease`."""
+        return self._lifetimes.anchors
+
+    def extend(self, until: float) -> Deferred[None]:
+        """Make the kernel leases of non-exclusive systems last until the given time."""
+        lifetimes = self._lifetimes
+        lifetimes.until = until
+        points = [point for point in self._managed.by_point if lifetimes.pause(point[0])]
+        return self._maintainer.renew(points)
+
+    def resume(self, anchors: Mapping[str, str]) -> None:
+        """Reuse the previous run's anchors, because changing one would interrupt its addresses."""
+        self.anchors.update({name: anchors[name] for name in self.anchors.keys() & anchors.keys()})
 
     def stop(self) -> None:
         """Stop all components; addresses stay until their valid lifetimes end, if they have any."""

@@ -252,12 +252,18 @@ class HealthChecks:
         """The health state, by system."""
         return {name: check.condition for name, check in self._checks.items()}
 
-    def start(self) -> None:
-        """Start all checks; a system is not served until its first result."""
+    def start(self, healthy: Collection[str] = ()) -> None:
+        """Start all checks; a system is not served until its first result.
+
+        :param healthy: the systems that were healthy before a graceful restart, and stay so.
+        """
         if self._checks:
             self._lag_monitor.start()
-        for check in self._checks.values():
-            check.start()
+        for name, check in self._checks.items():
+            if name in healthy:
+                check.start_beside()
+            else:
+                check.start()
 
     def stop(self) -> None:
         """Stop all checks."""

@@ -21,8 +21,10 @@ from flip.membership.member import WITNESS
 from flip.membership.probe import TRIES, Probe, Verdict
 from flip.membership.quorum import QuorumTracker
 from flip.membership.repeat import repeating
+from flip.membership.restart_grace import RestartGrace
 from flip.membership.roster import Change, Roster, State
 from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
+from flip.wire.messages import RESTART_GRACE
 
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 OTHERS = 3  # upper limit on the peers that must respond before a voter trusts its own network
@@ -88,6 +90,10 @@ class Detector:
         self._limiter = ProbeRateLimiter(clock, self._probe)
         self._sweep = Sweep(rng, self._candidates, self._limiter.add)
         self._loop = repeating(clock, self._step, "the probe rotation")
+        # One probe follows the exemption, and its verdict is due when the grace period ends.
+        self.grace = RestartGrace(
+            clock, lambda: max(0.0, RESTART_GRACE - self._timeout), self._grace_changed
+        )
         roster.subscribe(self._changed)
 
     def start(self) -> None:
@@ -121,11 +127,15 @@ class Detector:
 
     def rest(self, seconds: float) -> None:
         """Suspend probing for `seconds`, then resume the rotation without an initial full round."""
-        self.stop()
+        self._stop_probing()
         self._resting = self._clock.callLater(seconds, lambda: self._loop.start(self._interval))
 
     def stop(self) -> None:
         """Stop the rotation and abort all probes without a verdict."""
+        self.grace.stop()
+        self._stop_probing()
+
+    def _stop_probing(self) -> None:
         if self._resting is not None and self._resting.active():
             self._resting.cancel()
         if self._loop.running:
@@ -215,6 +225,9 @@ class Detector:
 
     def _probe(self, id: str) -> bool:
         if id in self._probes or id not in self._roster or self._roster.state(id) is State.LEFT:
+            return False
+        if id in self.grace:
+            self._sweep.ended(id, missed=False)
             return False
         probe = Probe(
             self._clock,
@@ -317,6 +330,7 @@ class Detector:
     def _changed(self, change: Change) -> None:
         if change.member == self._roster.me:
             return
+        self.grace.learn(change)
         if change.state is State.LEFT:
             self._quorum_tracker.parted(change.member)
             self._sweep.ended(change.member, missed=False)
@@ -330,6 +344,12 @@ class Detector:
             if same_run and change.source != change.member:
                 self._vote_early(change.member)
             self._reprobe(change.member)
+
+    def _grace_changed(self, id: str) -> None:
+        if id in self._probes:
+            self._probes[id].stop()
+        else:
+            self.probe_soon((id,))
 
     def _reprobe(self, id: str) -> None:
         """Probe a member that peers suspect, or an unreachable one whose incarnation has risen.

@@ -71,6 +71,7 @@ class OwnRecord:
         ineligible: tuple[str, ...] | None = None,
         standings: bytes | None = None,
         revision: int | None = None,
+        restart: int | None = None,
         concerns: frozenset[str] = frozenset(),
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed."""
@@ -83,6 +84,8 @@ class OwnRecord:
             changes["standings"] = standings
         if revision is not None:
             changes["revision"] = revision
+        if restart is not None:
+            changes["restart"] = int(restart)
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding
             self.claims = claims
             self._body = encode_claims(claims, self._data)

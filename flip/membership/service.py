@@ -32,7 +32,7 @@ from flip.membership.sync import Sync
 from flip.membership.triggered_probes import PeerSearch
 from flip.membership.witness import Echo, Witnesses
 from flip.wire.claims import data_digest
-from flip.wire.messages import INCARNATIONS, Record, Status
+from flip.wire.messages import INCARNATIONS, Record, RestartState, Status
 from flip.wire.seal import PROTOCOL_VERSION, Seal
 
 _log = Logger()
@@ -147,6 +147,7 @@ class Membership(Service):
             config.digest,
             config.config_version,
             protocol=PROTOCOL_VERSION,
+            restart=RestartState.SUPPORTED.value,
         )
         self.own = OwnRecord(
             self.roster,

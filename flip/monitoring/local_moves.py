@@ -45,10 +45,13 @@ class LocalMoves:
 
     def start(self) -> None:
         """Start tracking, beginning with the resources that the previous run held."""
+        adopted = self._reconciler.ownership.held  # in a graceful restart
         for held in self._journal.held():
             if held.phase in (Phase.HELD, Phase.RELEASING):
                 self._reported |= {(held.system, member): held.datum for member in held.members}
-                self._changed(held.system, held.members)
+                self._changed(
+                    held.system, [one for one in held.members if (held.system, one) not in adopted]
+                )
         self._reconciler.ownership.subscribe(self._changed)
         self._moves.observers.append(self._moved)
 

@@ -10,7 +10,7 @@ from flip.membership.member import OPERATOR, spoken
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
 from flip.wire.eligibility import EligibilityState, standing
-from flip.wire.messages import Record, Status
+from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 VOTES_TOLD = 8  # failure votes per member that are logged singly; then only each doubling
 
@@ -102,6 +102,9 @@ class MembershipLogger:
             self._note_member(
                 member, "restarted", f"{member} restarted (incarnation {after.incarnation})"
             )
+        elif after.restart == RestartState.RESTARTING != before.restart:
+            grace = f"its resources fail over if it is not back within {RESTART_GRACE:.0f} s"
+            self._note_member(member, "restarting", f"{member} is restarting; {grace}")
         elif after.status == Status.LEAVING != before.status:
             self._note_member(member, "leaving", f"{member} is leaving: graceful shutdown started")
         else:

@@ -103,8 +103,10 @@ class MoveTracker:
     def start(self) -> None:
         """Start tracking; call this after the node has restored the claims of its previous run."""
         loss = _Loss(self._me, Cause("restarted", f"{self._me} restarted"), since=None)
+        claims = self._membership.own.claims
         for held in self._journal.held():
-            if held.phase is Phase.HELD and self._has_one_owner(held.system):
+            adopted = claims.get(held.system, {}).get(held.datum) is Phase.HELD
+            if held.phase is Phase.HELD and self._has_one_owner(held.system) and not adopted:
                 self._losses[held.system][held.datum] = loss
         self._membership.roster.subscribe(self._on_change)
 

@@ -56,14 +56,21 @@ class Failback:
         self._journal = journal
         self._membership = membership
         self._undecided = set(self._systems)  # no failback decision since startup
+        self._resumed: set[str] = set()
         self._settled = False
         self._active_before_join: set[str] = set()  # peers that were active before this node joined
         self._incumbents: dict[str, frozenset[str]] = {}
         self._returning: set[str] = set()  # excluded until the serving peers are known
         self._standings = dict.fromkeys(self._systems, EligibilityState.FIT)  # as of the last pass
 
-    def start(self) -> None:
-        """Restore the drains that were persisted by a previous run."""
+    def start(self, resumed: Iterable[str] = ()) -> None:
+        """Restore the drains that were persisted by a previous run.
+
+        :param resumed: the systems for which this node was eligible before a graceful restart. It
+            has not been absent from them, so the failback policy does not apply.
+        """
+        self._resumed = set(resumed)
+        self._undecided -= self._resumed
         drained = [name for name in self._systems if name in self._journal.drained]
         if drained:
             self._eligibility.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
@@ -102,6 +109,7 @@ class Failback:
 
     def away(self) -> None:
         """Apply the failback policy after this node was voted down."""
+        self._resumed.clear()
         if self._settled:
             self._undecided.clear()
             for system in self._systems:
@@ -116,6 +124,7 @@ class Failback:
             if not self._settled:
                 # Startup: the initial sync has just finished, and this node is about to act.
                 recovered = settled and now < EligibilityState.FAILING
+                recovered = recovered and system not in self._resumed
             else:
                 recovered = before >= EligibilityState.FAILING > now
                 if recovered and before is EligibilityState.UNFIT:

@@ -29,10 +29,14 @@ class LocalOwnership:
 
     def acquired(self, system: str, datum: str, members: Sequence[str]) -> None:
         """Record that `alive` succeeded, possibly as a re-announcement."""
-        for member in members:
-            self.held[system, member] = datum
+        self.adopted(system, datum, members)
         for observer in self._observers:
             observer(system, members)
+
+    def adopted(self, system: str, datum: str, members: Sequence[str]) -> None:
+        """Record a held data point without notifying the observers."""
+        for member in members:
+            self.held[system, member] = datum
 
     def lost(self, system: str, datum: str, members: Sequence[str]) -> None:
         """Record that a data point is not held; members that moved to another one stay."""

@@ -50,6 +50,8 @@ class Readiness:
         self.open = False
         self.isolated = False
         self.leaving = False
+        self._vacating: set[str] = set()
+        self._suspended = False
         self._new = new
         self._clock = clock
         self._membership = membership
@@ -82,7 +84,7 @@ class Readiness:
             self._cancel("patience")
             self._new = False
             self._eligibility.admit(CANNOT_SETTLE)
-            if not self.open:
+            if not self.open and not self._suspended:
                 self._after("opening", self._delay, self.enter)
         else:
             self._cancel("opening")
@@ -106,6 +108,25 @@ class Readiness:
         """Begin leaving; from here on, the shutdown procedure sets the status."""
         self.leaving = True
         self._turn.ask()
+
+    def vacate(self, system: str) -> None:
+        """Release everything in one system, as if this node were leaving."""
+        self._vacating.add(system)
+        self._turn.ask()
+
+    def leaves(self, system: str) -> bool:
+        """Return whether this node is releasing everything in a system in order to exit."""
+        return self.leaving or system in self._vacating
+
+    def suspend(self, suspended: bool) -> None:
+        """Stop acting, so that peers release nothing to this node; or resume."""
+        self._suspended = suspended
+        if suspended:
+            self._cancel("opening")
+            self._publish_status(Status.JOINING)
+            self._set(open=False)
+        else:
+            self.update()
 
     def stay(self) -> None:
         """Cancel `leave`."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -20,7 +19,6 @@ from flip.exclusive.lease_client import LeaseClient
 from flip.exclusive.permit import UnrestrictedPermit
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
-from flip.membership.dissemination import SMALL
 from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.programs.hooks import Hook
@@ -39,7 +37,9 @@ from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.resource_table import ResourceTable
+from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.system import SystemReconciler
+from flip.reconciler.timing import propagation_time, readiness_timing
 from flip.reconciler.transition import Hooks, interim, outlives
 from flip.wire.claims import Phase
 from flip.wire.messages import Record
@@ -74,6 +74,7 @@ class Reconciler:
         self._turn = PassScheduler(clock, self._take_turn)
         self._claim_batcher = ClaimBatcher(clock, self._turn)
         self._stopped = self._in_touch = self._all_due = False
+        self._ticket: RestartTicket | None = None
         self._emptied: list[Deferred[None]] = []
         listed = [config.systems[name] for name in hooks]
         self.ownership = LocalOwnership()
@@ -86,13 +87,15 @@ class Reconciler:
             membership,
             self._turn,
             self.eligibility,
-            **_times(config, listed),
+            **readiness_timing(config, listed),
             new=not journal.clean or {one.phase for one in journal.held()} == {Phase.UNSURE},
         )
         self.failback = Failback(
             config, hooks, self.eligibility, self.cluster_view, journal, membership
         )
-        self._conflict_check = ClaimConflictCheck(self.cluster_view, clock, _lately(config, listed))
+        self._conflict_check = ClaimConflictCheck(
+            self.cluster_view, clock, propagation_time(config, listed)
+        )
         self.systems = {
             system.name: self._create_system(system, hooks[system.name]) for system in listed
         }
@@ -156,8 +159,8 @@ class Reconciler:
         listed = [config.systems[name] for name in hooks]
         left = self.cluster_view.switch(config)
         self.eligibility.switch(hooks)
-        self.readiness.switch(**_times(config, listed))
-        self._conflict_check.switch(_lately(config, listed))
+        self.readiness.switch(**readiness_timing(config, listed))
+        self._conflict_check.switch(propagation_time(config, listed))
         with self._journal.batch():
             for system in listed:
                 name = system.name
@@ -178,13 +181,17 @@ class Reconciler:
         self.difference.switch(config)
         self._turn.ask()
 
-    def start(self) -> None:
-        """Claim the resources that a previous run may have left, and subscribe to changes."""
+    def start(self, ticket: RestartTicket | None = None) -> None:
+        """Claim the resources that a previous run may have left, and subscribe to changes.
+
+        :param ticket: from a graceful restart; the resources that were held are adopted.
+        """
+        self._ticket = ticket
         recorded = self._overlap.remember(self._journal.held())
         with self._journal.batch():
             for name, system in self.systems.items():
-                system.remember(recorded[name], complete=self._journal.clean)
-        self.failback.start()
+                system.remember(recorded[name], complete=self._journal.clean, adopt=bool(ticket))
+        self.failback.start(ticket.eligible if ticket else ())
         for name, system in self.systems.items():
             system.quarantine.start(recorded[name])
         self._membership.amend(claims=self.claims())
@@ -194,6 +201,13 @@ class Reconciler:
         self._membership.quorum_tracker.on_reached(self._reached)
         self._grants.on_changed(self._lease_changed)
         self.readiness.update()
+
+    def claim_added(self, before: Config) -> None:
+        """Claim as unsure the data points that an earlier configuration did not have."""
+        for name, system in self.systems.items():
+            known = before.systems[name].points if name in before.me.systems else ()
+            system.doubt([datum for datum in system.system.data if datum not in known])
+        self._membership.amend(claims=self.claims())
 
     def stop(self) -> None:
         """Cancel all timers and ignore further changes; running hooks are allowed to finish."""
@@ -326,7 +340,9 @@ class Reconciler:
         if self._membership.in_touch != self._in_touch:
             # Without quorum, this node cannot see which peers announce the same resources.
             self._in_touch = self._membership.in_touch
-            self._reannouncer.repeat()
+            ticket, self._ticket = self._ticket, None
+            if ticket is None or ticket.reannounce or not ticket.valid(self._clock.seconds()):
+                self._reannouncer.repeat()
         self.readiness.update()
 
     def _reached(self, member: str) -> None:
@@ -419,25 +435,6 @@ class Reconciler:
 
 def _nothing() -> None:
     """Do nothing; the default for the `vacated` callback."""
-
-
-def _times(config: Config, systems: Iterable[System]) -> dict[str, Any]:
-    """Return the timing arguments for `Readiness`."""
-    return {
-        "delay": _delay(systems),
-        "timeout": config.ping_timeout,
-        "patience": 2 * (config.ping_timeout + config.gossip_interval),
-        "large": len(config.servers) > SMALL + 1,
-    }
-
-
-def _lately(config: Config, systems: Iterable[System]) -> float:
-    """Return the seconds after which every node has received a change and acted on it."""
-    return 2 * config.gossip_interval + _delay(systems)
-
-
-def _delay(systems: Iterable[System]) -> float:
-    return max((system.delay for system in systems), default=0.0)
 
 
 def _standing(record: Record | None) -> object:

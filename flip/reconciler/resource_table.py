@@ -59,12 +59,17 @@ class ResourceTable:
         """The number of configured data points that this node holds."""
         return self.claims().bits.get(Phase.HELD, 0).bit_count()
 
-    def remember(self, recorded: Iterable[Held], *, complete: bool) -> None:
+    def remember(
+        self, recorded: Iterable[Held], *, complete: bool, adopt: bool = False
+    ) -> list[str]:
         """Claim as unsure the resources that a previous run may have left (R4).
 
         :param recorded: the journal's records.
         :param complete: whether the journal is known to list every claim.
+        :param adopt: keep holding what the previous run held, after a graceful restart (R9).
+        :returns: the adopted data points.
         """
+        adopt = adopt and complete
         named: dict[str, Phase] = {}
         for held in recorded:
             # A replacement hook is trusted to handle the resources of its predecessor. A different
@@ -80,10 +85,21 @@ class ResourceTable:
                 vague=held.phase is Phase.TAKING,
             )
             named[held.datum] = held.phase
-        self._suspect(self.system.data, complete=complete)
+            if adopt and as_now and held.phase is Phase.HELD and held.down == self._down:
+                self._adopt(held)
+        if not adopt:
+            self._suspect(self.system.data, complete=complete)
         for datum, holding in self.holdings.items():
             if holding.phase is not None:
                 self._record(datum, named.get(datum, Phase.UNSURE))
+        return [datum for datum, holding in self.holdings.items() if holding.phase is Phase.HELD]
+
+    def _adopt(self, held: Held) -> None:
+        provided = self.hooks["alive"].provided
+        self.holdings[held.datum] = Holding(
+            Phase.HELD, started=True, begun=True, recorded=True, again=provided, adopted=provided
+        )
+        self._ownership.adopted(held.system, held.datum, held.members)
 
     def doubt(self, data: Iterable[str]) -> None:
         """Claim as unsure the given data points that have neither a claim nor a running hook."""
@@ -172,7 +188,7 @@ class ResourceTable:
         holding.started, holding.begun = holding.phase is not None, False
         unsure = holding.recorded and holding.phase is Phase.UNSURE
         holding.kept = unsure and phase is Phase.TAKING
-        holding.phase, holding.failures, holding.error = phase, 0, None
+        holding.phase, holding.failures, holding.error, holding.adopted = phase, 0, None, False
         if phase is Phase.TAKING:
             holding.recorded = True
         else:
@@ -191,7 +207,11 @@ class ResourceTable:
 
     def announced(self, datum: str) -> None:
         """Record that `alive` succeeded for a data point that is held."""
-        self._ownership.acquired(self.system.name, datum, self._members(datum))
+        holding = self.holdings[datum]
+        if holding.adopted:
+            holding.adopted = False
+        else:
+            self._ownership.acquired(self.system.name, datum, self._members(datum))
 
     def _members(self, datum: str) -> tuple[str, ...]:
         """Return the members with which a data point was claimed; none without a claim."""
@@ -291,6 +311,8 @@ class Holding:
     :ivar overtaken: the situation may have changed since that hook started.
     :ivar failures: the number of consecutive `alive` or `down` failures.
     :ivar error: the error of the last hook under this claim, or None if it succeeded.
+    :ivar adopted: `alive` must run, even without quorum, only so that the built-in provider
+        maintains a resource that was adopted in a graceful restart.
     """
 
     phase: Phase | None = None
@@ -309,6 +331,7 @@ class Holding:
     failures: int = 0
     error: str | None = None
     retry: IDelayedCall | None = None
+    adopted: bool = False
 
     def stop_waiting(self) -> None:
         """Cancel the retry timer, if any."""

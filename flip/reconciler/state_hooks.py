@@ -87,10 +87,18 @@ class StateHooks:
         """True if the last call for every resource has succeeded and matches its state."""
         return not self._calls and not any(self._pending.values())
 
+    @property
+    def running(self) -> bool:
+        """True while a state hook runs."""
+        return bool(self._calls)
+
     def start(self, config: Config, hooks: Hooks) -> None:
-        """Schedule a call for every resource, because the previous process may have missed one."""
+        """Schedule a call for every resource, because the previous run may have missed one.
+
+        Resources that were adopted in a graceful restart need none.
+        """
         self._configure(config, hooks)
-        self._mark(self._duties, STARTUP_GRACE)
+        self._mark([one for one in self._duties if one not in self._held], STARTUP_GRACE)
 
     def switch(self, config: Config, hooks: Hooks) -> None:
         """Apply a new configuration; a new or replaced program receives the current state."""
@@ -128,6 +136,10 @@ class StateHooks:
                 "stopping although on_release has not succeeded for {left}; the next start retries",
                 left=few([f"{system}: {member}" for system, member in self._duties]),
             )
+        self.abort()
+
+    def abort(self) -> None:
+        """Stop without releasing anything, and cancel the running calls."""
         self._stopped = True
         if self._timer is not None and self._timer.active():
             self._timer.cancel()

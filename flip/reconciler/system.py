@@ -167,10 +167,10 @@ class SystemReconciler:
         }
         return self.quarantine.given_up | failing
 
-    def remember(self, recorded: Iterable[Held], *, complete: bool) -> None:
-        """Claim as unsure what a previous run may have left (R4), and start verification."""
-        # An exclusive system releases everything first, regardless of the journal.
-        self._resource_table.remember(recorded, complete=complete and not self.system.exclusive)
+    def remember(self, recorded: Iterable[Held], *, complete: bool, adopt: bool = False) -> None:
+        """Claim what a previous run may have left (R4, R9), and start verification."""
+        complete = complete and not self.system.exclusive  # an exclusive system releases first
+        self.mark(self._resource_table.remember(recorded, complete=complete, adopt=adopt))
         self._verifier.start()
 
     def look(self, readiness: Readiness, standing: EligibilityState) -> None:
@@ -191,8 +191,8 @@ class SystemReconciler:
             text = f"{self.system.name}: this node is isolated (no quorum); releasing all resources"
             _log.warn("{text}", text=text)
             self._journal.note_event("isolated", text, EventDetails(self.system.name))
-        self.ending = isolated or readiness.leaving
-        if readiness.leaving:
+        self.ending = isolated or readiness.leaves(self.system.name)
+        if readiness.leaves(self.system.name):
             self._handover.hurry()
         if (self.acting, self.ending, self._releases) != before:
             self.mark_all()
@@ -347,7 +347,7 @@ class SystemReconciler:
             return False
         # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
         # this node is ready would leave the resource unreachable.
-        keeps = self.in_touch and datum in self.wanted
+        keeps = holding.adopted or (self.in_touch and datum in self.wanted)
         return self.acting or keeps or holding.error is not None
 
     def _cleanable(self, datum: str, holding: Holding) -> bool:

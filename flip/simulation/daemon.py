@@ -78,7 +78,9 @@ class SimulatedNode(Node):
             echo=_echo(machine, reactor, life),
             ciphers=world.ciphers,
             agreed=None if stored is None else (stored, self._reload),
+            ticket=machine.ticket,
         )
+        machine.ticket = None
         self._machine = machine
         self._run_number = life
         self._make_guard = partial(guard_of, machine, reactor, runner)

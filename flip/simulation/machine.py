@@ -17,6 +17,7 @@ from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAdd
 from flip.membership.roster import Change, State
 from flip.node import Node
 from flip.programs.call import HookCall
+from flip.reconciler.restart_ticket import RestartTicket
 from flip.simulation.clock import Clock
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.distributions import Distribution, Uniform
@@ -96,6 +97,7 @@ class Machine:
         self.leaving = self.retired = False
         self.stopped = False  # the node exited on its own
         self.file: Mapping[str, Any] | None = None
+        self.ticket: RestartTicket | None = None  # for the next run, after a graceful restart
         self.disks_lost = 0
         self.pids = count(1)
         self.guards_starve = False
@@ -258,7 +260,7 @@ class Machine:
         if self.reactor is not None:
             self._end_daemon(f"{self.id} loses power", silently=True)
         self.guarded_hooks.clear()
-        self.state_calls = {}
+        self.state_calls, self.ticket = {}, None
         for name in list(self.processes):
             self.end(name, silently=True)
         self.disk.lose_power(self.rng)

@@ -26,6 +26,7 @@ Digest = Annotated[bytes, msgspec.Meta(max_length=64)]
 Standings = Annotated[bytes, msgspec.Meta(max_length=4096)]
 Datum = Annotated[str, msgspec.Meta(max_length=256)]  # a data point of an exclusive system
 LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configuration allows
+RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 
 
 class Status(enum.IntEnum):
@@ -35,6 +36,14 @@ class Status(enum.IntEnum):
     ACTIVE = 1
     LEAVING = 2  # releasing all resources (R5)
     LEFT = 3
+
+
+class RestartState(enum.IntEnum):
+    """A member's support for graceful restarts, and whether one is in progress."""
+
+    UNSUPPORTED = 0
+    SUPPORTED = 1
+    RESTARTING = 2  # it will be silent for up to `RESTART_GRACE`, and keeps its resources
 
 
 class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -50,6 +59,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     :ivar standings: the eligibility state for each of `ineligible` (`flip.wire.eligibility`).
     :ivar revision: the number of the member's active revision plus one; 1 if it has none yet, 0 if
         it does not use revisions.
+    :ivar restart: a `RestartState`.
 
     An older node relays a record without the trailing fields. Their defaults must therefore sort
     below every other value, or the truncated copy would supersede the original.
@@ -68,6 +78,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     protocol: int = 1
     standings: Standings = b""
     revision: Incarnation = 0
+    restart: Incarnation = 0
 
     @property
     def stamp(self) -> tuple[int, int]:

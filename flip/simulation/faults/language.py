@@ -17,6 +17,7 @@ from flip.simulation.faults import (
     network,
     operators,
     processes,
+    restart,
 )
 from flip.simulation.faults.fault import Fault
 from flip.simulation.faults.notation import number
@@ -32,6 +33,7 @@ KINDS: dict[str, type[Fault]] = {
         processes.RestartEmpty,
         processes.Reboot,
         processes.Leave,
+        restart.Upgrade,
         processes.Freeze,
         processes.KillGuard,
         processes.FreezeGuard,

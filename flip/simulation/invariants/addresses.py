@@ -77,6 +77,8 @@ class LeaseExpiry(Invariant):
             self._stopped[machine.id] = since = machine.clock.seconds()
             for name, lease in self._leases.items():
                 if lease < math.inf:
+                    if not machine.exclusive(name):
+                        lease = max(lease, self.truth.grace)
                     self._await(machine, name, since, since + lease + LATEST + SLACK)
 
     def _await(self, machine: Machine, name: str, since: float, due: float) -> None:

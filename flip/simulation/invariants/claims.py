@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from flip.membership.detector import rotation
 from flip.membership.roster import Change
 from flip.node import Node
@@ -57,7 +59,9 @@ class Minority(Invariant):
         parts = machine.running_node.parts
         holding = parts.reconciler.systems[call.system].holdings[call.datum]
         served = self._served.get((machine.id, point)) is machine.node
-        held = served and (point in machine.served or holding.phase is Phase.HELD)
+        held = (served or _adopted(machine, point)) and (
+            point in machine.served or holding.phase is Phase.HELD
+        )
         self._served[machine.id, point] = machine.node  # an earlier run may have left it active
         if held or holding.error is not None:
             return
@@ -67,7 +71,7 @@ class Minority(Invariant):
             raise self.violated(f"{machine.id} acquires {call.datum} although it is not ready")
         config = self.truth.configs.slowest
         alone = self.truth.alone(machine.id)
-        if alone > rotation(config) + STRETCH * config.ping_timeout:
+        if alone > rotation(config) + STRETCH * config.ping_timeout + self.truth.grace:
             raise self.violated(
                 f"{machine.id} acquires {call.datum} although it has had no quorum"
                 f" for {alone:.3f} s"
@@ -100,7 +104,8 @@ class BreakBeforeMake(Invariant):
             raise self.violated(f"{machine.id} runs alive for {call.datum} without a claim")
         begun = self._processes.get((machine.id, point)) is machine.node
         self._processes[machine.id, point] = machine.node
-        fresh = not (begun and point in machine.served) and self.truth.single(point)
+        adopted = _adopted(machine, point)
+        fresh = not ((begun or adopted) and point in machine.served) and self.truth.single(point)
         if fresh and not machine.exclusive(call.system):
             self._check_known_claims(machine, point)
         if fresh:
@@ -194,6 +199,12 @@ class ClaimsPersisted(Invariant):
         missing = [] if recorded is None else [point for point in points if point not in recorded]
         if missing:
             raise self.violated(f"{missing[0][1]} is missing from {machine.id}'s state database")
+
+
+def _adopted(machine: Machine, point: Point) -> bool:
+    """Return whether this run has held a data point ever since a graceful restart."""
+    holding = machine.running_node.parts.reconciler.systems[point[0]].holdings[point[1]]
+    return holding.phase is Phase.HELD and math.isnan(holding.taken)
 
 
 def _forgotten(machine: Machine, point: Point) -> bool:

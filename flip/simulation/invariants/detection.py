@@ -101,7 +101,7 @@ class FalseDown(Invariant):
 
     def _check_unprovoked(self, machine: Machine, member: str) -> None:
         truth, confirmed = self.truth, machine.running_node.parts.membership.roster.confirmed
-        calm = self.world.now - max(truth.changed, truth.arrived)
+        calm = self.world.now - max(truth.changed, truth.arrived) - truth.grace
         stable = calm > missed_bound(truth.configs.slowest, truth.stretch) and not truth.lossy
         if stable and member not in confirmed and self._must_know(machine.id, member):
             raise self.violated(
@@ -145,7 +145,7 @@ class MissedDown(Invariant):
         if self._epoch != self.truth.epoch:
             self._epoch = self.truth.epoch
             self._stretch = self.truth.stretch
-            begun = max(self.truth.changed, self.truth.arrived)
+            begun = max(self.truth.changed, self.truth.arrived) + self.truth.grace
             self._due = begun + missed_bound(self.truth.configs.slowest, self._stretch)
         elif now > self._due:
             self._check_all()

@@ -70,7 +70,7 @@ class Isolated(Invariant):
         self._stretch[machine.id], self._pace[machine.id] = stretch, pace
         probe = config.ping_timeout * stretch * pace
         answered = max(2 * config.ping_timeout * pace, min(self._answer, probe))
-        knows = rotation(config) * pace + probe + answered + SLACK
+        knows = rotation(config) * pace + probe + answered + self.truth.grace + SLACK
         if alone > knows and membership.in_touch:
             raise self.violated(
                 f"{machine.id} reports quorum although it has been isolated for {alone:.3f} s"

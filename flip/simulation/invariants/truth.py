@@ -11,9 +11,11 @@ from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point
 from flip.simulation.world import World
+from flip.wire.messages import RESTART_GRACE
 
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
+DRIFT = 0.05  # the most by which a clock runs slow
 CALLS = 4  # calls on a slow machine that a ping and its ack may have to wait for
 
 
@@ -115,6 +117,11 @@ class GroundTruth(WorldObserver):
         A node's health score can recover long before a probe that it lengthened has ended.
         """
         return STRETCH if self.world.now < self._stretched_until else 1
+
+    @property
+    def grace(self) -> float:
+        """The seconds by which a graceful restart may delay failure detection."""
+        return RESTART_GRACE / (1 - DRIFT) if self.world.restarted else 0.0
 
     @property
     def settling(self) -> float:

@@ -34,6 +34,7 @@ SLOW_GUARDS = 0.3  # share of schedules with guards: some guards are starved of 
 CROWDS = 0.05  # share of address schedules: hundreds of addresses
 CHANGING = 1_000_000  # first seed with configuration changes; lower seeds are unaffected by them
 CONSENSUS = 2_000_000  # first seed whose changes go through consensus
+RESTARTS = 3_000_000  # first seed with graceful restarts
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
 
 
@@ -41,7 +42,8 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     """Return the schedule for a seed; odd seeds have an exclusive system.
 
     From seed `CHANGING` on, the configuration also changes: by node-by-node file rollout, or from
-    seed `CONSENSUS` on by consensus.
+    seed `CONSENSUS` on by consensus. From seed `RESTARTS` on, nodes also restart gracefully, and
+    only a quarter of the schedules have changes.
 
     :param servers: the cluster size; by default, two to five at random.
     """
@@ -51,10 +53,20 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
         share_lease(random.Random(f"{seed} anchors"), settings)
     if "provider" in settings and random.Random(f"{seed} crowd").random() < CROWDS:
         schedule = replace(schedule, config=crowded(schedule.config))
-    if seed < CHANGING:
+    if seed >= RESTARTS:
+        schedule = _with_restarts(random.Random(f"{seed} restarts"), schedule)
+    if seed < CHANGING or (seed >= RESTARTS and seed % 8 > 1):
         return schedule
     changed = changing(random.Random(f"{seed} changes"), schedule, consensus=seed >= CONSENSUS)
     return replace(changed, faults=tuple(sorted(changed.faults, key=_begin)))
+
+
+def _with_restarts(rng: random.Random, schedule: Schedule) -> Schedule:
+    """Add graceful restarts, some of them slower than the grace period."""
+    duration = schedule.duration + rng.choice((0.0, 4.0, 14.0))
+    draw = _Draw(rng, schedule.config, duration, {_Draw.upgrade: 1})
+    faults = (*schedule.faults, *(draw.fault() for _ in range(rng.randint(1, 3))))
+    return replace(schedule, duration=duration, faults=tuple(sorted(faults, key=_begin)))
 
 
 def _with_guard_faults(seed: int, servers: int | None) -> Schedule:
@@ -188,6 +200,11 @@ class _Draw:
 
     def leave(self) -> str:
         return f"leave {self._one()}@{self._span()}"
+
+    def upgrade(self) -> str:
+        begin = self._at()
+        end = round(self._rng.uniform(begin + 0.001, self._duration), 3)
+        return f"upgrade {self._several()}@{begin}" + self._rng.choice(("", f"-{end}"))
 
     def freeze(self) -> str:
         return f"freeze {self._several()}@{self._span()}"

@@ -1,0 +1,61 @@
+"""The grace period in which a member that announced a graceful restart is not probed (R9)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from flip.membership.roster import Change, State
+from flip.wire.messages import RestartState
+
+
+class RestartGrace:
+    """The members that are currently exempt from probing.
+
+    The exemption ends when the member's next run appears, when it cancels the restart, when any
+    node votes against it, or after `duration`. Each node times it from when it received the record,
+    so it never ends earlier than the member expects.
+
+    :param duration: returns the length of an exemption in seconds.
+    :param changed: called with a member whose exemption began or ended.
+    """
+
+    def __init__(
+        self, clock: IReactorTime, duration: Callable[[], float], changed: Callable[[str], None]
+    ) -> None:
+        self._clock = clock
+        self._duration = duration
+        self._changed = changed
+        self._timers: dict[str, IDelayedCall] = {}
+        self._stopped = False
+
+    def __contains__(self, member: str) -> bool:
+        return member in self._timers
+
+    def learn(self, change: Change) -> None:
+        """Apply a change of a peer's record or state."""
+        member, record, before = change.member, change.record, change.record_before
+        if self._stopped or record is None:
+            return
+        if record.restart != RestartState.RESTARTING or change.state is not State.ALIVE:
+            self._end(member)
+        elif before is None or before.stamp != record.stamp:
+            if member in self._timers:
+                self._timers[member].cancel()
+            self._timers[member] = self._clock.callLater(self._duration(), self._end, member)
+            self._changed(member)
+
+    def stop(self) -> None:
+        """Cancel all timers."""
+        self._stopped = True
+        for timer in self._timers.values():
+            timer.cancel()
+        self._timers.clear()
+
+    def _end(self, member: str) -> None:
+        timer = self._timers.pop(member, None)
+        if timer is not None:
+            if timer.active():
+                timer.cancel()
+            self._changed(member)

@@ -1,0 +1,53 @@
+"""Starts and stops a node's guard, and yields the guarded systems while it is not running."""
+
+from __future__ import annotations
+
+from flip.alarms import AlarmCode, ReportAlarm
+from flip.config import Config
+from flip.guard.interface import Guard
+from flip.reconciler.eligibility import Eligibility
+from flip.wire.eligibility import EligibilityState
+
+UNGUARDED = "the lease watchdog is not running"
+
+
+class GuardSupervisor:
+    """Follows the guard that a node has from its start, or gets through a reconfiguration."""
+
+    def __init__(self, config: Config, eligibility: Eligibility, alarm: ReportAlarm) -> None:
+        self._config = config
+        self._eligibility = eligibility
+        self._alarm = alarm
+        self._guard: Guard | None = None
+        self._absent = False
+
+    def start(self, guard: Guard | None) -> None:
+        """Start the guard, unless there is none or it has been started."""
+        if guard is not None and self._guard is None:
+            self._guard = guard
+            guard.on_trouble(self._failed)
+            guard.on_absence(self._absence_changed)
+            guard.start()
+
+    def switch(self, config: Config) -> None:
+        """Apply a new configuration, after the reconciler has."""
+        self._config = config
+        if self._absent:
+            self._absence_changed(True)
+
+    async def stop(self) -> None:
+        """Stop the guard, and wait for it to exit."""
+        if self._guard is not None:
+            await self._guard.stop()
+
+    def _failed(self, reason: str | None) -> None:
+        message = reason and f"lease watchdog: {reason}; no alive hook starts until it runs"
+        self._alarm(AlarmCode.GUARD_UNAVAILABLE, message)
+
+    def _absence_changed(self, absent: bool) -> None:
+        systems = (self._config.systems[name] for name in self._config.me.systems)
+        guarded = [one.name for one in systems if one.exclusive and one.provider is None]
+        self._absent = absent
+        self._eligibility.admit(UNGUARDED)
+        if absent and guarded:
+            self._eligibility.exclude(UNGUARDED, None, guarded, EligibilityState.FAILING)

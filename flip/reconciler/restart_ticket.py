@@ -1,0 +1,28 @@
+"""The state that a node passes to its next run in a graceful restart."""
+
+from __future__ import annotations
+
+import msgspec
+
+MARGIN = 2.0  # seconds: lifetimes are rounded down, and the new run needs time to renew them
+
+
+class RestartTicket(msgspec.Struct, frozen=True):
+    """Entitles the next run to adopt the resources that the state database records as held.
+
+    A different version of flip reads it, so fields are only ever added, with a default.
+
+    :ivar deadline: the end of the grace period, on the host's monotonic clock.
+    :ivar eligible: the systems for which the node was eligible.
+    :ivar anchors: the anchor address of each system with `shared_lease`.
+    :ivar reannounce: whether a re-announcement or a state hook was still pending.
+    """
+
+    deadline: float
+    eligible: frozenset[str] = frozenset()
+    anchors: dict[str, str] = {}
+    reannounce: bool = False
+
+    def valid(self, now: float) -> bool:
+        """Return whether the peers still wait for this node, and its addresses have not expired."""
+        return now < self.deadline - MARGIN

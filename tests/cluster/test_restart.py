@@ -1,0 +1,219 @@
+"""Graceful restarts (R9), in the simulator."""
+
+from hamcrest import (
+    all_of,
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    greater_than,
+    has_item,
+    is_not,
+    less_than,
+)
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+
+from flip.errors import CannotRestart
+from flip.membership.roster import State
+from flip.simulation.faults import read
+from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.observer import WorldObserver
+from flip.wire.messages import RESTART_GRACE
+from tests.cluster.case import ALL_ACTIVE, FLIP1_DOWN, ONE, TWO, ClusterTestCase, holdings, system
+
+IDS = ("flip", "flip1", "flip2")
+MOVES = {"taken", "released", "probably-down", "down", "returned", "unfit"}
+
+
+def vips(**config):
+    return {"provider": "address", "config": {"interface": "eth0", "kernel_lease": 3000, **config}}
+
+
+class Changes(WorldObserver):
+    """Records every start and end of service."""
+
+    def __init__(self, world):
+        self.seen = []
+        world.observe(self)
+
+    def served_changed(self, machine, point, serves):
+        self.seen.append((machine.id, point[1], serves))
+
+
+class RestartTestCase(ClusterTestCase):
+    def begin(self, **settings):
+        description = self.description(**settings)
+        self.world = world = self.cluster(description)
+        world.start()
+        world.run(10)
+        assert_that(holdings(world), equal_to(ALL_ACTIVE))
+        self.changes = Changes(world)
+        self.events = {id: world[id].running_node.journal.newest_event for id in IDS}
+        for id in IDS:
+            world[id].runs.clear()
+        return world
+
+    def description(self, **settings):
+        description = system(**settings)
+        if "provider" in settings:
+            for hook in ("alive", "down"):
+                del description["cluster"]["system"]["ip"][hook]
+        return description
+
+    def upgrade(self, ids, lasting=None):
+        now = round(self.world.now + 0.01, 3)
+        span = f"{now}" if lasting is None else f"{now}-{round(now + lasting, 3)}"
+        schedule_faults(self.world, [read(f"upgrade {ids}@{span}")])
+
+    def kinds(self, id):
+        journal = self.world[id].running_node.journal
+        return {event.kind for event in journal.events_after(self.events[id], 1000)}
+
+    def prepare(self, id):
+        self.world.restarted = True
+        return Deferred.fromCoroutine(self.world[id].running_node.restart.prepare())
+
+
+class UndisturbedTests(RestartTestCase):
+    """Nothing moves, and no resource is interrupted."""
+
+    def check(self, ids="flip1", lasting=6, **settings):
+        world = self.begin(**settings)
+        before = {id: world[id].running_node for id in IDS}
+        self.upgrade(ids, lasting)
+        world.run(40)
+        for id in ids.split(","):
+            assert_that(world[id].running_node, is_not(before[id]))
+        assert_that(self.changes.seen, empty())
+        for id in IDS:
+            assert_that(self.kinds(id) & MOVES, empty(), id)
+            assert_that(world[id].running_node.parts.membership.settled)
+        return world
+
+    def test_hooks(self):
+        world = self.check()
+        assert_that([run for id in IDS for run in world[id].runs], empty())
+        assert_that(self.kinds("flip"), has_item("restarting"))
+
+    def test_addresses(self):
+        """The restart takes twice the kernel lease."""
+        self.check(**vips())
+
+    def test_shared_lease(self):
+        self.check(**vips(shared_lease=True))
+
+    def test_long_lease_with_wait(self):
+        self.check(**vips(kernel_lease=10000, wait_for_lease=True))
+
+    def test_manual_failback(self):
+        self.check(failback="manual")
+
+    def test_health_check(self):
+        self.check(check={"tcp": "127.0.0.1:80"}, failback="manual")
+
+    def test_remove_on_start(self):
+        assert_that(self.check(remove_on_start=True)["flip1"].runs, empty())
+
+    def test_all_at_once(self):
+        """Nodes that are told to restart at the same moment take turns."""
+        self.check(",".join(IDS), None, **vips())
+
+    def test_state_hooks(self):
+        """Neither state hook runs for a resource that stays."""
+        world = self.begin(on_acquire="acquire", on_release="release", **vips())
+        world["flip1"].state_calls.clear()
+        self.upgrade("flip1")
+        world.run(20)
+        assert_that(world["flip1"].state_calls.get(("ip", TWO)), equal_to(None))
+        world["flip1"].leave()
+        world.await_end(world["flip1"], 10)
+        assert_that(world["flip1"].state_calls[("ip", TWO)], equal_to("release"))
+
+    def test_peers_die(self):
+        """The new run renews its addresses even without quorum, as the old one would."""
+        world = self.begin(**vips())
+        self.upgrade("flip1", 3)
+        world.await_end(world["flip1"], 2)
+        world["flip"].reboot()
+        world["flip2"].reboot()
+        world.run(30)
+        assert_that(world["flip1"].held(), equal_to({TWO}))
+
+
+class FailureTests(RestartTestCase):
+    """The new process does not come up in time."""
+
+    def test_not_back(self):
+        """The failover and the end of the kernel lease come at the end of the grace period."""
+        world = self.begin(**vips())
+        self.upgrade("flip1", 60)
+        waited = world.await_served("flip", {ONE, TWO}, 20)
+        assert_that(waited, all_of(greater_than(RESTART_GRACE), less_than(RESTART_GRACE + 0.5)))
+        world.run(1.2)
+        assert_that(holdings(world), equal_to(FLIP1_DOWN))
+        world.run(70)
+        assert_that(holdings(world), equal_to(ALL_ACTIVE))
+
+    def test_late(self):
+        """An expired ticket is ignored: nothing is adopted, and the failback policy applies."""
+        world = self.begin(failback="manual")
+        self.upgrade("flip1", 15)
+        world.run(30)
+        assert_that(holdings(world), equal_to(FLIP1_DOWN))
+
+    def test_grace_ends(self):
+        """After the restart, a crash is detected as fast as ever."""
+        world = self.begin()
+        self.upgrade("flip1")
+        world.run(3)
+        world["flip1"].reboot()
+        world.await_served("flip", {ONE, TWO}, 3)
+
+
+class HandoverTests(RestartTestCase):
+    """Resources that cannot stay."""
+
+    def check(self, **settings):
+        world = self.begin(**settings)
+        self.upgrade("flip1", 6)
+        world.await_served("flip", {ONE, TWO}, 0.5)
+        world.await_end(world["flip1"], 1)
+        assert_that(world["flip1"].served, empty())
+        assert_that(world["flip"].state("flip1"), equal_to(State.ALIVE))
+        world.run(20)
+        assert_that(holdings(world), equal_to(ALL_ACTIVE))
+
+    def test_exclusive(self):
+        self.check(exclusive=True)
+
+    def test_short_lease_with_wait(self):
+        self.check(**vips(wait_for_lease=True))
+
+    def test_older_peer(self):
+        world = self.begin()
+        own = world["flip2"].running_node.parts.membership.own
+        own.record = replace(own.record, restart=0)
+        own.amend(revision=7)
+        world.run(2)
+        assert_that(
+            self.successResultOf(self.prepare("flip1")), contains_string("flip2 is too old")
+        )
+
+    def test_unheard(self):
+        """A peer that does not acknowledge the announcement could vote during the restart."""
+        world = self.begin()
+        world.cut(["flip1"], ["flip2"])
+        prepared = self.prepare("flip1")
+        world.await_fired(prepared, 5)
+        assert_that(self.successResultOf(prepared), contains_string("flip2 did not acknowledge"))
+
+    def test_stopped_meanwhile(self):
+        """A stop signal wins over a restart, and releases everything."""
+        world = self.begin()
+        prepared = self.prepare("flip1")
+        self.failureResultOf(self.prepare("flip1"), CannotRestart)
+        world["flip1"].leave()
+        world.await_end(world["flip1"], 10)
+        self.failureResultOf(prepared, CannotRestart)
+        assert_that(holdings(world), equal_to(FLIP1_DOWN))
