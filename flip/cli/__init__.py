@@ -102,7 +102,9 @@ def _run(argv: Sequence[str] | None) -> int:
             return UNKNOWN
         return end.code if isinstance(end.code, int) else 0
     except FlipError as error:
-        print(escape_text(f"flip {args.command}: {error}"), file=sys.stderr)
+        from flip.cli.local_nodes import explained
+
+        print(escape_text(f"flip {args.command}: {explained(error)}"), file=sys.stderr)
         return FAILED
     return code
 

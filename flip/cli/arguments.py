@@ -14,6 +14,7 @@ from flip import config
 from flip.cli.local_nodes import find, ids_here
 from flip.config import Config
 from flip.config.loading import locate, read_document
+from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -25,12 +26,23 @@ T = TypeVar("T")
 
 
 def add_config(parser: argparse.ArgumentParser, required: bool = True) -> None:
-    """Add ``-c FILE`` and ``--id ID``."""
+    """Add ``-c FILE`` and ``--id ID``.
+
+    :param required: whether the command needs a file, so that ``-c`` has a default.
+    """
+    default = f" (default: ./{SYSTEM_FILE.name} if it exists, else {SYSTEM_FILE})"
     parser.add_argument(
-        "-c", "--config", required=required, metavar="FILE", help="configuration file"
+        "-c",
+        "--config",
+        default=str(default_file()) if required else None,
+        metavar="FILE",
+        help=f"configuration file{default if required else ''}",
     )
     parser.add_argument(
-        "--id", metavar="ID", help="node ID (default: FLIP_ID, then the id in the file)"
+        "--id",
+        metavar="ID",
+        help="node ID (default: FLIP_ID, then the id in the file, then the server with this host's name"
+        " or address)",
     )
 
 

@@ -13,9 +13,9 @@ from flip.cli.arguments import BAD_CONFIGURATION, add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.config.locations import meant, shown
 from flip.config.partial import listed
+from flip.config.settings import PORT
 
 TRIES = 10  # attempts when concurrent changes conflict
-PORT = 2200  # default gossip port
 
 File = dict[str, Any]
 Amend = Callable[[argparse.Namespace, File], str | None]

@@ -10,6 +10,7 @@ from typing import Any
 from flip.cli import UNKNOWN
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
+from flip.cli.local_nodes import explained
 from flip.errors import ControlUnavailable, FlipError
 
 CRITICAL = 2  # exit status, by the monitoring plugin convention
@@ -58,7 +59,7 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     except ControlUnavailable as error:
         # An unresponsive node is critical. A permission error says nothing about its health.
         silent = isinstance(error.__cause__, FileNotFoundError | ConnectionError | TimeoutError)
-        return CRITICAL if silent else UNKNOWN, str(error), ""
+        return CRITICAL if silent else UNKNOWN, explained(error), ""
     except FlipError as error:
         return UNKNOWN, str(error), ""
     found = troubles(status)

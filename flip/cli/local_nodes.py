@@ -8,10 +8,12 @@ import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from flip.errors import FlipError
+from flip.config import paths
+from flip.errors import ControlUnavailable, FlipError
 
 PATIENCE = 2.0  # seconds to wait for each node's status
 WAYS = "-c FILE, optionally with --id ID, or --socket PATH"
+SEE_SERVICE = "Run 'systemctl status flip' for details."
 UNNAMED = 2  # exit status of a usage error
 
 
@@ -23,7 +25,8 @@ def find(id: str | None) -> Path:
     from flip.control.socket_discovery import directories, look
 
     user = os.geteuid()
-    answering, silent = look(directories(os.environ, user), user)
+    places = directories(os.environ, user)
+    answering, silent = look(places, user)
     if len(answering) == 1 and not id:
         return answering[0]
     nodes = {control: _identify(control) for control in answering}
@@ -33,6 +36,9 @@ def find(id: str | None) -> Path:
     meant = [control for control in silent if not id or control.stem == id]
     if len(meant) == 1 and not named and (id or not answering):
         return meant[0]  # the caller's request fails with a specific error
+    if not answering and not silent and _all_readable(places) and _is_configured():
+        print(f"flip is not running on this host. {SEE_SERVICE}", file=sys.stderr)
+        raise SystemExit(UNNAMED)
     if not answering:
         print(f"{_no_node_message(silent, user)} Select a node with {WAYS}.", file=sys.stderr)
         raise SystemExit(UNNAMED)
@@ -45,6 +51,25 @@ def find(id: str | None) -> Path:
         way = f"--id {shlex.quote(name)}" if unique else f"--socket {shlex.quote(str(control))}"
         print(f"  {way}    ({file})", file=sys.stderr)
     raise SystemExit(UNNAMED)
+
+
+def explained(error: FlipError) -> str:
+    """Return an error's message, with a pointer to the system service if that may have stopped."""
+    stopped = isinstance(error.__cause__, FileNotFoundError | ConnectionRefusedError)
+    if isinstance(error, ControlUnavailable) and stopped and _is_configured():
+        return f"{error} {SEE_SERVICE}"
+    return str(error)
+
+
+def _is_configured() -> bool:
+    return os.path.exists(paths.SYSTEM_FILE)
+
+
+def _all_readable(places: Sequence[Path]) -> bool:
+    """Return whether discovery is enabled and cannot have missed a node for lack of permission."""
+    return bool(places) and all(
+        os.access(place, os.R_OK | os.X_OK) or not os.path.exists(place) for place in places
+    )
 
 
 def _no_node_message(silent: Sequence[Path], user: int) -> str:

@@ -13,6 +13,7 @@ from typing import Any
 from flip.cli.arguments import load_placed
 from flip.config import Config, load_cluster
 from flip.config.locations import meant, shown
+from flip.config.paths import default_file
 from flip.errors import BadFault, UnusableOption
 from flip.simulation.distributions import Distribution, Uniform
 from flip.simulation.faults import Fault, check, notation, parse
@@ -64,6 +65,8 @@ def read_input(args: argparse.Namespace) -> SimulationInput:
     _check_picture(args.picture)
     if args.schedule is not None:
         return _from_schedule(args)
+    if args.config is None and os.path.exists(default_file()):
+        args.config = str(default_file())
     if args.config is None:
         raise UnusableOption("specify a configuration (-c FILE) or a schedule (--schedule FILE)")
     # The file's node ID and this host's capabilities do not matter in a simulation.

@@ -26,9 +26,11 @@ from flip.config import (
     witness,
 )
 from flip.config.document import Document, UnparsableDocument, read
+from flip.config.identity import UnidentifiedHost, identify
 from flip.config.locations import JsonPath, ValidationIssue, is_text, meant, shown
 from flip.config.partial import PartialDocument, usable
 from flip.config.paths import Paths
+from flip.config.settings import PORT
 from flip.config.values import Config, Problem
 from flip.config.warnings import Host, warnings
 from flip.errors import ConfigError
@@ -44,7 +46,8 @@ def load(
 ) -> Config:
     """Read and validate a configuration file.
 
-    :param id: this node's server ID; defaults to FLIP_ID, then to the file's `id`.
+    :param id: this node's server ID; defaults to FLIP_ID, then to the file's `id`, then to the
+        server that matches this host.
     :raises ConfigError: with every error that was found.
     """
     return load_file(path, id=id, environ=environ)[0]
@@ -79,8 +82,7 @@ def load_cluster(
     document = read_document(path)
     if most is not None:
         _check_size(path, document.value, most)
-    servers = document.value.get("servers")
-    first = next(iter(servers), None) if isinstance(servers, dict) else None
+    first = next(iter(_servers(document.value)), None)
     config = from_document(path, document, id or first, environ)
     if config.joining:
         message = (
@@ -118,6 +120,8 @@ def assemble(
 def read_document(path: Path | str) -> Document:
     """Read a configuration file and its key file, without validating the settings.
 
+    The default `port` is made explicit, so that it is part of any revision made from the file.
+
     :raises ConfigError: the file cannot be read, or is not a JSON object.
     """
     try:
@@ -130,7 +134,16 @@ def read_document(path: Path | str) -> Document:
             raise UnparsableDocument(Problem("", f"expected an object, {{...}}, not {found}"))
     except UnparsableDocument as error:
         raise ConfigError(str(path), (error.problem,)) from None
+    for server in _servers(document.value).values():
+        if isinstance(server, dict):
+            server.setdefault("port", PORT)
     return key_file.with_key(document, Path(os.path.abspath(path)).parent)
+
+
+def _servers(value: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the `servers` of a document that has not been validated."""
+    servers = value.get("servers")
+    return servers if isinstance(servers, dict) else {}
 
 
 def locate(
@@ -138,10 +151,13 @@ def locate(
 ) -> tuple[str, Paths] | None:
     """Return a node's ID and paths, ignoring errors in the other settings.
 
-    Return None if the ID is not given or one of the paths is invalid.
+    Return None if the ID is unknown or one of the paths is invalid.
     """
     value = document.value
     me = id or environ.get("FLIP_ID") or value.get("id")
+    if me is None:
+        with suppress(UnidentifiedHost):
+            me = identify(_servers(value))
     settings = {name: value[name] for name in ("state_dir", "control") if name in value}
     if not all(_is_path(one) for one in (me, *settings.values())):
         return None
@@ -241,7 +257,7 @@ def _own_id(
     environ: Mapping[str, str],
     faults: list[ValidationIssue],
 ) -> str | None:
-    """Return this node's ID from --id, FLIP_ID or the file; None if it is missing or unknown."""
+    """Return this node's ID from --id, FLIP_ID, the file or the host; None if there is none."""
     known = parts.servers
     for candidate, source in (
         (id, "--id"),
@@ -257,6 +273,9 @@ def _own_id(
             message = f"unknown server {shown(candidate)} (from {source}){hint}"
             faults.append(ValidationIssue(("id",), message))
         return None
-    message = "missing; specify this node's server ID here, with --id or in FLIP_ID"
-    faults.append(ValidationIssue(("id",), message))
-    return None
+    try:
+        return identify(known)
+    except UnidentifiedHost as error:
+        message = f"missing, and {error}; specify the server ID here, with --id or in FLIP_ID"
+        faults.append(ValidationIssue(("id",), message))
+        return None

@@ -1,4 +1,4 @@
-"""Resolution of a node's hook directory, state directory and control socket path."""
+"""Resolution of a node's configuration file, directories and control socket path."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from pathlib import Path
 
 from flip.config.locations import ValidationIssue, shown
 
+SYSTEM_FILE = Path("/etc/flip/flip.json")  # the file that the systemd units use
 LONGEST_SOCKET = 100  # bytes; Linux allows 107, macOS and the BSDs 103
 
 _PLACEHOLDER = re.compile(r"\{[^{}/]*\}")
@@ -108,6 +109,12 @@ class Paths:
             message = f"user {self._user} has no home directory; specify an absolute path"
             self.faults.append(ValidationIssue((name,), message))
             return self._base
+
+
+def default_file() -> Path:
+    """Return the default configuration file: ./flip.json if it exists, else `SYSTEM_FILE`."""
+    local = Path(SYSTEM_FILE.name)
+    return local if os.path.lexists(local) else SYSTEM_FILE
 
 
 def run_directory(environ: Mapping[str, str], user: int) -> Path | None:

@@ -27,6 +27,17 @@ def key_given(parts: PartialDocument) -> Iterator[ValidationIssue]:
         yield ValidationIssue(("key",), f'missing; expected {KEYS["description"]}, or "key_file"')
 
 
+def ports_explicit(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Require `port`, because older nodes reject a revision without it.
+
+    Reading a file adds the default, so this applies only to settings from other sources.
+    """
+    for id, server in parts.servers.items():
+        path = ("servers", id, "port")
+        if "port" not in server and path not in parts.lost and path[:2] not in parts.lost:
+            yield ValidationIssue(path, "missing; only a configuration file can omit it")
+
+
 def quorum_in_range(parts: PartialDocument) -> Iterator[ValidationIssue]:
     quorum, count = parts.top.get("quorum"), len(parts.servers)
     if quorum is not None and count and quorum > count:
@@ -107,6 +118,7 @@ def _fits(config: Mapping[str, Any], path: JsonPath, base: str) -> Iterator[Vali
 
 RULES: tuple[Rule, ...] = (
     key_given,
+    ports_explicit,
     quorum_in_range,
     names_fit_packets,
     one_list_of_systems,

@@ -32,13 +32,18 @@ from flip.config.realtime import REALTIME
 from flip.config.system_settings import SYSTEM
 from flip.config.witness_settings import WITNESS
 
+PORT = 2200
+
 TOP = (
     Setting(
         "id",
         ID,
-        REQUIRED,
+        None,
         "Specifies which entry of `servers` is this node. `--id` and the `FLIP_ID` environment"
-        " variable override it, so that all nodes can share one file.",
+        " variable override it. Without any of these, the node is the server whose ID is the host"
+        " name (with or without its domain) or whose `ip` is on this host. It refuses to start if"
+        " no server or several match, or if the name and the address contradict each other.",
+        "the server that matches this host",
     ),
     Setting(
         "quorum",
@@ -188,7 +193,7 @@ TOP = (
 
 SERVER = (
     Setting("ip", ADDRESS, REQUIRED, "Specifies the address at which peers reach the node."),
-    Setting("port", whole(1, 65535), REQUIRED, "Specifies the node's port, for both UDP and TCP."),
+    Setting("port", whole(1, 65535), PORT, "Specifies the node's port, for both UDP and TCP."),
     Setting(
         "systems",
         SYSTEMS,
@@ -250,7 +255,5 @@ def schema() -> dict[str, Any]:
         },
         "description": "an object with the systems",
     }
-    # --id or FLIP_ID can supply the node's ID instead.
-    top["required"].remove("id")
     top["required"].remove("key")  # `key_file` can replace it: see `flip.config.rules.key_given`
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **top}

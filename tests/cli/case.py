@@ -13,6 +13,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import main
+from flip.config import paths
 from tests.config.case import GOOD
 
 
@@ -24,6 +25,7 @@ class CommandCase(SynchronousTestCase):
         environ = {"COLUMNS": "80", "HOME": "/home/op", "FLIP_RUNTIME_DIR": ""}
         self.patch(os, "environ", {**os.environ, **environ})
         os.environ.pop("FLIP_ID", None)
+        self.patch(paths, "SYSTEM_FILE", Path(self.mktemp(), "flip.json").absolute())
         self.out, self.err = io.StringIO(), io.StringIO()
         self.patch(sys, "stdout", self.out)
         self.patch(sys, "stderr", self.err)

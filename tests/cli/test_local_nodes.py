@@ -12,9 +12,39 @@ from typing import Any
 from hamcrest import assert_that, contains_string, equal_to, matches_regexp
 
 import flip.control.client
+from flip.config import paths
 from flip.control.socket_discovery import VARIABLE
 from flip.errors import ControlUnavailable
 from tests.cli.case import CommandCase
+
+
+class StoppedTests(CommandCase):
+    """A host that has a configuration, but no running node."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.directory = Path(mkdtemp())
+        self.addCleanup(rmtree, self.directory)
+        os.environ[VARIABLE] = str(self.directory)
+        self.path = paths.SYSTEM_FILE
+        self.path.parent.mkdir()
+        self.write()
+
+    def test_stopped(self) -> None:
+        assert_that((self.flip("status"), self.flip("health")), equal_to((2, 3)))
+        for stream in (self.err, self.out):
+            assert_that(stream.getvalue(), matches_regexp("flip is not running.*systemctl status"))
+
+    def test_killed(self) -> None:
+        with socket.socket(socket.AF_UNIX) as dead:
+            dead.bind(str(self.directory / "web1.sock"))
+        assert_that((self.flip("status"), self.flip("health")), equal_to((1, 2)))
+        for stream in (self.err, self.out):
+            assert_that(stream.getvalue(), contains_string("systemctl status flip"))
+
+    def test_default_file(self) -> None:
+        """Commands that read a file use this one by default."""
+        assert_that((self.flip("check"), self.flip("plan")), equal_to((0, 0)))
 
 
 class RunningTests(CommandCase):

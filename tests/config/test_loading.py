@@ -48,7 +48,7 @@ class ReportTests(ConfigurationCase):
         self.servers |= {f"flip{n}": {"ip": n, "x": 1} for n in (9, 5, 7)}
         del self.description["key"]
         places = [problem.partition(":")[0] for problem in self.problems()]
-        expected = [f"servers.flip{n}.{name}" for n in (9, 5, 7) for name in ("ip", "x", "port")]
+        expected = [f"servers.flip{n}.{name}" for n in (9, 5, 7) for name in ("ip", "x")]
         assert_that(places, equal_to([*expected, "key"]))
 
     def test_one(self) -> None:
@@ -135,7 +135,10 @@ class IdTests(ConfigurationCase):
         """The file need not say it."""
         del self.description["id"]
         assert_that(self.load("flip2").me.id, equal_to("flip2"))
-        expected = "id: missing; specify this node's server ID here, with --id or in FLIP_ID"
+        expected = (
+            'id: missing, and this host matches several servers: "flip", "flip1", "flip2";'
+            " specify the server ID here, with --id or in FLIP_ID"
+        )
         assert_that(self.problems(), equal_to([expected]))
 
     def test_unknown(self) -> None:

@@ -232,7 +232,6 @@ class NameTests(ConfigurationCase):
                 f"{place}.type: missing; expected one of {', '.join(TYPES)}",
                 f"{place}.data: missing; expected a list of unique data points",
                 "servers.flip1.ip: missing; expected an IPv4 or IPv6 address",
-                "servers.flip1.port: missing; expected an integer from 1 to 65535",
             ),
         )
 
