@@ -227,6 +227,14 @@ class OwnKeyRevoked(SyncFailed):
     """A peer reports that this node's key was revoked."""
 
 
+class NotWritten(FlipError):
+    """No file was written."""
+
+
+class SetupFailed(FlipError):
+    """The system service was not set up."""
+
+
 class DemoFailed(FlipError):
     """The demo failed."""
 

@@ -41,6 +41,8 @@ GROUPS = {
         "key": "key",
     },
     "set up": {
+        "init": "init",
+        "setup": "setup",
         "keygen": "keygen",
         "check": "check",
         "invite": "invite",
@@ -122,7 +124,7 @@ def command_line() -> argparse.ArgumentParser:
         prog="flip",
         usage="%(prog)s [-h] [--version] COMMAND ...",
         epilog="Run 'flip COMMAND --help' for options and examples.\n"
-        "To start a node: twistd -n flip -c FILE",
+        "To start a node: systemctl enable --now flip, or twistd -n flip -c FILE",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--version", action="version", version=f"flip {flip.__version__}")

@@ -41,8 +41,8 @@ def add_config(parser: argparse.ArgumentParser, required: bool = True) -> None:
     parser.add_argument(
         "--id",
         metavar="ID",
-        help="node ID (default: FLIP_ID, then the id in the file, then the server with this host's name"
-        " or address)",
+        help="node ID (default: FLIP_ID, then the id in the file, then the server"
+        " with this host's name or address)",
     )
 
 

@@ -1,4 +1,4 @@
-"""The invitation: the line that `flip invite` prints and `flip join` reads.
+"""The invitation: the line that carries a configuration and its key to a different host.
 
 It must survive email, chat and terminals. It is therefore case-insensitive base32, any other
 characters in it are ignored, and it carries its own length and checksum.
@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import base64
 import json
+import sys
 import zlib
 from collections.abc import Iterable
+from itertools import takewhile
 from typing import Any
 
 MARK = b"flipjoin"  # prefix of every invitation
@@ -33,7 +35,7 @@ def read(lines: Iterable[bytes]) -> Any:
     :param lines: consumed only up to the end of the invitation.
     :raises ValueError: there is no valid invitation; the message gives the reason.
     """
-    text, problem = b"", ValueError("the input contains no invitation from 'flip invite'")
+    text, problem = b"", ValueError("the input contains no invitation")
     for line in lines:
         text += line.lower().translate(None, _OTHERS)
         for start in _starts(text):
@@ -44,6 +46,16 @@ def read(lines: Iterable[bytes]) -> Any:
         if len(text) > LONGEST:
             break
     raise problem
+
+
+def from_stdin() -> Iterable[bytes]:
+    """Return the lines of standard input; on a terminal, up to the first empty line."""
+    if sys.stdin is None:
+        return ()
+    if not sys.stdin.isatty():
+        return sys.stdin.buffer
+    print("Paste the invitation, then press Enter:", file=sys.stderr)
+    return takewhile(bytes.strip, sys.stdin.buffer)
 
 
 def _starts(text: bytes) -> Iterable[int]:

@@ -7,17 +7,16 @@ import json
 import os
 import shlex
 import sys
-from collections.abc import Iterable
-from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
-from flip.cli import invitation
+from flip.cli import invitation, private_files
 from flip.cli.arguments import BAD_CONFIGURATION
 from flip.cli.help_text import add_command
+from flip.cli.init import start_advice
+from flip.config import paths
 from flip.errors import FlipError
 
-FILE = Path("/etc/flip/flip.json")  # the path that the systemd unit uses
 FAILED = 1
 
 
@@ -35,9 +34,9 @@ def add(subparsers: Any) -> None:
         "-c",
         "--config",
         type=Path,
-        default=FILE,
+        default=paths.SYSTEM_FILE,
         metavar="FILE",
-        help=f"file to write (default: {FILE})",
+        help=f"file to write (default: {paths.SYSTEM_FILE})",
     )
     parser.add_argument("line", nargs="*", help=argparse.SUPPRESS)
     parser.set_defaults(run=run)
@@ -52,12 +51,14 @@ def run(args: argparse.Namespace) -> int:
                 "the invitation contains the cluster key, and arguments are visible to all users"
                 " of this host; run 'flip join' without it, then paste it"
             )
-        needed = invitation.read(_lines())
+        needed = invitation.read(invitation.from_stdin())
+        if "id" not in needed:
+            raise ValueError("this invitation is for a new cluster; use 'flip init --from -'")
     except ValueError as error:
         print(f"flip join: {error}", file=sys.stderr)
         return BAD_CONFIGURATION
     try:
-        _write(path, needed)
+        private_files.create({path: json.dumps(needed, indent=2, ensure_ascii=False) + "\n"})
     except FileExistsError:
         print(
             f"flip join: {path} already exists with different content. Move it away, or choose"
@@ -73,11 +74,7 @@ def run(args: argparse.Namespace) -> int:
         )
         return FAILED
     _set_aside_stale_state(path, needed)
-    print(f"{path} configures this host as node {needed['id']}. Start it:")
-    if path == FILE:
-        print(f"  chown flip {path} && systemctl enable --now flip@{needed['id']}")
-        print("or, without systemd:")
-    print(f"  twistd -n flip -c {typed}")
+    print(f"{path} configures this host as node {needed['id']}. {start_advice(path)}")
     return 0
 
 
@@ -97,38 +94,3 @@ def _set_aside_stale_state(path: Path, needed: dict[str, Any]) -> None:
         pass  # normal for a new node
     except (FlipError, OSError, ValueError) as error:
         print(f"flip join: existing state was left in place: {error}", file=sys.stderr)
-
-
-def _lines() -> Iterable[bytes]:
-    """Return the lines of standard input; on a terminal, up to the first empty line."""
-    if sys.stdin is None:
-        return ()
-    if not sys.stdin.isatty():
-        return sys.stdin.buffer
-    print("Paste the invitation from 'flip invite', then press Enter:", file=sys.stderr)
-    return takewhile(bytes.strip, sys.stdin.buffer)
-
-
-def _write(path: Path, needed: dict[str, Any]) -> None:
-    """Create the file and its directory, unless the file already has this content.
-
-    :raises FileExistsError: the file exists with different content.
-    """
-    text = json.dumps(needed, indent=2, ensure_ascii=False) + "\n"
-    try:
-        if not path.parent.exists():
-            path.parent.mkdir()
-            path.parent.chmod(0o755)  # regardless of the umask: flip may run as a different user
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    except FileExistsError:
-        if path.is_file() and path.read_bytes() == text.encode():
-            return
-        raise
-    try:
-        with open(descriptor, "w", encoding="utf-8") as file:
-            file.write(text)
-            file.flush()
-            os.fsync(descriptor)
-    except OSError:  # a partial file would block the next attempt
-        path.unlink()
-        raise

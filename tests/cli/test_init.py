@@ -1,0 +1,246 @@
+"""Tests for `flip init`."""
+
+from __future__ import annotations
+
+import errno
+import grp
+import io
+import json
+import os
+import shlex
+import socket
+import stat
+import subprocess
+import sys
+from pathlib import Path
+from shutil import rmtree
+from tempfile import mkdtemp
+from types import SimpleNamespace
+from unittest import SkipTest
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, starts_with
+
+import flip
+from flip.cli import init, init_settings, invitation
+from flip.config import identity, paths
+from flip.config.loading import read_document
+from tests.cli.case import CommandCase
+from tests.required import require
+
+PAIR = "--node web1=192.0.2.1 --node web2=192.0.2.2 --vip 192.0.2.10"
+THREE = f"{PAIR} --node web3=192.0.2.3"
+
+
+class InitTests(CommandCase):
+    """The command, on a host with a scripted network."""
+
+    def setUp(self):
+        super().setUp()
+        self.state = Path(mkdtemp())
+        self.addCleanup(rmtree, self.state)
+        self.patch(paths.Paths, "_state_dir", lambda _: self.state)
+        self.interfaces, self.gateways = ["eth0"], ["192.0.2.254"]
+        self.patch(socket, "gethostname", lambda: "host")
+        self.patch(socket, "if_nameindex", lambda: [*enumerate(self.interfaces)])
+        self.patch(init_settings, "interfaces_for", lambda ip: self.interfaces)
+        self.patch(init_settings, "default_gateways", lambda version: self.gateways)
+        for module in (identity, init):
+            self.patch(module, "is_local", lambda ip: ip == self.address)
+        self.move_to("192.0.2.1")
+
+    def move_to(self, address):
+        """Continue on a fresh host."""
+        self.address = address
+        self.file = paths.SYSTEM_FILE = Path(self.mktemp(), "flip.json").absolute()
+        self.key = self.file.with_name("flip.key")
+
+    def init(self, options):
+        for stream in (self.out, self.err):
+            stream.seek(0)
+            stream.truncate()
+        return self.flip("init", *shlex.split(options))
+
+    def files(self):
+        return {path.name: path.read_text() for path in self.file.parent.glob("*")}
+
+    def line(self):
+        """Create a cluster, and return the options for its other hosts."""
+        assert_that(self.init(THREE), equal_to(0), self.err.getvalue())
+        (line,) = self.out.getvalue().splitlines()
+        assert_that(line, starts_with("flip init "))
+        return line.removeprefix("flip init ")
+
+    def assert_refused(self, options, reason, status=2):
+        before = self.files()
+        assert_that(self.init(options), equal_to(status), options)
+        assert_that(self.err.getvalue(), contains_string(reason))
+        assert_that(self.files(), equal_to(before))
+        assert_that(self.out.getvalue(), empty())
+
+    def test_file(self):
+        """The file has comments and a kernel lease, but neither the key nor a witness."""
+        self.line()
+        text, settings = self.file.read_text(), read_document(self.file).value
+        assert_that(text, contains_string("// The VIPs."))
+        assert settings["key"] not in text
+        assert "witness" not in settings
+        config = settings["cluster"]["system"]["ip"]["config"]
+        assert_that(config, equal_to({"interface": "eth0", "kernel_lease": 3000}))
+
+    def test_other_hosts(self):
+        """The printed line writes identical files, as an argument and on standard input."""
+        line, files = self.line(), self.files()
+        self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(self.out.getvalue().encode())))
+        for number, options in ((2, line), (3, "--from -")):
+            self.move_to(f"192.0.2.{number}")
+            assert_that(self.init(options), equal_to(0))
+            assert_that(self.err.getvalue(), contains_string(f"as node web{number}"))
+            assert_that(self.files(), equal_to(files))
+
+    def test_unsuitable_host(self):
+        line = self.line()
+        self.move_to("192.0.2.9")
+        self.assert_refused(line, "no server has this host's name")
+        self.patch(socket, "gethostname", lambda: "web2")
+        self.assert_refused(line, "does not have 192.0.2.2")
+        self.address, self.interfaces = "192.0.2.2", ["ens3"]
+        self.assert_refused(line, "no interface eth0, only ens3")
+
+    def test_repeated(self):
+        """The same options print the same line again; different ones change nothing."""
+        assert_that(self.line(), equal_to(self.line()))
+        self.assert_refused(f"{THREE} --vip 192.0.2.11", "flip.json already exists", 1)
+        self.file.unlink()
+        self.assert_refused(THREE, "flip.key already exists", 1)
+
+    def test_full_disk(self):
+        """A failure in the second file also removes the first one and the directory."""
+
+        def fsync(descriptor):
+            if self.key.exists():
+                raise OSError(errno.ENOSPC, "No space left")
+
+        self.patch(os, "fsync", fsync)
+        self.assert_refused(THREE, "No space left", 1)
+        assert not self.file.parent.exists()
+
+    def test_earlier_state(self):
+        (self.state / "agreement.json").touch()
+        self.assert_refused(THREE, "state of an earlier cluster", 1)
+
+    def test_witness(self):
+        self.gateways = ["192.0.2.10", "192.0.2.2"]
+        self.assert_refused(PAIR, "no default gateway outside the cluster")
+        self.gateways.append("192.0.2.254")
+        for option, witness in (("", "192.0.2.254"), ("--witness 192.0.2.7", "192.0.2.7")):
+            self.move_to("192.0.2.1")
+            assert_that(self.init(f"{PAIR} {option}"), equal_to(0))
+            assert_that(read_document(self.file).value, has_entries(witness={"ping": [witness]}))
+
+    def test_interface(self):
+        self.interfaces = []
+        self.assert_refused(THREE, "no interface is in the subnet of 192.0.2.10")
+        self.interfaces = ["eth0", "eth1"]
+        self.assert_refused(THREE, "several interfaces (eth0, eth1)")
+        assert_that(self.init(f"{THREE} --interface eth1"), equal_to(0))
+
+    def test_bad_options(self):
+        for options, reason in (
+            ("", "specify each node"),
+            (f"{PAIR} --node web3", "expected ID=IP"),
+            (f"{PAIR} --node web3=example.org", "expected ID=IP"),
+            (f"{PAIR} --node web2=192.0.2.3", "given twice"),
+            (f"{PAIR} --node web3=2001:db8::3", "same address family"),
+            (f"{PAIR} --vip www", "expected an IPv4 or IPv6 address"),
+            (f"{PAIR} --vip 192.0.2.10", "would be invalid"),
+            (f"{PAIR} --vip 192.0.2.2", "needs its own address"),
+            (f"{PAIR} --port 0", "from 1 to 65535"),
+            (f"{THREE} --witness 192.0.2.7", "only for two nodes"),
+            ("--from x", "no invitation"),
+            ("--from x --port 1", "cannot be used with --from"),
+            (f"--from {invitation.write({'id': 'web4'})}", "'flip join'"),
+        ):
+            self.assert_refused(options, reason)
+
+    def test_private(self):
+        """Without the service's group, only the owner can read the files."""
+        self.patch(grp, "getgrnam", {}.__getitem__)
+        self.line()
+        assert_that(
+            {stat.S_IMODE(one.stat().st_mode) for one in (self.file, self.key)}, equal_to({0o600})
+        )
+        assert_that(self.err.getvalue(), contains_string("flip setup && systemctl enable"))
+
+    def test_ownership(self):
+        """`flip init` and `flip join` both let the service's group read what they write."""
+        if os.geteuid() != 0:
+            raise SkipTest("needs root")
+
+        def access(*files):
+            return [
+                (one.st_uid, one.st_gid, stat.S_IMODE(one.st_mode)) for one in map(os.stat, files)
+            ]
+
+        self.patch(grp, "getgrnam", lambda name: SimpleNamespace(gr_gid=1))
+        directory, file = (0, 1, 0o750), (0, 1, 0o640)
+        self.line()
+        assert_that(
+            access(self.file.parent, self.file, self.key), equal_to([directory, file, file])
+        )
+        self.move_to("192.0.2.4")
+        line = invitation.write({"id": "web4"})
+        self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(line.encode())))
+        assert_that(self.flip("join"), equal_to(0))
+        assert_that(access(self.file.parent, self.file), equal_to([directory, file]))
+
+
+class KernelTests(CommandCase):
+    """Detection with the real kernel, in a new network namespace."""
+
+    NETWORK = """
+        ip link set lo up
+        ip link add eth0 up type veth peer eth1
+        ip link set eth1 up
+        ip address add 192.0.2.1/24 dev eth0
+        ip address add 192.0.2.10/32 dev lo
+        ip address add 2001:db8::1/64 dev eth1 nodad
+        ip route add default via 192.0.2.200 metric 20
+        ip route add default via 192.0.2.254 metric 10
+        ip route add default via 192.0.2.100 table 7
+        ip route add default via fe80::1 dev eth1
+    """
+
+    def init(self, options):
+        """Run `flip init` and `flip check`, and return the settings."""
+        require("ip", "unshare")
+        if subprocess.run(
+            ["unshare", "--net", "true"], capture_output=True, check=False
+        ).returncode:
+            raise SkipTest("cannot create a network namespace")
+        self.path.mkdir()
+        command = shlex.join((sys.executable, "-c", "import flip.cli; exit(flip.cli.main())"))
+        script = f"{self.NETWORK}\n{command} init --directory . {options}\n{command} check --json"
+        result = subprocess.run(
+            ["unshare", "--net", "sh", "-ec", script],
+            cwd=self.path,
+            env={**os.environ, "PYTHONPATH": str(Path(flip.__file__).parent.parent)},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert_that(result.returncode, equal_to(0), result.stderr)
+        assert_that(json.loads(result.stdout.partition("\n")[2]), has_entries(ok=True, id="a"))
+        return read_document(self.path / "flip.json").value
+
+    def test_ipv4(self):
+        settings = self.init(
+            "--node a=192.0.2.1 --node b=192.0.2.2 --vip 192.0.2.10 --vip 2001:db8::10/64"
+        )
+        assert_that(settings["witness"], equal_to({"ping": ["192.0.2.254"]}))
+        data = ["192.0.2.10", {"id": "2001:db8::10/64", "config": {"interface": "eth1"}}]
+        system = settings["cluster"]["system"]["ip"]
+        assert_that(system, has_entries(data=data, config=has_entries(interface="eth0")))
+
+    def test_ipv6(self):
+        settings = self.init("--node a=2001:db8::1 --node b=2001:db8::2 --vip 2001:db8::10")
+        assert_that(settings["witness"], equal_to({"ping": ["fe80::1%eth1"]}))

@@ -1,0 +1,108 @@
+"""Tests for `flip setup`, with the real systemd-sysusers below a temporary root."""
+
+from __future__ import annotations
+
+import os
+import stat
+import sysconfig
+from pathlib import Path
+from unittest import SkipTest
+
+from hamcrest import assert_that, calling, contains_string, equal_to, raises
+
+from flip.cli.setup import check_usable
+from flip.errors import SetupFailed
+from tests.cli.case import CommandCase
+from tests.required import require
+
+
+class RefusalTests(CommandCase):
+    """Conditions under which the service cannot be installed, or could not start."""
+
+    def test_not_root(self):
+        self.patch(os, "geteuid", lambda: 1000)
+        assert_that(self.flip("setup", "--root", str(self.path)), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string("use sudo"))
+
+    def test_private_installation(self):
+        self.path.mkdir(mode=0o700)
+        (self.path / "flip").touch()
+        checking = calling(check_usable).with_args(self.path / "flip")
+        assert_that(checking, raises(SetupFailed, "cannot access"))
+
+
+class SetupTests(CommandCase):
+    """Installation below an empty directory."""
+
+    def setUp(self):
+        super().setUp()
+        if os.geteuid() != 0:
+            raise SkipTest("needs root")
+        require("systemd-sysusers")
+        self.path.mkdir()
+        self.unit = self.path / "etc/systemd/system/flip.service"
+        self.link = self.path / "usr/local/bin/flip"
+        self.programs = sysconfig.get_path("scripts")
+
+    def install(self, *options):
+        return self.flip("setup", "--root", str(self.path), *options)
+
+    def snapshot(self):
+        return {path: path.lstat().st_ctime_ns for path in self.path.rglob("*")}
+
+    def assert_shared(self, name, mode):
+        group = int((self.path / "etc/group").read_text().partition("flip:x:")[2].split(":")[0])
+        found = (self.path / name).stat()
+        assert_that(
+            (found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)), equal_to((0, group, mode))
+        )
+
+    def test_fresh(self):
+        """The first run installs everything, and the second changes nothing."""
+        assert_that(self.install(), equal_to(0), self.err.getvalue())
+        self.assert_shared("etc/flip", 0o750)
+        for unit in (self.unit, self.unit.with_name("flip@.service")):
+            assert_that(unit.read_text(), contains_string(f"ExecStart={self.programs}/"))
+        assert_that(self.link.readlink(), equal_to(Path(self.programs, "flip")))
+        before = self.snapshot()
+        assert_that(self.install(), equal_to(0))
+        assert_that(self.snapshot(), equal_to(before))
+
+    def test_after_init(self):
+        """Files that were written before the group existed become readable for the service."""
+        (self.path / "etc/flip").mkdir(parents=True)
+        (self.path / "etc/flip/flip.key").touch(mode=0o600)
+        assert_that(self.install(), equal_to(0))
+        self.assert_shared("etc/flip/flip.key", 0o640)
+
+    def test_upgrade(self):
+        """An unmodified unit of a different installation is replaced."""
+        self.install()
+        self.link.unlink()
+        self.patch(sysconfig, "get_path", lambda name: "/srv/new/bin")
+        assert_that(self.install(), equal_to(0))
+        assert_that(self.unit.read_text(), contains_string("ExecStart=/srv/new/bin/"))
+
+    def test_modified(self):
+        """Modified files are replaced only on request, and are then kept."""
+        self.install()
+        original = self.unit.read_text()
+        self.unit.write_text(f"{original}# mine\n")
+        self.link.unlink()
+        self.link.write_text("a different program")
+        before = self.snapshot()
+        assert_that(self.install(), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string("flip.service, "))
+        assert_that(self.snapshot(), equal_to(before))
+        assert_that(self.install("--force"), equal_to(0))
+        assert_that(self.unit.read_text(), equal_to(original))
+        assert_that(Path(f"{self.unit}.old").read_text(), contains_string("# mine"))
+        assert_that(Path(f"{self.link}.old").read_text(), equal_to("a different program"))
+
+    def test_packaged(self):
+        """The units of a package are not overridden."""
+        packaged = self.path / "usr/lib/systemd/system/flip.service"
+        packaged.parent.mkdir(parents=True)
+        packaged.touch()
+        assert_that(self.install(), equal_to(1))
+        assert not self.unit.exists()
