@@ -28,6 +28,7 @@ from flip.alarms import AlarmCode
 from flip.checks.probes import Probes
 from flip.checks.resolver import ThreadedResolver
 from flip.config import Config
+from flip.config.paths import SYSTEM_FILE, default_file
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
 from flip.consensus.active_config import ActiveConfig, start
 from flip.consensus.history import REVISIONS, RevisionHistory
@@ -35,18 +36,19 @@ from flip.control.commands import commands
 from flip.control.server import ControlService
 from flip.control.socket_discovery import directories
 from flip.errors import FlipError
-from flip.escaping import escape_text
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import Journal
 from flip.kernel.interface import Kernel
 from flip.membership.witness import Echo
 from flip.monitoring.notify import Notifier
+from flip.monitoring.systemd_reporter import SystemdReporter
 from flip.node import Node
 from flip.process import pidfile, realtime
-from flip.process.output import Output
+from flip.process.output import Output, print_error
 from flip.process.reaper import adopt
 from flip.process.signals import Signals
+from flip.process.systemd import SystemdLink
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
@@ -68,11 +70,22 @@ class Options(usage.Options):
 
     synopsis = "[-c FILE] [--id NODE]"
     optParameters = (
-        ("config", "c", "flip.json", "The cluster's configuration file."),
-        ("id", None, None, "This node's ID in 'servers' (default: FLIP_ID, then the file's 'id')."),
+        ("config", "c", None, f"The configuration file (default: ./flip.json or {SYSTEM_FILE})."),
+        (
+            "id",
+            None,
+            None,
+            "This node's ID in 'servers' (default: FLIP_ID, the file's 'id', this host).",
+        ),
     )
 
     def postOptions(self) -> None:
+        """Fill in the defaults that depend on the host."""
+        if self["config"] is None:
+            self["config"] = str(default_file())
+        self._choose_pidfile()
+
+    def _choose_pidfile(self) -> None:
         """Choose a pidfile that lets several nodes run in one directory.
 
         twistd's default pidfile would block the second node. The lock in the state directory
@@ -104,16 +117,18 @@ def makeService(options: Mapping[str, Any]) -> IService:
     sys.setswitchinterval(GIVE_WAY)
     reactor.installNameResolver(ThreadedResolver(reactor))  # type: ignore[attr-defined]
     gc.freeze()  # `Daemon.startService` runs one full collection after startup
+    systemd = SystemdLink(os.environ)
     try:
         loaded, page = start(options["config"], options["id"], lambda: secrets.token_hex(8))
     except FlipError as error:
-        print(escape_text(str(error)), file=sys.stderr)
+        print_error(str(error))
+        systemd.notify(STATUS=summary(error))
         raise SystemExit(BAD_CONFIGURATION) from None
     log.set_level(loaded.config.log_level)
     output = Output()
     output.json = loaded.config.log_format == "json"
     output.intercept()
-    return Daemon(loaded.config, reactor, loaded.hooks, output, (loaded, page))
+    return Daemon(loaded.config, reactor, loaded.hooks, output, (loaded, page), systemd=systemd)
 
 
 def use_monotonic_clock(reactor: Any) -> None:
@@ -136,17 +151,22 @@ class Daemon(MultiService):
         hooks: Mapping[str, Mapping[str, Hook]],
         output: Output | None = None,
         agreed: tuple[ActiveConfig, AcceptorState] | None = None,
+        *,
+        systemd: SystemdLink | None = None,
     ) -> None:
         """Build the services without starting them.
 
         :param output: the log pipeline.
         :param agreed: the result of `flip.consensus.active_config.start`. Without it, the node does
             not take part in the consensus on the configuration.
+        :param systemd: receives the node's state, and has the process's original environment.
         """
         super().__init__()
         self._reactor = reactor
         self._output = output or Output()
         self._signals = Signals(reactor, self._output, self._reload_on_signal)
+        self._systemd = systemd or SystemdLink(os.environ)
+        self._reporter = SystemdReporter(reactor, self._systemd)
         self._prepared = False
         self._not_realtime: str | None = None
         running_hooks = RunningHooks(config.state_dir / "hooks")
@@ -230,11 +250,13 @@ class Daemon(MultiService):
             super().startService()
         except FlipError as error:
             _log.critical("{error}", error=error)
+            self._systemd.notify(STATUS=summary(error))
             # Do not raise SystemExit: twistd would not report it to the parent process, which waits
             # in the terminal for the daemon to start, and would leave the pidfile behind.
             sys.excepthook = _suppress_traceback
             raise
         self._file.start()
+        self._reporter.start(self.node.parts)
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
         # allocations would trigger that scan in the middle of a failover.
         gc.unfreeze()
@@ -295,6 +317,7 @@ class Daemon(MultiService):
     def stopService(self) -> Deferred[None]:
         """Shut down gracefully."""
         self._signals.leaving()
+        self._reporter.stop()
         # Twisted ignores the result of this Deferred, so log a failure here.
         return Deferred.fromCoroutine(self._stop()).addErrback(
             lambda failure: _log.failure("unexpected error while stopping", failure)

@@ -58,8 +58,8 @@ class OptionsTests(SynchronousTestCase):
         return options
 
     def test_defaults(self) -> None:
-        """Without options: flip.json here, and its own id."""
-        assert_that(self.parse(), has_entries(config="flip.json", id=None))
+        """Without options or a flip.json here, the node uses the system's file."""
+        assert_that(self.parse(), has_entries(config="/etc/flip/flip.json", id=None))
 
     def test_given(self) -> None:
         """A file and an id, short or long."""

@@ -23,14 +23,19 @@ SEVERITIES = {
 _TEXT_FIELDS = {"log_failure", "log_flattened", "log_text", "failure", "format", "message", "why"}
 
 
+def as_message(event: LogEvent) -> str:
+    """Format an event without its time, module and level."""
+    return eventAsText(event, includeTimestamp=False, includeSystem=False)
+
+
 def as_object(event: LogEvent) -> str:
     """Format an event as one line of JSON; return an empty string if it has no text."""
-    text = eventAsText(event, includeTimestamp=False, includeSystem=False)
+    text = as_message(event)
     if not text:
         return ""
     fields = {
         "time": event.get("log_time"),
-        "level": _level(event).name,
+        "level": level_of(event).name,
         "module": event.get("log_namespace"),
         "text": text,
     }
@@ -43,7 +48,7 @@ def escaped(event: LogEvent) -> LogEvent:
     Such characters can occur in any nested value or traceback, so an affected event is formatted
     here.
     """
-    text = eventAsText(event, includeTimestamp=False, includeSystem=False)
+    text = as_message(event)
     safe = escape_text(text)
     if safe == text:
         return dict(event)
@@ -55,9 +60,9 @@ def escaped(event: LogEvent) -> LogEvent:
     return fields | {"log_format": safe.replace("{", "{{").replace("}", "}}")}
 
 
-def with_severity(text: str, event: LogEvent) -> str:
-    """Prefix each line with the event's severity, for journald."""
-    prefix = f"<{SEVERITIES[_level(event)]}>"
+def with_severity(text: str, level: NamedConstant) -> str:
+    """Prefix each line with a level's severity, for journald."""
+    prefix = f"<{SEVERITIES[level]}>"
     return "".join(f"{prefix}{line}\n" for line in text.removesuffix("\n").split("\n"))
 
 
@@ -67,6 +72,7 @@ def is_journal(fd: int, environ: Mapping[str, str]) -> bool:
     return environ.get("JOURNAL_STREAM") == f"{found.st_dev}:{found.st_ino}"
 
 
-def _level(event: LogEvent) -> NamedConstant:
+def level_of(event: LogEvent) -> NamedConstant:
+    """Return an event's level, or info if it has none."""
     level: NamedConstant = event.get("log_level", LogLevel.info)
     return level if level in SEVERITIES else LogLevel.info

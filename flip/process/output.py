@@ -34,8 +34,15 @@ from zope.interface import implementer
 
 from flip.escaping import escape_text
 from flip.log import debugging
-from flip.process.log_format import as_object, escaped, is_journal, with_severity
-from flip.process.sinks import LogFile, SharedStream
+from flip.process.log_format import (
+    as_message,
+    as_object,
+    escaped,
+    is_journal,
+    level_of,
+    with_severity,
+)
+from flip.process.sinks import STANDARD_ERROR, LogFile, SharedStream
 from flip.process.spool import Spool
 
 PATIENCE = 3.0  # seconds to wait at exit for the log to be flushed
@@ -58,6 +65,8 @@ NOISE_TEXT = re.compile(
     r"[\w.]+( \(TLS\))? starting on (\d+|b?['\"].*['\"])"
     r"|\((TCP|TLS|UDP|UNIX) Port .+ Closed\)"
     r"|(Starting|Stopping) protocol <.+>"
+    # The cache is optional, and a service user normally cannot write to the installation.
+    r"|Unable to write to plugin cache .+"
 )
 
 T = TypeVar("T")
@@ -138,9 +147,12 @@ class Output:
         def write(lines: Sequence[str]) -> None:
             sink.write("".join(lines).encode(encoding, "backslashreplace"))
 
+        # The journal records the time and the level itself.
+        as_text = as_message if journal else observer.formatEvent
+
         def made(event: LogEvent) -> str:
-            text = as_object(event) if self.json else escape_text(observer.formatEvent(event) or "")
-            return with_severity(text, event) if text and journal else text
+            text = as_object(event) if self.json else escape_text(as_text(event) or "")
+            return with_severity(text, level_of(event)) if text and journal else text
 
         self.files.append(sink)
         return self._add(Spool(write, lambda *gap: made(_gap(*gap))), made)
@@ -150,6 +162,15 @@ class Output:
         if self._started:  # twist starts the services before the log
             spool.start()
         return _Spooled(spool, make)
+
+
+def print_error(text: str) -> None:
+    """Report an error on standard error, before logging has started."""
+    text = escape_text(text)
+    if is_journal(STANDARD_ERROR, os.environ):
+        sys.stderr.write(with_severity(text, LogLevel.error))
+    else:
+        print(text, file=sys.stderr)
 
 
 @implementer(ILogObserver)

@@ -1,4 +1,4 @@
-"""The systemd unit etc/flip@.service."""
+"""The systemd units in etc/."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from hamcrest import assert_that, contains_string, equal_to, has_entries
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.realtime import USUAL
+from flip.monitoring.systemd_reporter import INTERVAL, STARTUP_LIMIT
 from flip.tap import BAD_CONFIGURATION, Options
+from flip.wire.messages import RESTART_GRACE
 from tests.end_to_end.processes import BIN
 from tests.required import require
 
@@ -24,10 +26,13 @@ STOP_LIMIT = 10  # seconds: what flip promises
 class UnitTests(SynchronousTestCase):
     """What the unit says is what flip does."""
 
+    unit = UNIT
+    node_id = "%i"
+
     def setUp(self) -> None:
-        parser = configparser.ConfigParser(interpolation=None, comment_prefixes=("#",))
+        parser = configparser.ConfigParser(interpolation=None, strict=False)
         parser.optionxform = str  # type: ignore[assignment,method-assign]
-        parser.read(UNIT)
+        parser.read(self.unit)
         self.service = dict(parser["Service"])
 
     def test_command(self) -> None:
@@ -36,7 +41,7 @@ class UnitTests(SynchronousTestCase):
         assert_that(words[1:4], equal_to(["--nodaemon", "--pidfile=", "flip"]))
         options = Options()
         options.parseOptions(words[4:])
-        assert_that(options, has_entries(config="/etc/flip/flip.json", id="%i"))
+        assert_that(options, has_entries(config="/etc/flip/flip.json", id=self.node_id))
 
     def test_end(self) -> None:
         """Only the daemon gets SIGTERM, and time enough; a wrong configuration is final.
@@ -46,6 +51,12 @@ class UnitTests(SynchronousTestCase):
         assert_that(self.service, has_entries(KillMode="process", Restart="on-failure"))
         assert_that(self.service["RestartPreventExitStatus"], equal_to(str(BAD_CONFIGURATION)))
         self.assertGreater(int(self.service["TimeoutStopSec"]), STOP_LIMIT)
+
+    def test_notify(self) -> None:
+        """systemd outwaits flip's own limits, and its watchdog also ends a stopped process."""
+        assert_that(self.service, has_entries(Type="notify", WatchdogSignal="SIGKILL"))
+        self.assertGreater(int(self.service["TimeoutStartSec"]), STARTUP_LIMIT)
+        self.assertGreater(int(self.service["WatchdogSec"]), RESTART_GRACE + INTERVAL)
 
     def test_realtime(self) -> None:
         """`"realtime": true` is permitted by it, and children are not real-time by it."""
@@ -57,8 +68,8 @@ class UnitTests(SynchronousTestCase):
         require("systemd-analyze")
         directory = Path(self.mktemp())
         directory.mkdir()
-        copy = directory / "flip@node.service"
-        text = UNIT.read_text()
+        copy = directory / self.unit.name.replace("@", "@node")
+        text = self.unit.read_text()
         # This host has them somewhere else, and maybe no such user.
         for ours, here in (
             ("/opt/flip/bin/", f"{BIN}/"),
@@ -74,6 +85,20 @@ class UnitTests(SynchronousTestCase):
             check=False,
         )
         assert_that((verified.returncode, verified.stdout + verified.stderr), equal_to((0, "")))
+
+
+class SandboxedUnitTests(UnitTests):
+    """The same for the unit without an instance name."""
+
+    unit = UNIT.with_name("flip.service")
+    node_id = None
+
+    def test_exposure(self) -> None:
+        """systemd rates its exposure at 2.5 or better."""
+        require("systemd-analyze")
+        words = ["systemd-analyze", "security", "--offline=true", "--threshold=25", str(self.unit)]
+        rated = subprocess.run(words, capture_output=True, text=True, check=False)
+        assert_that(rated.returncode, equal_to(0), rated.stdout + rated.stderr)
 
 
 class RuleTests(SynchronousTestCase):

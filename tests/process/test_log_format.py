@@ -51,9 +51,9 @@ class LinesTests(SynchronousTestCase):
         return os.read(self.there, 65536).decode().splitlines()
 
     def test_journal(self) -> None:
-        """systemd's journal is told how severe each line is, those of a traceback, too."""
+        """Each line, also of a traceback, has a severity; the journal adds the time itself."""
         warning, *error = self.said(self.journal)
-        assert_that(warning[:4], equal_to("<4>2"))
+        assert_that(warning, equal_to("<4>a \\ud800 is odd"))
         assert_that({line[:3] for line in error}, equal_to({"<2>"}))
         assert_that(len(error) > 2, equal_to(True))
 

@@ -162,6 +162,7 @@ class OutputTests(SynchronousTestCase):
             noisy.doStop()
         self.log.info("Main loop terminated.")
         legacy.msg("(UDP Port 2200 Closed)")
+        legacy.msg(format="Unable to write to plugin cache %(path)s: error number 30", path="/a")
         legacy.msg("TLSMemoryBIOFactory (TLS) starting on 2280")
         kept = (
             (self.log.warn, "Main loop terminated."),

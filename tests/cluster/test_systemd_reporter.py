@@ -1,0 +1,131 @@
+"""What simulated nodes report to systemd."""
+
+from __future__ import annotations
+
+from hamcrest import assert_that, close_to, contains_string, empty, equal_to, has_item, less_than
+
+from flip.monitoring.systemd_reporter import QUORUM_WAIT, STARTUP_LIMIT, SystemdReporter
+from flip.wire.messages import Status
+from tests.cluster.case import ALL_ACTIVE, SETTLING, ClusterTestCase, holdings, larger, system
+
+
+class RecordingLink:
+    """Stands in for `SystemdLink`."""
+
+    enabled = True
+    watchdog = 15.0
+
+    def __init__(self):
+        self.messages = []
+        self.error = None
+
+    def notify(self, **fields):
+        if self.error is None:
+            self.messages.append(fields)
+        return self.error
+
+    def values(self, name):
+        return [fields[name] for fields in self.messages if name in fields]
+
+
+class ReporterTests(ClusterTestCase):
+    """`SystemdReporter` and `StartupProgress`."""
+
+    def start(self, world, id):
+        world[id].start()
+        parts, link = world[id].running_node.parts, RecordingLink()
+        self.reporter = SystemdReporter(parts.clock, link)
+        self.reporter.start(parts)
+        return link
+
+    def restart(self, world, id):
+        world.await_fired(world[id].leave(), SETTLING)
+        return self.start(world, id)
+
+    def await_ready(self, world, link, limit=SETTLING):
+        return world.run_until(lambda: bool(link.values("READY")), limit)
+
+    def test_rolling_restart(self):
+        """At READY the failback is complete, and every peer knows that the node is active."""
+        for seed in range(5):
+            world = self.cluster(larger(3, 6), seed)
+            world.start()
+            world.run(SETTLING)
+            before = holdings(world)
+            for id in before:
+                self.await_ready(world, self.restart(world, id))
+                assert_that(holdings(world), equal_to(before))
+                for machine in world.machines.values():
+                    record = machine.running_node.parts.membership.roster[id].record
+                    assert_that(record.status, equal_to(Status.ACTIVE))
+
+    def test_status(self):
+        """The status line says what the start waits for, and then follows the cluster."""
+        world = self.story()
+        link = self.restart(world, "flip1")
+        self.await_ready(world, link)
+        assert_that(link.values("STATUS"), has_item("Starting: waiting for a quorum"))
+        expected = "flip1 is ready; 3 of 3 nodes online; holds 1 resource"
+        assert_that(link.values("STATUS")[-1], equal_to(expected))
+        world["flip"].reboot()
+        expected = "flip1 is ready; 2 of 3 nodes online; holds 2 resources"
+        world.run_until(lambda: link.values("STATUS")[-1] == expected, SETTLING)
+        assert_that(link.values("READY"), equal_to(["1"]))
+
+    def test_failback_not_due(self):
+        """A node does not wait for a deferred failback."""
+        world = self.story(failback="manual")
+        link = self.restart(world, "flip1")
+        assert_that(self.await_ready(world, link), less_than(QUORUM_WAIT))
+        assert_that(link.values("STATUS")[-1], contains_string("not eligible for ip"))
+
+    def test_peer_down(self):
+        """A node with quorum does not wait for a peer that is down."""
+        world = self.story()
+        world["flip2"].reboot()
+        world.run(SETTLING)
+        self.await_ready(world, self.restart(world, "flip1"))
+        assert_that(holdings(world), equal_to(ALL_ACTIVE))
+
+    def test_voter_hold_down(self):
+        """A lease voter that cannot vote yet could not replace the next node in a quorum."""
+        world = self.cluster(system(exclusive=True))
+        world.start()
+        world.run(30)
+        world["flip2"].reboot()
+        world["flip2"].lose_disk()
+        self.await_ready(world, self.start(world, "flip2"), STARTUP_LIMIT / 2)
+        assert_that(world["flip2"].running_node.parts.silence.alarm, equal_to(""))
+
+    def test_alone(self):
+        """A node without peers does not hold up the boot, and says that it has no quorum."""
+        world = self.cluster()
+        link = self.start(world, "flip")
+        assert_that(self.await_ready(world, link), close_to(QUORUM_WAIT, 0.3))
+        assert_that(link.values("STATUS")[-1], contains_string("no quorum"))
+
+    def test_limit(self):
+        """A startup that never completes is reported as started before systemd gives up."""
+        world = self.story()
+        link = self.restart(world, "flip1")
+        self.patch(self.reporter._progress, "check", lambda: "a hook")
+        assert_that(self.await_ready(world, link, 90), close_to(STARTUP_LIMIT, 0.3))
+
+    def test_lost_message(self):
+        """READY is repeated until it has been delivered."""
+        world = self.story()
+        link = self.restart(world, "flip1")
+        link.error = BlockingIOError()
+        world.run(SETTLING)
+        link.error = None
+        self.await_ready(world, link, 2)
+
+    def test_watchdog(self):
+        """Keep-alives are sent only while the event loop runs."""
+        world = self.story()
+        link = self.restart(world, "flip1")
+        world["flip1"].freeze()
+        world.run(20)
+        assert_that(link.values("WATCHDOG"), empty())
+        world["flip1"].thaw()
+        world.run_until(lambda: len(link.values("WATCHDOG")) > 20, 25)

@@ -1,0 +1,64 @@
+"""A real node with the environment that systemd gives to a service of ``Type=notify``."""
+
+from __future__ import annotations
+
+import signal
+import socket
+import time
+
+from hamcrest import assert_that, contains_string, equal_to, not_, starts_with
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.tap import BAD_CONFIGURATION
+from tests.end_to_end.processes import Cluster
+
+LIMIT = 60  # seconds
+
+
+class NotifyTests(SynchronousTestCase):
+    """The test takes the place of systemd."""
+
+    def setUp(self):
+        self.cluster = Cluster()
+        self.addCleanup(self.cluster.close)
+        self.receiver = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self.addCleanup(self.receiver.close)
+        self.receiver.bind(str(self.cluster.root / "notify"))
+        self.receiver.settimeout(LIMIT)
+
+    def start(self, path):
+        environ = {"NOTIFY_SOCKET": self.receiver.getsockname(), "WATCHDOG_USEC": "15000000"}
+        log = self.cluster.workplace.log("flip")
+        return self.cluster.spawn(self.cluster.command("flip", path), log, environ=environ)
+
+    def receive(self, name):
+        """Return the next message that has this field."""
+        deadline = time.monotonic() + LIMIT
+        while time.monotonic() < deadline:
+            lines = self.receiver.recv(4096).decode().splitlines()
+            fields = dict(line.split("=", 1) for line in lines)
+            if name in fields:
+                return fields
+        raise AssertionError(f"no message has the field {name}:\n{self.cluster.logged('flip')}")
+
+    def test_lifecycle(self):
+        """A node reports its start and stop, and its hooks cannot report in its name."""
+        seen = self.cluster.root / "environment"
+        self.cluster.system["alive"] = self.cluster.hook("record", f"env >> {seen}")
+        self.cluster.start("flip1", "flip2")
+        self.cluster.wait(lambda: self.cluster.status("flip1"), LIMIT, "a peer")
+        node = self.start(self.cluster.write())
+        assert_that(self.receive("READY")["STATUS"], starts_with("flip is ready"))
+        assert_that(self.receive("WATCHDOG")["WATCHDOG"], equal_to("1"))
+        for variable in ("NOTIFY_SOCKET", "WATCHDOG_USEC"):
+            assert_that(seen.read_text(), not_(contains_string(variable)))
+        node.send(signal.SIGTERM)
+        assert_that(self.receive("STOPPING")["STOPPING"], equal_to("1"))
+
+    def test_invalid_file(self):
+        """The node exits without READY, and its status line names the problem."""
+        node = self.start(self.cluster.write(qourum=2))
+        fields = self.receive("STATUS")
+        assert_that(list(fields), equal_to(["STATUS"]))
+        assert_that(fields["STATUS"], contains_string("qourum"))
+        assert_that(node.wait(LIMIT), equal_to(BAD_CONFIGURATION))
