@@ -14,7 +14,7 @@ RUNS ?= 4
 PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
-.PHONY: help demo test test-slow test-all test-lowest
+.PHONY: help demo test test-slow test-all test-lowest deb test-deb test-hosts
 .PHONY: schedules quiet models lint types format bench failover clean
 
 help:            ## what there is to make
@@ -38,6 +38,9 @@ test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions t
 	$(LOWEST)/bin/pip install --quiet --disable-pip-version-check -r $(LOWEST)/requirements.txt -e .
 	$(LOWEST)/bin/flip demo
 	PYTHONPATH=. $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_TESTS)
+
+deb:             ## the Debian package, in dist/ (apt build-dep ./)
+	$(PYTHON) tools/deb.py dist
 
 schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; and two tenths with changes
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)
@@ -68,7 +71,7 @@ failover: $(STAMP)  ## flip beside keepalived and serf (root; apt install keepal
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover --parallel $(PARALLEL)
 
 clean:           ## remove what was made
-	rm -rf $(VENV) build *.egg-info _trial_temp* .hypothesis .mypy_cache .ruff_cache
+	rm -rf $(VENV) build dist *.egg-info _trial_temp* .hypothesis .mypy_cache .ruff_cache
 
 $(STAMP): setup.py pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
