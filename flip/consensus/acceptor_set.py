@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.proposer import Members
 from flip.consensus.revision import Revision, decode, encode
-from flip.consensus.successors import anew
+from flip.consensus.successors import forced_revision
 from flip.membership.roster import Roster
 
 
@@ -112,7 +112,7 @@ class AcceptorSet:
             left = {id: disks[id] for id in members if id in disks}
         if not left:
             return Members(members, needed, document)
-        return Members(left, len(left), encode(anew(revision, document, left)))
+        return Members(left, len(left), encode(forced_revision(revision, document, left)))
 
     def applicants(self) -> dict[str, str]:
         """Return `disks` without the nodes that an operator has since confirmed down."""

@@ -178,7 +178,7 @@ class ConsensusService:
 
     @property
     def has_base(self) -> bool:
-        """Whether the base is known."""
+        """True if the base is known."""
         return bool(self._acceptor_store.page.base)
 
     @property
@@ -198,7 +198,7 @@ class ConsensusService:
 
     @property
     def majority_lost(self) -> bool:
-        """Whether a majority is permanently lost, so a change is a forced reconfiguration."""
+        """True if a majority is permanently lost, so a change is a forced reconfiguration."""
         return self.predecessor != self._acceptor_store.page.document
 
     def behind(self) -> list[str]:

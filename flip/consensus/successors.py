@@ -38,7 +38,7 @@ def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:
     return msgspec.structs.replace(revision, revoked=tuple(dict.fromkeys(revoked)))
 
 
-def anew(before: Revision, document: bytes, members: Mapping[str, str]) -> Revision:
+def forced_revision(before: Revision, document: bytes, members: Mapping[str, str]) -> Revision:
     """Return the base of a forced reconfiguration, in which only `members` remain.
 
     Its number is higher than any that the excluded nodes can reach if they are in fact alive.

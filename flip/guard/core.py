@@ -67,12 +67,12 @@ class GuardCore:
 
     @property
     def armed(self) -> bool:
-        """Whether a data point is guarded or a hook is running, so the guard must not exit."""
+        """True if a data point is guarded or a hook is running, so the guard must not exit."""
         return bool(self._running) or any(state.guarded for state in self._points.values())
 
     @property
     def finished(self) -> bool:
-        """Whether the daemon has exited and nothing is left to release."""
+        """True if the daemon has exited and nothing is left to release."""
         return self._lost and not self.armed
 
     def receive(self, order: Order) -> None:

@@ -122,12 +122,12 @@ class GuardedPoint:
 
     @property
     def guarded(self) -> bool:
-        """Whether the data point is armed or being released."""
+        """True if the data point is armed or being released."""
         return self.at is not None or self.leaving is not None
 
     @property
     def idle(self) -> bool:
-        """Whether this state can be discarded."""
+        """True if this state can be discarded."""
         return not (self.guarded or self.orders) and self.gone is None and self.running is None
 
     def runs(self, event: str) -> bool:

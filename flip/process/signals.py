@@ -1,4 +1,4 @@
-"""A node's signal handling; docs/start/install.md lists the effect of each signal.
+"""A node's signal handling; docs/reference/cli.md lists the effect of each signal.
 
 Only SIGKILL, crash signals and a repeated Ctrl-C end a node without running its `down` hooks.
 """

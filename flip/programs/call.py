@@ -34,7 +34,7 @@ class Hook(NamedTuple):
 
     @property
     def provided(self) -> bool:
-        """Whether a built-in provider implements this hook."""
+        """True if a built-in provider implements this hook."""
         return not self.argv and self.name in PROVIDERS
 
     @property
@@ -107,7 +107,7 @@ class HookCall(NamedTuple):
 
     @property
     def frequent(self) -> bool:
-        """Whether the hook runs periodically, so that its output is logged at debug level."""
+        """True if the hook runs periodically, so that its output is logged at debug level."""
         return self.event == "check"
 
 

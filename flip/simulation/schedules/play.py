@@ -88,7 +88,7 @@ def play(
             schedule_faults(world, schedule.parsed)
             world.start()
             world.run(schedule.duration)
-            mend(world, schedule.parsed)
+            clear_faults(world, schedule.parsed)
             world.run(_notice_delay(world, {fault.kind for fault in schedule.parsed}))
             outcome = _recover(world, invariants)
             if failures:
@@ -119,7 +119,7 @@ def overheard(failures: list[Failure]) -> Iterator[None]:
         globalLogPublisher.removeObserver(observe)
 
 
-def mend(world: World, faults: Iterable[Fault]) -> None:
+def clear_faults(world: World, faults: Iterable[Fault]) -> None:
     """Clear the faults that have no end time; a shutdown in progress may still complete."""
     world.fault("all faults", False)  # `LeaseExpiry` matches this text
     for fault in faults:
