@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
 from flip.addresses.provider import HookDispatcher
-from flip.addresses.service import AddressService
+from flip.addresses.service import AddressService, with_addresses
 from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
-from flip.config import Config, System
+from flip.config import Config
 from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.applier import Configurable
 from flip.consensus.service import ConsensusService
@@ -155,6 +155,7 @@ class Node(OrderedService):
             config.id, self.reactor, self.journal, parts.reconciler, parts.moves
         )
         eligible = self._ticket.eligible if self._ticket else ()
+        complete = bool(self._ticket and parts.adopted and not self._ticket.state_hooks_pending)
 
         def stop_addresses() -> None:
             if self.parts.addresses is not None:
@@ -218,7 +219,7 @@ class Node(OrderedService):
             ),
             Component(
                 "state hooks",
-                start=lambda: parts.state_hooks.start(config, self._hooks),
+                start=lambda: parts.state_hooks.start(config, self._hooks, complete=complete),
                 stop=self._stop_state_hooks,
                 switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
             ),
@@ -324,13 +325,14 @@ class Node(OrderedService):
             addresses=addresses,
             health=HealthChecks(config, reactor, self._prober, eligibility, journal.note_event),
             consensus=consensus,
+            adopted=self._ticket is not None and journal.clean,
         )
 
     def _addresses(
         self, config: Config, hooks: Mapping[str, Mapping[str, Hook]], log: MembershipLogger
     ) -> AddressService | None:
         """Construct the address provider, or return None if this node does not need one."""
-        held, systems = self.journal.held(), _with_addresses(config, hooks)
+        held, systems = self.journal.held(), with_addresses(config, hooks)
         provided = {one.config for one in held if Hook.of_record(one.down).provided}
         if self._kernel is None or not (systems or provided):
             return None
@@ -378,7 +380,7 @@ class Node(OrderedService):
         config, hooks = parts.reconciler.prepare(self.config, self._hooks)
         addresses = parts.addresses
         if addresses is not None:
-            addresses.switch(config, _with_addresses(config, hooks))
+            addresses.switch(config, with_addresses(config, hooks))
         else:
             addresses = self._addresses(config, hooks, parts.membership_log)
             self._dispatcher.provider = addresses.provider if addresses else None
@@ -442,9 +444,3 @@ class Node(OrderedService):
         self._alarms.set(AlarmCode.DUPLICATE_ID, message)
         emptied = self.parts.reconciler.release_all().addTimeout(RELEASE_LIMIT, self.reactor)
         emptied.addBoth(lambda _: self._failed())
-
-
-def _with_addresses(config: Config, names: Iterable[str]) -> dict[str, System]:
-    """Return those of the named systems that use the address provider."""
-    systems = (config.systems[name] for name in names)
-    return {system.name: system for system in systems if system.provider == "address"}

@@ -7,6 +7,7 @@ import gc
 import os
 import random
 import secrets
+import signal
 import sys
 import time
 from collections.abc import Callable, Mapping
@@ -44,7 +45,7 @@ from flip.membership.witness import Echo
 from flip.monitoring.notify import Notifier
 from flip.monitoring.systemd_reporter import SystemdReporter
 from flip.node import Node
-from flip.process import pidfile, realtime
+from flip.process import pidfile, realtime, reexec
 from flip.process.output import Output, print_error
 from flip.process.reaper import adopt
 from flip.process.signals import Signals
@@ -52,9 +53,11 @@ from flip.process.systemd import SystemdLink
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
+from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch, summary
 from flip.reconfiguration.reload import Reload
+from flip.reconfiguration.restart_command import RestartCommand, decode_ticket, encode_ticket
 from flip.web.service import WebService
 from flip.wire.seal import stretch
 
@@ -117,6 +120,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
     sys.setswitchinterval(GIVE_WAY)
     reactor.installNameResolver(ThreadedResolver(reactor))  # type: ignore[attr-defined]
     gc.freeze()  # `Daemon.startService` runs one full collection after startup
+    inherited = reexec.inherited_state()
     systemd = SystemdLink(os.environ)
     try:
         loaded, page = start(options["config"], options["id"], lambda: secrets.token_hex(8))
@@ -128,7 +132,24 @@ def makeService(options: Mapping[str, Any]) -> IService:
     output = Output()
     output.json = loaded.config.log_format == "json"
     output.intercept()
-    return Daemon(loaded.config, reactor, loaded.hooks, output, (loaded, page), systemd=systemd)
+    return Daemon(
+        loaded.config,
+        reactor,
+        loaded.hooks,
+        output,
+        (loaded, page),
+        systemd=systemd,
+        ticket=decode_ticket(inherited),
+        no_restart=_why_no_restart(getattr(options, "parent", None) or {}),
+    )
+
+
+def _why_no_restart(twistd: Mapping[str, Any]) -> str | None:
+    """Return why twistd's command line cannot be run again by the process that it started."""
+    used = [name for name in ("uid", "gid", "chroot") if twistd.get(name) is not None]
+    if twistd.get("rundir", ".") != ".":
+        used.append("rundir")
+    return f"It was started with twistd --{used[0]}" if used else None
 
 
 def use_monotonic_clock(reactor: Any) -> None:
@@ -153,6 +174,8 @@ class Daemon(MultiService):
         agreed: tuple[ActiveConfig, AcceptorState] | None = None,
         *,
         systemd: SystemdLink | None = None,
+        ticket: RestartTicket | None = None,
+        no_restart: str | None = None,
     ) -> None:
         """Build the services without starting them.
 
@@ -160,6 +183,8 @@ class Daemon(MultiService):
         :param agreed: the result of `flip.consensus.active_config.start`. Without it, the node does
             not take part in the consensus on the configuration.
         :param systemd: receives the node's state, and has the process's original environment.
+        :param ticket: from the previous run, after ``flip restart``.
+        :param no_restart: why this process cannot replace itself, or None.
         """
         super().__init__()
         self._reactor = reactor
@@ -167,7 +192,7 @@ class Daemon(MultiService):
         self._signals = Signals(reactor, self._output, self._reload_on_signal)
         self._systemd = systemd or SystemdLink(os.environ)
         self._reporter = SystemdReporter(reactor, self._systemd)
-        self._prepared = False
+        self._prepared = self._restarting = False
         self._not_realtime: str | None = None
         running_hooks = RunningHooks(config.state_dir / "hooks")
         self._runner = runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
@@ -198,6 +223,14 @@ class Daemon(MultiService):
             echo=_echo(config, reactor),
             prober=self._prober(loaded),
             agreed=None if acceptor_store is None else (acceptor_store, reload),
+            ticket=ticket,
+        )
+        restart = RestartCommand(
+            lambda: self.node.parts,
+            lambda: self.node.restart.prepare(),
+            self._replace,
+            self._in_thread,
+            no_restart,
         )
         config_commands = ConfigCommands(lambda: self.node.parts, reload, history.keys)
         self._file = FileWatch(lambda: self.node.parts, reload, config_commands)
@@ -212,6 +245,7 @@ class Daemon(MultiService):
                     "config": config_commands.config,
                     "revisions": history.answer,
                     "drop-key": config_commands.drop_key,
+                    "restart": restart,
                 },
             ),
             next(iter(directories(os.environ, os.geteuid())), None),
@@ -317,7 +351,7 @@ class Daemon(MultiService):
     def stopService(self) -> Deferred[None]:
         """Shut down gracefully."""
         self._signals.leaving()
-        self._reporter.stop()
+        self._reporter.stop(restarting=self._restarting)
         # Twisted ignores the result of this Deferred, so log a failure here.
         return Deferred.fromCoroutine(self._stop()).addErrback(
             lambda failure: _log.failure("unexpected error while stopping", failure)
@@ -332,9 +366,31 @@ class Daemon(MultiService):
         await self.web.stopService()
         self._output.finish()  # blocking on the log's reader is harmless from here on
 
+    def _replace(self) -> None:
+        """Stop the reactor, and then execute the installed version."""
+        self._signals.leaving()
+        if self._signals.stop_signalled:
+            self.node.restart.cancel()
+            return
+        self._restarting = True
+        reexec.replace_at_exit(self._systemd.original_environment, self._state_for_next_run)
+        self._reactor.callLater(0, self._stop_reactor)  # after the response has been queued
+
+    def _state_for_next_run(self) -> str | None:
+        ticket = self.node.next_ticket
+        if self._signals.stop_signalled:
+            if ticket is None:
+                return None
+            # The resources are still here: the next run has to release them before it exits.
+            signal.raise_signal(signal.SIGTERM)
+        return encode_ticket(ticket)
+
     def _fail(self) -> None:
         # twistd exits with status 0 whenever the reactor stops without a signal.
         atexit.register(os._exit, BAD_CONFIGURATION)
+        self._stop_reactor()
+
+    def _stop_reactor(self) -> None:
         with suppress(ReactorNotRunning):  # a signal has already stopped it
             self._reactor.stop()
 

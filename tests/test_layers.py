@@ -77,6 +77,7 @@ LAYERS: dict[str, set[str]] = {
     | OWNERSHIP
     | CONSENSUS
     | {"flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration", "flip.web"},
+    "flip.startup_check": {"flip.tap"},
     "flip.simulation": CLUSTER
     | HOST
     | OWNERSHIP

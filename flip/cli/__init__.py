@@ -27,6 +27,7 @@ GROUPS = {
     "maintenance and recovery": {
         "drain": "node_commands",
         "undrain": "node_commands",
+        "restart": "restart",
         "retry": "node_commands",
         "release": "node_commands",
         "confirm-down": "confirm_down",

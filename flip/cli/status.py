@@ -10,6 +10,7 @@ from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+import flip
 from flip.cli import addresses, exclusive, ownership
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
@@ -152,7 +153,10 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
             Cell(f"incarnation {status['incarnation']},"),
             f"boot ID {status['boot']}, digest {config['digest']}",
         )
-    for note in config.get("notes", ()):
+    notes = [*config.get("notes", ())]
+    if status["version"] != flip.__version__:
+        notes.append(f"flip {flip.__version__} is installed; run 'flip restart' to switch to it")
+    for note in notes:
         page.paragraph(Cell("note:", "yellow"), note)
     page.line()
 

@@ -35,6 +35,7 @@ class NodeParts:
     :ivar addresses: manages addresses without hooks; None if no system uses that provider.
     :ivar health: the health checks of this node's systems.
     :ivar consensus: agrees on configuration revisions; None if this node does not participate.
+    :ivar adopted: whether this run adopted the resources of the previous one (R9).
     """
 
     config: Config
@@ -55,3 +56,4 @@ class NodeParts:
     addresses: AddressService | None
     health: HealthChecks
     consensus: ConsensusService | None
+    adopted: bool = False

@@ -41,6 +41,7 @@ def status(node: NodeParts) -> NodeStatus:
         "id": config.id,
         "incarnation": record.incarnation,
         "boot": f"{record.boot:016x}",
+        "adopted": node.adopted,
         "version": flip.__version__,
         "status": Status(record.status).name.lower(),
         "in_touch": membership.in_touch,

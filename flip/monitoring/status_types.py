@@ -201,6 +201,7 @@ class NodeStatus(TypedDict):
     id: str
     incarnation: int
     boot: str  # the boot ID of this run, in hexadecimal
+    adopted: NotRequired[bool]  # this run took over the resources of the previous one
     version: str
     status: str  # joining, active, leaving or left
     in_touch: bool  # this node has quorum

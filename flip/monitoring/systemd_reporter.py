@@ -37,12 +37,18 @@ class SystemdReporter:
             self._began = self._last_quorum = self._clock.seconds()
             self._timer = self._clock.callLater(0, self._report)
 
-    def stop(self) -> None:
-        """Report that the node is stopping; systemd's stop timeout replaces its watchdog."""
+    def stop(self, *, restarting: bool = False) -> None:
+        """Report that the node is stopping; systemd's stop timeout replaces its watchdog.
+
+        :param restarting: the process continues as a new version, under the same watchdog.
+        """
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-            self._send({"STOPPING": "1", "STATUS": "Stopping: handing over resources"})
+            if restarting:
+                self._send({"WATCHDOG": "1", "STATUS": "Restarting"})
+            else:
+                self._send({"STOPPING": "1", "STATUS": "Stopping: handing over resources"})
 
     def _report(self) -> None:
         interval = INTERVAL if self._started else STARTING_INTERVAL

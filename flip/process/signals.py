@@ -19,6 +19,7 @@ from twisted.internet.error import ReactorNotRunning
 
 from flip.log import Logger
 from flip.process.output import Output
+from flip.process.reexec import accept_signals
 
 SAME_WISH = 1.0  # seconds; `timeout` and other wrappers deliver one Ctrl-C twice
 LAST_WORDS = 0.3  # seconds to flush the log before a forced exit
@@ -42,6 +43,7 @@ class Signals:
     :param reactor: an `IReactorCore` that also has handlers for SIGTERM and SIGINT.
     :param output: the log destinations to reopen or flush.
     :param reload: reloads the configuration and logs the result.
+    :ivar stop_signalled: whether a signal has asked this process to exit.
     """
 
     def __init__(self, reactor: Any, output: Output, reload: Callable[[], object]) -> None:
@@ -50,6 +52,7 @@ class Signals:
         self._reload = reload
         self._stop_requested: float | None = None  # the time at which shutdown was first requested
         self._at_terminal = False
+        self.stop_signalled = False
 
     def listen(self) -> None:
         """Install the handlers; call this after the last fork and before the reactor runs."""
@@ -73,6 +76,7 @@ class Signals:
             # Shell scripts start background jobs with SIGINT ignored; leave that unchanged.
             if signal.getsignal(number) in (signal.SIG_DFL, signal.default_int_handler):
                 signal.signal(number, self._too_early)
+        accept_signals()
 
     def leaving(self) -> None:
         """Record that shutdown has begun, whatever the cause."""
@@ -98,6 +102,7 @@ class Signals:
 
     def _stop_by(self, stop: Callable[..., None]) -> Callable[[int, FrameType | None], None]:
         def handle(number: int, frame: FrameType | None) -> None:
+            self.stop_signalled = True
             if self._stop_requested is None:
                 self.leaving()
                 stop(number, frame)
@@ -110,6 +115,7 @@ class Signals:
         return handle
 
     def _end(self, number: int) -> None:
+        self.stop_signalled = True
         if self._stop_requested is None:
             self.leaving()
             self._warn("received {name}, shutting down", number)
@@ -122,6 +128,7 @@ class Signals:
 
     def _hung_up(self, number: int) -> None:
         if self._at_terminal:
+            self.stop_signalled = True
             self._warn("terminal closed, shutting down", number)
             self._reactor.callFromThread(self._stop)
         else:

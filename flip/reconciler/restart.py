@@ -46,6 +46,7 @@ def must_hand_over(system: System) -> bool:
 class GracefulRestart:
     """Brings a node into a state in which it can exit without releasing its resources.
 
+    :ivar begun: whether `prepare` has been called.
     :ivar deadline: the end of the announced grace period, once `prepare` has succeeded.
     """
 
@@ -65,7 +66,7 @@ class GracefulRestart:
         self._reconciler = reconciler
         self._state_hooks = state_hooks
         self._journal = journal
-        self._begun = self._cancelled = False
+        self.begun = self._cancelled = False
         self._sleep: Deferred[None] | None = None
 
     async def prepare(self) -> str | None:
@@ -74,9 +75,9 @@ class GracefulRestart:
         :returns: None on success, or the reason why the node must hand over everything instead.
         :raises CannotRestart: the node is already restarting, or is stopping.
         """
-        if self._begun or self._cancelled:
+        if self.begun or self._cancelled:
             raise CannotRestart("It is already restarting or stopping.")
-        self._begun = True
+        self.begun = True
         limit = self._clock.seconds() + PREPARE_LIMIT
         while (reason := self._obstacle()) is None:
             if (reason := await self._wait(self._busy, limit)) is not None:
@@ -108,7 +109,8 @@ class GracefulRestart:
             deadline,
             frozenset(name for name in systems if standing(name) is EligibilityState.FIT),
             dict(anchors),
-            not self._state_hooks.idle or any(one.again or one.running for one in holdings),
+            reannounce=any(one.again or one.running == "alive" for one in holdings),
+            state_hooks_pending=not self._state_hooks.idle,
         )
 
     def _peers(self) -> list[str]:

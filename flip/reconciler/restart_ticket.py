@@ -15,13 +15,15 @@ class RestartTicket(msgspec.Struct, frozen=True):
     :ivar deadline: the end of the grace period, on the host's monotonic clock.
     :ivar eligible: the systems for which the node was eligible.
     :ivar anchors: the anchor address of each system with `shared_lease`.
-    :ivar reannounce: whether a re-announcement or a state hook was still pending.
+    :ivar reannounce: whether a re-announcement was still pending.
+    :ivar state_hooks_pending: whether a state hook had yet to succeed.
     """
 
     deadline: float
     eligible: frozenset[str] = frozenset()
     anchors: dict[str, str] = {}
     reannounce: bool = False
+    state_hooks_pending: bool = False
 
     def valid(self, now: float) -> bool:
         """Return whether the peers still wait for this node, and its addresses have not expired."""

@@ -92,13 +92,18 @@ class StateHooks:
         """True while a state hook runs."""
         return bool(self._calls)
 
-    def start(self, config: Config, hooks: Hooks) -> None:
+    def start(self, config: Config, hooks: Hooks, *, complete: bool = False) -> None:
         """Schedule a call for every resource, because the previous run may have missed one.
 
-        Resources that were adopted in a graceful restart need none.
+        :param complete: the previous run ended in a graceful restart, and missed none.
         """
         self._configure(config, hooks)
-        self._mark([one for one in self._duties if one not in self._held], STARTUP_GRACE)
+        if complete:
+            self._duties = {key: duty for key, duty in self._duties.items() if key in self._held}
+            self._journal.remember_release_duties(self._duties.values())
+        else:
+            self._mark(self._duties, STARTUP_GRACE)
+            self._mark(self._held)
 
     def switch(self, config: Config, hooks: Hooks) -> None:
         """Apply a new configuration; a new or replaced program receives the current state."""

@@ -17,6 +17,7 @@ from flip.errors import BadFault
 from flip.membership.detector import rotation
 from flip.programs.call import LONGEST_PAUSE
 from flip.reconciler.eligibility import LONGEST_PENALTY
+from flip.reconciler.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
 from flip.simulation.faults import Fault, schedule_faults
 from flip.simulation.invariants import Invariants
 from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
@@ -26,6 +27,7 @@ from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.world import Violation, World
 
 LEAVING = 10.5  # seconds within which a graceful shutdown ends, whether or not its hooks finish
+RESTARTING = PREPARE_LIMIT + ACK_LIMIT + BACKOFF  # seconds before a restarting node stops
 SIGNAL = 0.2  # seconds within which a slow process handles a signal or a check result
 CHECK_FAULTS = {"fail-check", "hang-check", "flap-check"}
 STARTING = 5.0  # seconds that a node may take to become ready, in addition to its probes
@@ -142,7 +144,7 @@ def _notice_delay(world: World, kinds: set[str]) -> float:
 
 def _recover(world: World, invariants: Invariants) -> ScheduleResult:
     cleared = world.now
-    world.run_until(lambda: not _leaving(world), LEAVING)
+    world.run_until(lambda: not _leaving(world), LEAVING + RESTARTING * world.restarted)
     convergence = Convergence(world, invariants.neighbours)
     recovery = _settle(world, convergence, ConvergenceLimit(world, invariants.truth)) - cleared
     # Convergence must also be stable.
@@ -187,4 +189,5 @@ def _start_all(world: World) -> None:
 
 
 def _leaving(world: World) -> bool:
-    return any(machine.leaving and machine.node is not None for machine in world.machines.values())
+    running = (machine for machine in world.machines.values() if machine.node is not None)
+    return any(machine.leaving or machine.running_node.restart.begun for machine in running)

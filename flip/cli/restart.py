@@ -1,0 +1,93 @@
+"""``flip restart``: replace a running node with the installed version, without a failover."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from flip.cli.arguments import add_node, control_socket
+from flip.cli.help_text import add_command
+from flip.errors import ControlUnavailable, RequestRefused
+
+FAILED, UNSUPPORTED = 1, 5  # exit statuses
+PREPARING = 120.0  # seconds for the node to check the installed version and to become idle
+RETURNING = 40.0  # seconds for a handover, the new process and its initial sync
+POLL = 0.1  # seconds
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "restart",
+        help="restart or upgrade a node without a failover",
+        description="Replace the running daemon with the installed version, after checking that"
+        " it starts and accepts the configuration. The node keeps its resources; they fail over if"
+        " it is not back within 10 s. Resources of exclusive systems are handed over, and so is"
+        " everything while a peer runs a version without this command.",
+        notes=[
+            "Exit status: 0 the new process is running; 1 it failed the check, or did not come"
+            f" back; {UNSUPPORTED} the running version does not support this command."
+        ],
+        examples=["flip restart"],
+    )
+    add_node(parser)
+    parser.set_defaults(run=run)
+
+
+def run(args: argparse.Namespace) -> int:
+    from flip.control.client import request
+
+    socket = control_socket(args)
+    was_ready = request(socket, "status")["settled"]
+    try:
+        answer = request(socket, "restart", timeout=PREPARING)
+    except RequestRefused as error:
+        if "'restart'" not in error.details:  # every version quotes an unknown command
+            raise
+        print(
+            "The running version does not support 'flip restart'. Restart its service instead, for"
+            " example with 'systemctl restart flip'.",
+            file=sys.stderr,
+        )
+        return UNSUPPORTED
+    if answer["handover"] is not None:
+        print(f"Handing over the resources, because {answer['handover']}.", flush=True)
+    status = _await_next_run(socket, answer["boot"], ready=was_ready)
+    if status is None:
+        problem = f"did not come back within {RETURNING:.0f} s, so its resources fail over"
+    elif was_ready and not status["settled"]:
+        problem = f"runs flip {status['version']}, but is not ready after {RETURNING:.0f} s"
+    elif answer["handover"] is None and not status.get("adopted"):
+        problem = (
+            f"runs flip {status['version']}, but came back too late or only after a crash, so its"
+            " resources may have been interrupted"
+        )
+    else:
+        print(f"{status['id']} was restarted, and runs flip {status['version']}.")
+        return 0
+    print(f"The node {problem}. Check its log and 'flip status'.", file=sys.stderr)
+    return FAILED
+
+
+def _await_next_run(socket: Path, boot: str, *, ready: bool) -> Any:
+    """Return the status of the node's next run, or None if there is none in time.
+
+    :param ready: wait until that run is also ready and acting.
+    """
+    from flip.control.client import request
+
+    deadline = time.monotonic() + RETURNING
+    while True:
+        try:
+            status = request(socket, "status")
+        except (ControlUnavailable, RequestRefused):
+            status = None
+        if status is not None and status["boot"] == boot:
+            status = None
+        complete = status is not None and (not ready or status["status"] == "active")
+        if complete or time.monotonic() >= deadline:
+            return status
+        time.sleep(POLL)

@@ -1,0 +1,51 @@
+"""Replaces this process with a new run of its own command line, keeping the process ID."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import signal
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+
+from flip.process import realtime
+
+STATE = "FLIP_RESTART"  # carries state to the next run; it is set, but empty, if there is none
+# Blocked until the next run has installed its handlers, because by default they would kill it.
+DEFERRED = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1}
+
+
+def inherited_state() -> str | None:
+    """Return the previous run's state, or None after an ordinary start.
+
+    The variable is removed from the environment, so call this before anything copies that.
+    """
+    return os.environ.pop(STATE, None)
+
+
+def accept_signals() -> None:
+    """Deliver the signals that arrived while the process was being replaced."""
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, DEFERRED)
+
+
+def replace_at_exit(environment: Mapping[str, str], state: Callable[[], str | None]) -> None:
+    """Execute the original command line when the interpreter exits.
+
+    :param state: returns the state for the next run, or None to exit after all.
+    """
+
+    def replace() -> None:
+        signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED)
+        passed = state()
+        if passed is None:
+            return
+        with suppress(OSError):  # loading the new version must not starve the host
+            realtime.leave()
+        try:
+            os.execve(sys.executable, sys.orig_argv, {**environment, STATE: passed})
+        except OSError as error:
+            print(f"cannot execute {sys.executable}: {error}", file=sys.stderr, flush=True)
+            os._exit(1)  # a failure, so that the supervisor starts the node again
+
+    atexit.register(replace)
