@@ -296,7 +296,9 @@ class Voter:
         self._awarded.update((award.point, award) for award in awards)
 
     def _serve_waiting(self, points: Iterable[Point], now: float) -> list[PendingGrant]:
+        # A request that cannot be granted is dropped; its claimant will repeat it.
         if self._is_silent(now):
+            self._waiting.clear()
             return []
         awards = []
         for point in points:
@@ -305,7 +307,9 @@ class Voter:
                 del waiting[node]
             grant = self._store.grants().get(point)
             free = grant is None or self._is_over(point, grant, now)
-            if free and point not in self._store.doubtful:
+            if free and point in self._store.doubtful:
+                waiting.clear()
+            elif free:
                 for node, one in list(waiting.items()):
                     del waiting[node]
                     history = self._histories[point, node]

@@ -483,3 +483,26 @@ class ClockTests(VoterTestCase):
         expiry = self.voter.next_expiry()
         assert_that(expiry, not_none())
         assert_that(expiry or 0.0, close_to(self.now + LEASE * 1.05 / 0.95, 1e-9))
+
+
+class UnservableWaitTests(VoterTestCase):
+    """A wait that cannot be served is dropped, or its overdue timer would spin."""
+
+    def setUp(self):
+        super().setUp()
+        self.request("flip1", ClaimNumber(7, 1))
+        self.now += LEASE
+        self.request("flip2", ClaimNumber(7, 1))
+        self.now = self.voter.next_expiry()
+
+    def assert_dropped(self):
+        assert_that(self.voter.expire(self.now), empty())
+        assert_that(self.voter.next_expiry(), none())
+
+    def test_barred(self):
+        self.voter.barred = lambda: True
+        self.assert_dropped()
+
+    def test_failed_write(self):
+        self.disk.doubtful = {("ip", "a")}
+        self.assert_dropped()
