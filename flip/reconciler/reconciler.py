@@ -1,6 +1,6 @@
 """The reconciler for all of this node's systems, driven by membership changes.
 
-It implements rules R1 to R8 of docs/internals/design.md. A trigger only marks data points and
+It implements rules R1 to R9 of docs/internals/design.md. A trigger only marks data points and
 schedules a reconciliation pass. A pass updates the placement, decides, publishes the claims and
 only then starts hooks, so a claim is always published before its hook runs.
 """
