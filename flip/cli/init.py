@@ -75,6 +75,7 @@ def run(args: argparse.Namespace) -> int:
 
     file = args.directory / paths.SYSTEM_FILE.name
     key_file = args.directory / KEY_FILE
+    settings: Settings
     try:
         if args.invitation is None:
             settings = from_options(args)
@@ -158,13 +159,18 @@ def _validated(file: Path, settings: Settings, key: str) -> Config:
     return config
 
 
+def _interfaces(config: Config) -> dict[str, str]:
+    """Return the interface of each VIP."""
+    return {
+        vip: (system.special[vip].config if vip in system.special else system.config)["interface"]
+        for system in config.systems.values()
+        for vip in system.data
+    }
+
+
 def _check_interfaces(config: Config) -> None:
     """Refuse a configuration that names an interface that this host lacks."""
-    named = {
-        part.config["interface"]
-        for system in config.systems.values()
-        for part in (system, *system.special.values())
-    }
+    named = {*_interfaces(config).values()}
     if config.witness is not None:
         named |= {ip.partition("%")[2] for ip in config.witness.addresses if "%" in ip}
     present = [name for _, name in socket.if_nameindex()]
@@ -204,10 +210,7 @@ def _write(config: Config, files: Mapping[Path, str]) -> None:
 def _report(config: Config, key_file: Path) -> None:
     """Print what was written and detected; standard output is kept for the command line."""
     lines = [f"{config.path} and {key_file.name} configure this host as node {config.id}."]
-    for system in config.systems.values():
-        for vip in system.data:
-            interface = system.special.get(vip, system).config["interface"]
-            lines.append(f"  VIP {vip} on {interface}")
+    lines += (f"  VIP {vip} on {interface}" for vip, interface in _interfaces(config).items())
     if config.witness is not None:
         lines.append(f"  witness {few(config.witness.addresses)}, which must answer pings")
     lines += (f"warning: {warning}" for warning in config.warnings)
