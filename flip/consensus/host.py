@@ -9,8 +9,8 @@ from typing import NamedTuple, Protocol
 
 from flip.config import Config
 from flip.config.document import Document
+from flip.config.identity import DISCARD, is_local
 from flip.config.loading import from_document, read_document
-from flip.consensus.renumbering import DISCARD, is_local
 from flip.errors import AddressError
 from flip.programs.hooks import Hook, find_hooks, find_notified
 

@@ -2,30 +2,13 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from flip.config.identity import is_local
+
 Values = Mapping[str, Any]  # a file's JSON
 WHERE = ("ip", "port")
-DISCARD = 9  # any port: connecting a UDP socket sends nothing
-
-
-def is_local(ip: str) -> bool:
-    """Return whether this host has an address.
-
-    A successful bind does not show that, because of `ip_nonlocal_bind`. IPv4 refuses to route
-    from a foreign source, and IPv6 selects a local destination as its own source.
-    """
-    family = socket.AF_INET6 if ":" in ip else socket.AF_INET
-    try:
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            if family == socket.AF_INET:
-                probe.bind((ip, 0))
-            probe.connect((ip, DISCARD))
-            return bool(probe.getsockname()[0] == probe.getpeername()[0])
-    except OSError:
-        return False
 
 
 def renumbered(

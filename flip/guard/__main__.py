@@ -84,10 +84,12 @@ def _restore_limits(niceness: int, limits: tuple[int, int]) -> None:
 def _log_line(node: str, text: str) -> None:
     """Write to standard error from a thread, because its reader or disk may block."""
     from flip.escaping import escape_text
+    from flip.process.systemd import is_journal
 
-    stamp = time.strftime("%Y-%m-%dT%H:%M:%S%z")
+    # journald adds its own timestamp, and reads the severity "warning" from this prefix.
+    prefix = "<4>" if is_journal(2, os.environ) else time.strftime("%Y-%m-%dT%H:%M:%S%z ")
     for line in escape_text(text).splitlines():
-        _errors().put(f"{stamp} [flip-guard {node}] {line}\n")
+        _errors().put(f"{prefix}[flip-guard {node}] {line}\n")
 
 
 @cache

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-from collections.abc import Mapping
 
 from constantly import NamedConstant
 from twisted.logger import LogEvent, LogLevel, eventAsText
@@ -64,12 +62,6 @@ def with_severity(text: str, level: NamedConstant) -> str:
     """Prefix each line with a level's severity, for journald."""
     prefix = f"<{SEVERITIES[level]}>"
     return "".join(f"{prefix}{line}\n" for line in text.removesuffix("\n").split("\n"))
-
-
-def is_journal(fd: int, environ: Mapping[str, str]) -> bool:
-    """Return whether a descriptor is connected to journald."""
-    found = os.fstat(fd)
-    return environ.get("JOURNAL_STREAM") == f"{found.st_dev}:{found.st_ino}"
 
 
 def level_of(event: LogEvent) -> NamedConstant:

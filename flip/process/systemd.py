@@ -51,3 +51,11 @@ class SystemdLink:
         except OSError as error:
             return error
         return None
+
+
+def is_journal(fd: int, environ: Mapping[str, str]) -> bool:
+    """Return whether a descriptor is connected to journald."""
+    if "JOURNAL_STREAM" not in environ:
+        return False
+    found = os.fstat(fd)
+    return environ["JOURNAL_STREAM"] == f"{found.st_dev}:{found.st_ino}"
