@@ -9,6 +9,7 @@ LOWEST := $(VENV)/lowest
 # HTTP, and the other code that relies on details of a library.
 LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
 	tests.config tests.cli
+HOSTS_TESTS ?= tests.hosts.scenarios
 COUNT ?= 10000
 RUNS ?= 4
 PARALLEL ?= 4
@@ -41,6 +42,12 @@ test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions t
 
 deb:             ## the Debian package, in dist/ (apt build-dep ./)
 	$(PYTHON) tools/deb.py dist
+
+test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted package
+	PYTHONPATH=. $(BIN)/trial --jobs=2 tests.package
+
+test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt install systemd-container debootstrap)
+	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
 
 schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; and two tenths with changes
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)

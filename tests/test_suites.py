@@ -24,3 +24,9 @@ class SuiteTests(SynchronousTestCase):
         assert_that(set(quick) & set(slow), empty())
         assert_that(set(REAL_FAILOVERS) - set(quick), empty())
         assert_that(quick, has_item(self.id()))
+
+    def test_package_tests_apart(self):
+        """The tests that need the Debian package run only through their own make targets."""
+        found = [test.id() for test in flatten(load("tests"))]
+        apart = ("tests.hosts.", "tests.package.")
+        assert_that([name for name in found if name.startswith(apart)], empty())

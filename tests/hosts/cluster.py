@@ -1,0 +1,130 @@
+"""The base class of the scenarios: hosts on which flip is installed as the manual describes."""
+
+import json
+import re
+import shutil
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.hosts.machines import Network
+from tests.package import built_package
+from tests.waiting import wait_until
+
+VIPS = ["192.0.2.10", "192.0.2.11", "192.0.2.12"]
+EXAMPLES = "/usr/share/doc/flip-ha/examples"
+INSTALL = "apt-get install -y /mnt/flip-ha.deb"
+ENABLE = "systemctl enable --now flip"
+WORKER = """\
+[Service]
+ExecStartPre=sh -c 'echo $$(date +%%s.%%N) %H start >> /mnt/worker.log'
+ExecStart=sleep infinity
+ExecStopPost=sh -c 'echo $$(date +%%s.%%N) %H stop >> /mnt/worker.log'
+"""
+
+
+def report(text):
+    """Print a measurement below the name of the test."""
+    print(f"\n      {text}", end=" ", file=sys.__stdout__, flush=True)
+
+
+class ClusterCase(SynchronousTestCase):
+    """A test with its own network and hosts."""
+
+    def boot(self, count):
+        """Boot fresh hosts, which find the package in /mnt."""
+        self.network = Network(self)
+        shutil.copy(built_package(), self.network.shared / "flip-ha.deb")
+        self.hosts = self.network.boot(count)
+        self.addCleanup(self.save_journals)
+
+    def save_journals(self):
+        """Keep the journals in trial's temporary directory."""
+        for host in self.hosts:
+            if host.nspawn is not None:
+                with open(f"{self.id()}.{host}.log", "w") as file:
+                    file.write(host.attempt("journalctl -o short-precise").stdout)
+
+    def everywhere(self, script):
+        """Run a command on all hosts at once."""
+        with ThreadPoolExecutor() as pool:
+            return list(pool.map(lambda host: host.run(script), self.hosts))
+
+    def set_up_cluster(self, count=3):
+        """Set up a cluster with three commands per host, and return the commands."""
+        self.boot(count)
+        first, *others = self.hosts
+        self.everywhere(INSTALL)
+        nodes = [f"--node {host}={host.address}" for host in self.hosts]
+        init = " ".join(["flip init", *nodes, *(f"--vip {vip}" for vip in VIPS)])
+        (line,) = re.findall(r"^\s*(flip init .*)$", first.run(init), re.M)
+        for host in others:
+            host.run(line)
+        self.everywhere(ENABLE)
+        self.wait_until_healthy()
+        return [INSTALL, init, line, ENABLE]
+
+    def set_up_worker(self, **settings):
+        """Set up a cluster with one VIP, and one unit that the systemd_unit hook runs."""
+        self.boot(3)
+        self.everywhere(INSTALL)
+        hook = f"{EXAMPLES}/hooks/systemd_unit"
+        address = {"provider": "address", "config": {"interface": "eth0"}, "data": VIPS[:1]}
+        worker = {"alive": hook, "down": hook, "data": ["job"]}
+        systems = {"ip": address, "worker": worker}
+        configuration = {
+            "key": self.hosts[0].run("flip keygen"),
+            "servers": {
+                host.name: {"ip": host.address, "systems": list(systems)} for host in self.hosts
+            },
+            "cluster": {
+                "system": {
+                    name: {"type": "failover", **system, **settings}
+                    for name, system in systems.items()
+                }
+            },
+        }
+        (self.network.shared / "worker.log").touch()
+        for host in self.hosts:
+            host.write("/etc/flip/flip.json", json.dumps(configuration))
+            host.write("/etc/systemd/system/worker@.service", WORKER)
+        self.everywhere(f"cp {EXAMPLES}/polkit/50-flip.rules /etc/polkit-1/rules.d/; {ENABLE}")
+        self.wait_until_healthy()
+
+    def wait_until_healthy(self):
+        """Wait until `flip health` reports no problem on any host."""
+        for host in self.hosts:
+            try:
+                wait_until(lambda host=host: host.attempt("flip health").returncode == 0, "health")
+            except AssertionError:
+                self.fail(f"{host} is not healthy:\n{host.attempt('flip status').stdout}")
+
+    def holders(self, vip):
+        """Return the hosts that have an address."""
+        return [host for host in self.hosts if vip in host.addresses()]
+
+    def placement(self):
+        """Return the hosts of each VIP."""
+        return {vip: self.holders(vip) for vip in VIPS}
+
+    def wait_for_failover(self, host, vips=VIPS):
+        """Wait until each VIP is on exactly one host, other than this one."""
+        wait_until(
+            lambda: all(len(found) == 1 and host not in found for found in map(self.holders, vips)),
+            f"the VIPs have left {host}",
+        )
+
+    def worker_history(self):
+        """Return the time, and the names of the hosts that run the worker, after each change."""
+        running, history = set(), []
+        for line in (self.network.shared / "worker.log").read_text().splitlines():
+            moment, name, event = line.split()
+            running = running | {name} if event == "start" else running - {name}
+            history.append((float(moment), running))
+        return history
+
+    def workers(self):
+        """Return the hosts that run the worker."""
+        history = self.worker_history()
+        return [host for host in self.hosts if history and host.name in history[-1][1]]

@@ -1,0 +1,231 @@
+"""Debian hosts under systemd-nspawn, and a client, on a bridge without any other connection."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+from tempfile import mkdtemp
+
+from tests.waiting import wait_until
+
+ROOT = Path(__file__).resolve().parent.parent.parent
+BASE = Path(os.environ.get("HOSTS_BASE") or ROOT / "build" / "hosts-base").resolve()
+BASE_PACKAGES = "systemd-sysv,dbus,polkitd,iproute2,procps,python3"
+GATEWAY = "192.0.2.254"  # also the address of the client
+COMMAND_LIMIT = 300  # seconds
+
+# Runs in a private mount namespace. nspawn gets an empty /run and the unified cgroup hierarchy,
+# so that it works whether or not this machine runs systemd.
+BOOT = """
+echo $$ > "$CGROUP/cgroup.procs"
+mount -t overlay -o "lowerdir=$BASE,upperdir=$DISK/files,workdir=$DISK/work" none "$DISK/root"
+mount -t tmpfs none /run
+mount --bind "$HIERARCHY" /sys/fs/cgroup
+exec systemd-nspawn --boot --directory="$DISK/root" --machine="$NAME" --bind="$SHARED:/mnt" \
+    --network-namespace-path=/proc/$$/ns/net --capability=CAP_NET_ADMIN \
+    --keep-unit --register=no --link-journal=no --resolv-conf=off --console=read-only
+"""
+
+
+def output(*command, **options):
+    """Run a program on this machine, and return its standard output."""
+    return subprocess.check_output(command, text=True, **options).strip()
+
+
+def build_base():
+    """Create the file tree that all hosts start from, unless it exists."""
+    if BASE.exists():
+        return
+    mirrors = output("apt-get", "indextargets", "--format=$(REPO_URI)", "Codename: bookworm")
+    partial = BASE.with_suffix(".partial")
+    shutil.rmtree(partial, ignore_errors=True)
+    partial.mkdir(parents=True)
+    options = ["--variant=minbase", f"--include={BASE_PACKAGES}"]
+    output("unshare", "--mount", "debootstrap", *options, "bookworm", partial, *mirrors.split()[:1])
+    partial.rename(BASE)
+
+
+class Network:
+    """The bridge and the client. `shared` is a directory that every host mounts at /mnt."""
+
+    def __init__(self, case):
+        build_base()
+        self.case = case
+        self.directory = Path(mkdtemp(prefix="flip-hosts-"))
+        self.name = self.directory.name
+        case.addCleanup(self.directory.rmdir)
+        output("mount", "-t", "tmpfs", "none", self.directory)
+        case.addCleanup(output, "umount", "--lazy", self.directory)
+        self.shared = self.directory / "shared"
+        self.shared.mkdir()
+        output("ip", "netns", "add", self.name)
+        case.addCleanup(output, "ip", "netns", "delete", self.name)
+        self.ip("link add bridge0 address 02:00:00:00:00:fe up type bridge")
+        self.ip(f"address add {GATEWAY}/24 dev bridge0")
+
+    def ip(self, arguments):
+        """Configure the bridge."""
+        output("ip", "-n", self.name, *arguments.split())
+
+    def spawn(self, *command, namespace=None, **options):
+        """Start a program on the client, or in a namespace. It ends with the test at the latest."""
+        prefix = ["ip", "netns", "exec", namespace or self.name]
+        process = subprocess.Popen([*prefix, *command], text=True, **options)
+        self.case.addCleanup(process.wait)
+        self.case.addCleanup(process.kill)
+        return process
+
+    def reaches(self, address):
+        """Return whether the client gets an answer to a ping."""
+        return self.spawn("ping", "-c1", "-W1", address, stdout=subprocess.DEVNULL).wait() == 0
+
+    def boot(self, count):
+        """Return fresh, running hosts."""
+        hosts = [Host(self, number) for number in range(1, count + 1)]
+        for host in hosts:
+            host.power_on()
+        for host in hosts:
+            host.wait_until_booted()
+        return hosts
+
+
+class Host:
+    """The host webN, with the address 192.0.2.N. Its files survive a loss of power."""
+
+    def __init__(self, network, number):
+        self.network = network
+        self.number = number
+        self.name = f"web{number}"
+        self.address = f"192.0.2.{number}"
+        self.namespace = f"{network.name}-{self.name}"
+        self.hierarchy = Path(output("findmnt", "-nf", "-oTARGET", "-tcgroup2"))
+        self.cgroup = self.hierarchy / self.namespace
+        self.disk = network.directory / self.name
+        self.nspawn = None
+        for name in ("files/etc/systemd/network", "files/etc/systemd/system", "work", "root"):
+            (self.disk / name).mkdir(parents=True)
+        etc = self.disk / "files" / "etc"
+        (etc / "hostname").write_text(f"{self.name}\n")
+        (etc / "machine-id").write_text(f"{number:032x}\n")
+        (etc / "systemd/network/eth0.network").write_text(
+            f"[Match]\nName=eth0\n[Network]\nAddress={self.address}/24\nGateway={GATEWAY}\n"
+            "LinkLocalAddressing=no\nIPv6AcceptRA=no\n"
+        )
+        for target, unit in (("multi-user", ""), ("network-online", "-wait-online")):
+            link = etc / f"systemd/system/{target}.target.wants/systemd-networkd{unit}.service"
+            link.parent.mkdir()
+            link.symlink_to(f"/lib/systemd/system/{link.name}")
+        network.case.addCleanup(self.cut_power)
+
+    def __repr__(self):
+        return self.name
+
+    def power_on(self):
+        """Start to boot, with a new network stack."""
+        output("ip", "netns", "add", self.namespace)
+        self.network.ip(
+            f"link add {self.name} up master bridge0 type veth"
+            f" peer eth0 address 02:00:00:00:00:{self.number:02x} netns {self.namespace}"
+        )
+        self.cgroup.mkdir()
+        environment = {
+            "PATH": os.environ["PATH"],
+            "BASE": BASE,
+            "CGROUP": self.cgroup,
+            "DISK": self.disk,
+            "HIERARCHY": self.hierarchy,
+            "NAME": self.name,
+            "SHARED": self.network.shared,
+            "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network",
+        }
+        enter = ["nsenter", f"--net=/run/netns/{self.namespace}", "unshare", "--mount"]
+        with (self.disk / "console").open("a") as console:
+            self.nspawn = subprocess.Popen(
+                [*enter, "sh", "-ec", BOOT],
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=console,
+                stderr=console,
+                start_new_session=True,
+            )
+
+    def wait_until_booted(self):
+        """Wait until systemd has started all units, and the network works."""
+
+        def booted():
+            assert self.nspawn.poll() is None, (self.disk / "console").read_text()
+            if self._init() is None:
+                return False
+            state = self.attempt("systemctl is-system-running --wait").stdout.strip()
+            return state in ("running", "degraded") and self.address in self.addresses()
+
+        wait_until(booted, f"{self} has booted")
+
+    def shut_down(self, verb):
+        """Run ``systemctl reboot`` or ``poweroff``, and wait until the host is off."""
+        self.attempt(f"systemctl {verb}")
+        self.nspawn.wait(COMMAND_LIMIT)
+        self.cut_power()
+
+    def cut_power(self):
+        """Remove the cable, so that no farewell is sent, and kill all processes of the host."""
+        if self.nspawn is None:
+            return
+        self.network.ip(f"link delete {self.name}")
+        (self.cgroup / "cgroup.kill").write_text("1")
+        self.nspawn.kill()
+        self.nspawn.wait()
+        self.nspawn = None
+        events = self.cgroup / "cgroup.events"
+        wait_until(lambda: "populated 0" in events.read_text(), f"{self} is off")
+        for directory, _, _ in os.walk(self.cgroup, topdown=False):
+            os.rmdir(directory)
+        output("ip", "netns", "delete", self.namespace)
+
+    def start(self, script):
+        """Start a shell command as root, and return its process."""
+        enter = ["nsenter", "--all", f"--target={self._init()}"]
+        return subprocess.Popen(
+            [*enter, "sh", "-ec", script],
+            env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+
+    def attempt(self, script):
+        """Run a shell command as root, and return its exit status and all its output."""
+        process = self.start(script)
+        text, _ = process.communicate(timeout=COMMAND_LIMIT)
+        return subprocess.CompletedProcess(script, process.returncode, text)
+
+    def run(self, script):
+        """Run a shell command as root that must succeed, and return its output."""
+        result = self.attempt(script)
+        assert result.returncode == 0, f"{self}: {script}: {result.returncode}\n{result.stdout}"
+        return result.stdout.strip()
+
+    def write(self, path, text):
+        """Create a file."""
+        (self.network.shared / "transfer").write_text(text)
+        self.run(f"install -D -m 644 /mnt/transfer {path}")
+
+    def unit(self, name):
+        """Return a property of flip.service."""
+        return self.run(f"systemctl show --value --property={name} flip.service")
+
+    def addresses(self):
+        """Return the IPv4 addresses of eth0; none while the host is off."""
+        if self.nspawn is None:
+            return []
+        line = output("ip", "-n", self.namespace, "-4", "-brief", "address", "show", "eth0")
+        return [word.partition("/")[0] for word in line.split()[2:]]
+
+    def _init(self):
+        processes = self.cgroup / "payload" / "init.scope" / "cgroup.procs"
+        return (
+            min(map(int, processes.read_text().split()), default=None)
+            if processes.exists()
+            else None
+        )

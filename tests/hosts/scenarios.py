@@ -1,0 +1,256 @@
+"""Installation, restarts, upgrades and removal, as an administrator and a client see them."""
+
+import time
+from itertools import pairwise
+
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    is_not,
+    less_than,
+)
+
+from tests.hosts import packages
+from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
+from tests.hosts.machines import GATEWAY, output
+from tests.hosts.traffic import Connections, Pings, Removals
+from tests.waiting import wait_until
+
+UPGRADE = "dpkg --install /mnt/later.deb"
+# Limits in seconds. They tell the mechanisms apart on a busy machine; the figures are printed.
+HANDOVER = 1.0  # less than any failure detection
+GRACE = 10.0  # for which peers wait for a restarting node
+FAILOVER = 5.0
+SINGLE_NODE = '{"key": "%s", "servers": {"only": {"ip": "192.0.2.1"}}, "cluster": {"system": {}}}'
+
+
+class SetUpTests(ClusterCase):
+    """Fresh hosts."""
+
+    def test_trio(self):
+        """Three commands per host give a cluster whose VIPs a client reaches."""
+        for command in self.set_up_cluster(3):
+            report(command if len(command) < 160 else f"{command[:40]}...")
+        assert_that([vip for vip in VIPS if not self.network.reaches(vip)], empty())
+        first = self.hosts[0]
+        assert_that(
+            self.everywhere("stat -c '%U:%G %a' /etc/flip /etc/flip/flip.json /etc/flip/flip.key"),
+            equal_to(["root:flip 750\nroot:flip 640\nroot:flip 640"] * 3),
+        )
+        assert_that(first.run("journalctl -u flip"), is_not(contains_string("cache")))
+        report(first.run("systemd-analyze security flip | tail -n 1"))
+
+    def test_pair(self):
+        """Two hosts use the gateway as their witness, and survive the loss of one."""
+        self.set_up_cluster(2)
+        assert_that(self.hosts[0].run("cat /etc/flip/flip.json"), contains_string(GATEWAY))
+        (owner,) = self.holders(VIPS[0])
+        pings = Pings(self.network, VIPS)
+        owner.cut_power()
+        self.wait_for_failover(owner)
+        pings.stop()
+        report(f"power lost: {pings}")
+        assert_that(pings.outage, less_than(FAILOVER))
+
+
+class RestartTests(ClusterCase):
+    """Restarts of the unit and of hosts."""
+
+    def test_rolling_restart(self):
+        """`systemctl restart` on each host in turn, without a pause, causes only handovers."""
+        self.set_up_cluster()
+        pings = Pings(self.network, VIPS)
+        for host in self.hosts:
+            host.run("systemctl restart flip")
+        self.wait_until_healthy()
+        pings.stop()
+        report(f"{pings} (goal: 50 ms)")
+        assert_that(pings.outage, less_than(HANDOVER))
+
+    def test_shutdown(self):
+        """An owner that reboots or powers off hands over its VIP and its unit."""
+        self.set_up_worker()
+        for verb in ("reboot", "poweroff"):
+            wait_until(lambda: self.workers() == self.holders(VIPS[0]) != [], "one host has both")
+            (owner,) = self.workers()
+            known = len(self.worker_history())
+            pings = Pings(self.network, VIPS[:1])
+            owner.shut_down(verb)
+            self.wait_for_failover(owner, VIPS[:1])
+            wait_until(lambda owner=owner: self.workers() not in ([], [owner]), "the unit moved")
+            pings.stop()
+            (stopped, between), (started, _) = self.worker_history()[known : known + 2]
+            report(f"{verb}: VIP: {pings}; unit: stopped for {(started - stopped) * 1000:.0f} ms")
+            assert_that(between, empty())
+            assert_that(started - stopped, less_than(FAILOVER))
+            assert_that(pings.outage, less_than(HANDOVER))
+            owner.power_on()
+            owner.wait_until_booted()
+            self.wait_until_healthy()
+
+    def test_watchdog(self):
+        """systemd restarts a stopped daemon, and exclusive resources never have two owners."""
+        self.set_up_worker(exclusive=True)
+        wait_until(lambda: self.workers() == self.holders(VIPS[0]) != [], "one host has both")
+        (owner,) = self.workers()
+        daemon, began = owner.unit("MainPID"), time.monotonic()
+        owner.run(f"kill -STOP {daemon}")
+
+        def restarted():
+            # Hosts are read one by one, so a move can look like two owners once, but not twice.
+            assert_that(min(len(self.holders(VIPS[0])) for _ in range(2)), less_than(2))
+            return owner.unit("MainPID") != daemon and owner.unit("ActiveState") == "active"
+
+        wait_until(restarted, "systemd has restarted the daemon")
+        seconds = time.monotonic() - began
+        self.wait_until_healthy()
+        history = self.worker_history()
+        most = max(len(running) for _, running in history)
+        gaps = [end - start for (start, running), (end, _) in pairwise(history) if not running]
+        report(f"running again after {seconds:.1f} s; at most {most} owner")
+        report(f"the unit ran nowhere for {max(gaps):.1f} s")
+        assert_that(owner.run("journalctl -u flip"), contains_string("Watchdog timeout"))
+        assert_that(most, equal_to(1))
+
+
+class UpgradeTests(ClusterCase):
+    """Upgrades of the package."""
+
+    def prepare(self, defect=""):
+        """Set up a cluster in which each host has one VIP, and provide a later package."""
+        self.set_up_cluster()
+        packages.repack(self.network.shared / "later.deb", defect)
+        wait_until(lambda: all(len(host.addresses()) == 2 for host in self.hosts), "one VIP each")
+
+    def assert_undisturbed(self, action):
+        """Assert that no address moves, no connection breaks and no ping is lost."""
+        before = self.placement(), [host.unit("MainPID") for host in self.hosts]
+        connections = Connections(self.network, self.hosts, VIPS, 100)
+        removals = Removals(self.network, self.hosts)
+        pings = Pings(self.network, VIPS)
+        action()
+        pings.stop()
+        broken, removed = connections.stop(), removals.stop()
+        report(f"{len(removed)} moves, {broken} of 100 connections broken, {pings}")
+        assert_that((removed, broken, pings.lost), equal_to(([], 0, 0)))
+        after = self.placement(), [host.unit("MainPID") for host in self.hosts]
+        assert_that(after, equal_to(before))
+
+    def test_upgrade(self):
+        """Clients do not notice an upgrade of all hosts."""
+        self.prepare()
+
+        def upgrade():
+            for host in self.hosts:
+                host.run(UPGRADE)
+            self.wait_until_healthy()
+
+        self.assert_undisturbed(upgrade)
+        for status in self.everywhere("flip status --json"):
+            assert_that(status, contains_string(f'"version": "{packages.LATER}"'))
+
+    def test_failed_check(self):
+        """If the new version fails its check, the old one keeps running and can be reinstalled."""
+        self.prepare(packages.FAILS_CHECK)
+
+        def upgrade_and_return():
+            result = self.hosts[0].attempt(UPGRADE)
+            assert_that(result.stdout, contains_string("The old version keeps running"))
+            assert_that(result.returncode, equal_to(1))
+            self.hosts[0].run("dpkg --install /mnt/flip-ha.deb")
+            self.wait_until_healthy()
+
+        self.assert_undisturbed(upgrade_and_return)
+
+    def test_crash(self):
+        """If the new version passes its check and then crashes, its VIP fails over."""
+        self.prepare(packages.CRASHES)
+        host = self.hosts[0]
+        pings = Pings(self.network, VIPS)
+        result = host.attempt(UPGRADE)
+        self.wait_for_failover(host)
+        pings.stop()
+        report(pings)
+        assert_that(result.stdout, contains_string("did NOT come back"))
+        assert_that(result.returncode, equal_to(1))
+        assert_that(pings.outage, less_than(GRACE + FAILOVER))
+        host.run("dpkg --install /mnt/flip-ha.deb")
+        self.wait_until_healthy()
+
+    def test_power_lost(self):
+        """If a host loses power while its peers wait for it, its VIP fails over."""
+        self.prepare(packages.HANGS_ONCE)
+        host = self.hosts[0]
+        pings = Pings(self.network, VIPS)
+        upgrade = host.start(f"touch /run/hang; {UPGRADE}")
+        wait_until(lambda: host.run("find /run/flip -name hanging"), "the new version starts")
+        host.cut_power()
+        upgrade.communicate()
+        self.wait_for_failover(host)
+        pings.stop()
+        report(pings)
+        assert_that(pings.outage, less_than(GRACE + FAILOVER))
+        host.power_on()
+        host.wait_until_booted()
+        host.run("dpkg --configure --pending")
+        self.wait_until_healthy()
+
+
+class PackageTests(ClusterCase):
+    """Installation and removal."""
+
+    def test_remove_and_purge(self):
+        """Removal hands over and keeps configuration and state; a purge leaves nothing."""
+        self.set_up_cluster()
+        host = self.hosts[0]
+        host.run("dpkg --remove flip-ha")
+        self.wait_for_failover(host)
+        assert_that(host.attempt("pgrep -u flip").stdout, equal_to(""))
+        host.run(
+            "test -s /etc/flip/flip.key; test -d /var/lib/flip/web1; test ! -e /usr/lib/flip-ha"
+        )
+        host.run(f"{INSTALL}; {ENABLE}")
+        self.wait_until_healthy()
+        host.run("dpkg --purge flip-ha")
+        assert_that(host.run("find /etc /run /usr /var -name '*flip*'"), equal_to(""))
+        assert_that(host.attempt("grep flip /etc/passwd /etc/group").stdout, equal_to(""))
+
+    def test_template_unit(self):
+        """Installing starts nothing. Instances of flip@.service are upgraded and removed too."""
+        self.boot(1)
+        (host,) = self.hosts
+        host.run(INSTALL)
+        assert_that(host.unit("ActiveState"), equal_to("inactive"))
+        assert_that(host.unit("UnitFileState"), equal_to("disabled"))
+        host.write("/etc/flip/flip.json", SINGLE_NODE % host.run("flip keygen"))
+        host.run("systemctl enable --now flip@only")
+        packages.repack(self.network.shared / "later.deb")
+        host.run(UPGRADE)
+        status = host.run("flip status --json")
+        assert_that(status, contains_string(f'"version": "{packages.LATER}"'))
+        host.run("dpkg --purge flip-ha")
+        assert_that(host.run("find /etc /run /usr /var -name '*flip*'"), equal_to(""))
+
+    def test_other_flip(self):
+        """dpkg refuses to mix the package with Debian's flip, and apt replaces that one."""
+        self.boot(1)
+        (host,) = self.hosts
+        output(
+            "apt-get",
+            "-qq",
+            "-oAPT::Sandbox::User=root",
+            "download",
+            "flip",
+            cwd=self.network.shared,
+        )
+        host.run("dpkg --install /mnt/flip_*.deb")
+        assert_that(
+            host.attempt("dpkg --install /mnt/flip-ha.deb").stdout, contains_string("conflicts")
+        )
+        host.run(INSTALL)
+        assert_that(
+            host.attempt("dpkg --install /mnt/flip_*.deb").stdout, contains_string("conflicts")
+        )
+        assert_that(host.run("flip version"), contains_string("Twisted"))

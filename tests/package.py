@@ -1,0 +1,147 @@
+"""Tests of the package in dist/, without installing it: `make test-deb`.
+
+The module is not named ``test_*``, so trial runs it only when asked to.
+"""
+
+import json
+import os
+import subprocess
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.cli import COMMANDS
+from flip.config.settings import TOP
+from tests.ports import free_ports
+from tests.required import require
+from tests.waiting import wait_until
+
+ROOT = Path(__file__).resolve().parent.parent
+ENVIRONMENT = {"PATH": "/usr/bin:/bin", "LANG": "C.UTF-8"}  # nothing of the checkout
+
+
+def built_package():
+    """Return the path of the package that `make deb` built."""
+    (package,) = (ROOT / "dist").glob("flip-ha_*.deb")
+    return package
+
+
+@cache
+def extracted():
+    """Return a directory with the package's files, which is removed at exit."""
+    directory = TemporaryDirectory(prefix="flip-package-")
+    subprocess.run(["dpkg-deb", "--extract", built_package(), directory.name], check=True)
+    return directory
+
+
+def run(*command):
+    """Run a program that must succeed, and return all its output."""
+    result = subprocess.run(
+        command, env=ENVIRONMENT, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    )
+    assert result.returncode == 0, result.stdout
+    return result.stdout
+
+
+class PolicyTests(SynchronousTestCase):
+    """Debian's rules."""
+
+    def test_lintian(self):
+        """lintian finds no error."""
+        require("lintian")
+        run("lintian", "--allow-root", "--fail-on=error", built_package())
+
+
+class ContentTests(SynchronousTestCase):
+    """The extracted package."""
+
+    def setUp(self):
+        self.root = Path(extracted().name)
+        self.bin = self.root / "usr/lib/flip-ha/bin"
+        self.python = self.bin / "python3"
+        (self.site,) = self.root.glob("usr/lib/flip-ha/lib/*/site-packages")
+
+    def test_node(self):
+        """A node acquires its resource, and needs to write neither bytecode nor plugin cache."""
+        before = {path: path.lstat().st_mtime for path in self.site.rglob("*")}
+        directory = Path(self.enterContext(TemporaryDirectory()))
+        system = {"type": "failover", "alive": "/bin/true", "down": "/bin/true", "data": ["job"]}
+        flip = [self.python, self.bin / "flip"]
+        file = directory / "flip.json"
+        (port,) = free_ports("127.0.0.1", 1)
+        configuration = {
+            "id": "only",
+            "key": run(*flip, "keygen").strip(),
+            "state_dir": "state",
+            "control": "control.sock",
+            "servers": {"only": {"ip": "127.0.0.1", "port": port, "systems": ["jobs"]}},
+            "cluster": {"system": {"jobs": system}},
+        }
+        file.write_text(json.dumps(configuration))
+        daemon = subprocess.Popen(
+            [self.python, self.bin / "twistd", "--nodaemon", "--pidfile=", "flip", "-c", file],
+            env=ENVIRONMENT,
+            cwd=directory,
+            stdout=subprocess.DEVNULL,
+        )
+        self.addCleanup(daemon.wait)
+        self.addCleanup(daemon.terminate)
+
+        def holds():
+            assert daemon.poll() is None, "the daemon has exited"
+            if not (directory / "control.sock").exists():
+                return False
+            status = json.loads(run(*flip, "status", "--json", "-c", file))
+            return status["systems"]["jobs"]["held"] == ["job"]
+
+        wait_until(holds, "the node holds its resource")
+        after = {path: path.lstat().st_mtime for path in self.site.rglob("*")}
+        assert_that(after.items() - before.items(), empty())
+
+    def test_libraries(self):
+        """TLS works with the system's Python, and no installer or test suite is bundled."""
+        assert_that(os.readlink(self.python), equal_to("/usr/bin/python3"))
+        run(self.python, "-IB", "-c", "import flip.web.tls")
+        names = {path.name for path in self.site.rglob("*/")}
+        assert_that(names & {"pip", "setuptools", "test", "tests"}, empty())
+
+    def test_copyright(self):
+        """The copyright file covers every bundled library."""
+        text = (self.root / "usr/share/doc/flip-ha/copyright").read_text()
+        libraries = [path.name for path in self.site.glob("*.dist-info")]
+        missing = [name.partition("-")[0] for name in libraries if name not in text]
+        assert_that(missing, equal_to(["flip"]))
+
+    def test_paths(self):
+        """The commands and units name the installed environment."""
+        for name in ("flip", "twistd"):
+            lines = (self.bin / name).read_text().splitlines()
+            assert_that(lines[0], equal_to("#!/usr/lib/flip-ha/bin/python3"))
+        for name in ("flip.service", "flip@.service"):
+            text = (self.root / "lib/systemd/system" / name).read_text()
+            assert_that(text, contains_string("ExecStart=/usr/lib/flip-ha/bin/"))
+            assert_that(text, is_not(contains_string("/opt/flip/bin")))
+
+    def test_manual_pages(self):
+        """The manual pages have every command and every top-level setting."""
+        require("man")
+        commands = run("man", "-l", self.root / "usr/share/man/man1/flip.1.gz")
+        assert_that([name for name in COMMANDS if f"usage: flip {name}" not in commands], empty())
+        settings = run("man", "-l", self.root / "usr/share/man/man5/flip.json.5.gz").split()
+        assert_that([one.name for one in TOP if one.name not in settings], empty())
+
+    def test_completion(self):
+        """bash completes commands and their options, and zsh accepts its script."""
+        require("bash", "zsh")
+        script = self.root / "usr/share/bash-completion/completions/flip"
+        complete = (
+            'source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1));'
+            ' _shtab_flip; echo "${COMPREPLY[@]}"'
+        )
+        for words, expected in ((["sta"], "status"), (["status", "--w"], "--watch")):
+            offered = run("bash", "-c", complete, script, "flip", *words)
+            assert_that(offered.split(), has_item(expected))
+        run("zsh", "-n", self.root / "usr/share/zsh/vendor-completions/_flip")
