@@ -19,8 +19,9 @@ _OTHER_FORMATS = (
 )
 _REMEDY = "save it as UTF-8"
 
-# Possessive quantifiers (`*+`, `++`) prevent catastrophic backtracking on any input.
-TEXT = r'"(?:[^"\\\n]++|\\.)*+"?+'
+# Possessive quantifiers (`*+`, `++`) prevent catastrophic backtracking on any input. A group is
+# repeated as `(?>(...)*)` instead of `(...)*+`, which matches incorrectly before Python 3.11.5.
+TEXT = r'"(?>(?:[^"\\\n]++|\\.)*)"?+'
 
 
 class UndecodableFile(Exception):
@@ -65,10 +66,10 @@ def _raise_decode_error(content: bytes, encoding: str, error: UnicodeDecodeError
 
 # In both patterns, group 1 is the text to keep and group 2 is the comment or comma after it.
 _COMMENT = re.compile(
-    rf'((?:[^"/#]++|{TEXT}|/(?![/*]))*+)'
-    r"((?://|\#)[^\n]*+|/\*(?:[^*]++|\*(?!/))*+(?:\*/|(?P<endless>)))?+"
+    rf'((?>(?:[^"/#]++|{TEXT}|/(?![/*]))*))'
+    r"((?://|\#)[^\n]*+|/\*(?>(?:[^*]++|\*(?!/))*)(?:\*/|(?P<endless>)))?"
 )
-_COMMA = re.compile(rf'((?:[^",\[{{:]++|{TEXT}|[\[{{:,]\s*+,|[\[{{:]|,(?!\s*+[\]}}]))*+)(,)?+')
+_COMMA = re.compile(rf'((?>(?:[^",\[{{:]++|{TEXT}|[\[{{:,]\s*+,|[\[{{:]|,(?!\s*+[\]}}]))*))(,)?')
 _NOT_NEWLINE = re.compile(r"[^\n]")
 
 

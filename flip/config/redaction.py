@@ -8,9 +8,9 @@ import re
 # cannot be the start of "user:password@".
 _PUBLIC = r"""
     :(?:\\?/){2}                                # JSON may escape the slashes
-    (?: (?:\[[\w:.%]+\] | [\w.-]+) (?::\d+)?    # host and port
+    (?>(?: (?:\[[\w:.%]+\] | [\w.-]+) (?::\d+)? # host and port
         (?:/ | (?=[?\#"\s]|$))
-    )?+
+    )?)                                         # not `?+`, which is faulty before Python 3.11.5
 """
 _URL_IN_TEXT = re.compile(rf"({_PUBLIC})\S+", re.VERBOSE)
 # Group 1 is the confidential rest, up to the end of the JSON string.

@@ -20,7 +20,7 @@ _SECRET = re.compile(
     r"""(\[[^\]]*\]?|"(?:[^"\\\n]|\\.)*"?|'[^'\n]*'?|[^\n]*)""",
     re.IGNORECASE,
 )
-_BRACKET = re.compile(rf'(?:[^"\[\]{{}}]++|{TEXT})*+([\[\]{{}}]|\Z)')
+_BRACKET = re.compile(rf'(?>(?:[^"\[\]{{}}]++|{TEXT})*)([\[\]{{}}]|\Z)')
 _NUMBER = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?")
 _QUOTES = "\u00b4\u201a\u201e\u2032\u2033\u301d\u301e"  # in addition to Unicode's Pi and Pf
 _MEANT = {
