@@ -4,7 +4,6 @@ The module is not named ``test_*``, so trial runs it only when asked to.
 """
 
 import json
-import os
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -34,6 +33,7 @@ def extracted():
     """Return a directory with the package's files, which is removed at exit."""
     directory = TemporaryDirectory(prefix="flip-package-")
     subprocess.run(["dpkg-deb", "--extract", built_package(), directory.name], check=True)
+    Path(directory.name, "usr/bin/python3").symlink_to("/usr/bin/python3")
     return directory
 
 
@@ -80,7 +80,8 @@ class ContentTests(SynchronousTestCase):
             "servers": {"only": {"ip": "127.0.0.1", "port": port, "systems": ["jobs"]}},
             "cluster": {"system": {"jobs": system}},
         }
-        file.write_text(json.dumps(configuration))
+        # Early versions of Python 3.11, such as Debian 12's, have bugs in regular expressions.
+        file.write_text(f"// A comment.\n{json.dumps(configuration)[:-1]}, /* Another. */}}")
         daemon = subprocess.Popen(
             [self.python, self.bin / "twistd", "--nodaemon", "--pidfile=", "flip", "-c", file],
             env=ENVIRONMENT,
@@ -103,7 +104,7 @@ class ContentTests(SynchronousTestCase):
 
     def test_libraries(self):
         """TLS works with the system's Python, and no installer or test suite is bundled."""
-        assert_that(os.readlink(self.python), equal_to("/usr/bin/python3"))
+        assert_that(self.python.resolve(), equal_to(Path("/usr/bin/python3").resolve()))
         run(self.python, "-IB", "-c", "import flip.web.tls")
         names = {path.name for path in self.site.rglob("*/")}
         assert_that(names & {"pip", "setuptools", "test", "tests"}, empty())

@@ -8,6 +8,9 @@ from importlib.metadata import Distribution, distributions
 
 LICENSE_FILE = re.compile(r"LICEN[CS]E|COPYING|NOTICE")
 COPYRIGHT_LINE = re.compile(r"^\s*Copyright (?:\([cC]\) |© )?(\d{4}.*[A-Za-z].*)$", re.M)
+# Debian Policy requires a reference instead of the full text of this license.
+APACHE_TERMS = "TERMS AND CONDITIONS FOR USE, REPRODUCTION, AND DISTRIBUTION"
+APACHE_REFERENCE = "The Apache License 2.0 is in /usr/share/common-licenses/Apache-2.0.\n"
 
 
 def license_name(library: Distribution) -> str:
@@ -37,7 +40,7 @@ def paragraph(library: Distribution) -> str:
     ]
     if not texts:
         sys.exit(f"{library.name} has no license file, so the package cannot bundle it")
-    text = "\n".join(texts)
+    text = "\n".join(APACHE_REFERENCE if APACHE_TERMS in one else one for one in texts)
     patterns = {file.parts[0] + ("/*" if len(file.parts) > 1 else "") for file in files}
     holders = dict.fromkeys(COPYRIGHT_LINE.findall(text)) or [f"the {library.name} authors"]
     lines = [

@@ -92,7 +92,7 @@ def command_page() -> str:
     page.source, page.manual = f"flip {flip.__version__}", "flip manual"
     page.add_section("files", "=", FILES)
     page.add_section("see also", "=", SEE_ALSO)
-    return str(page)
+    return re.sub(r"(?m)^'", r"\\&'", str(page))  # roff reads a leading quote as a request
 
 
 def definitions(table: re.Match[str]) -> str:
