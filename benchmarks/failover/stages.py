@@ -23,7 +23,7 @@ STAGES = {  # the innermost function that begins with one of these says which it
     ),
     "decisions": ("flip.reconciler", "flip.allocation"),
     "journal": ("flip.journal",),
-    "events and log": ("flip.control", "flip.log", "flip.process"),
+    "events and log": ("flip.control", "flip.monitoring", "flip.log", "flip.process"),
     "provider": ("flip.addresses",),
     "Linux: addresses": ("flip.kernel.exchange:_send",),
     "Linux: connections": ("flip.kernel.connections",),

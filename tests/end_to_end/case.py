@@ -38,7 +38,7 @@ class DaemonTestCase(SynchronousTestCase):
         Where a busy machine made a living node look dead others rightly take over what it has.
         """
         mistaken = any(
-            cluster.logged(id).count(f"{other} is down") > len(cluster.deaths[other])
+            cluster.logged(id).count(f"{other} is down: ") > len(cluster.deaths[other])
             for id in IDS
             for other in IDS
         )

@@ -47,7 +47,7 @@ class ApplyTests(DaemonTestCase):
         released = {run.datum for run in cluster.runs()[before:] if run.event == "down"}
         assert_that(released - {THREE}, empty())
         again = cluster.flip("apply", "-c", path, "--id", "flip1", "--yes")
-        assert_that(again.stdout, contains_string("in force already"))
+        assert_that(again.stdout, contains_string("is already committed"))
         cluster.kill("flip1")
         cluster.start("flip1")  # with the file of the start
         cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 20, "it goes by it again")
@@ -94,7 +94,7 @@ class ApplyTests(DaemonTestCase):
         path = self.changed(cluster)
         refused = cluster.flip("apply", "-c", path, "--id", "flip", "--yes")
         assert_that(refused.returncode, equal_to(1))
-        assert_that(refused.stderr, contains_string("flip2: not there"))
+        assert_that(refused.stderr, contains_string("flip2: unreachable"))
         cluster.start("flip2")
         cluster.await_row(ALL_ACTIVE)
 
@@ -126,6 +126,6 @@ class JoinTests(DaemonTestCase):
             cluster.wait(lambda: cluster.workplace.files("flip2"), 10, "flip2 serves")
             cluster.flip("server", "remove", *asked, "flip2", "--yes")
             cluster.wait(lambda: not cluster.workplace.files("flip2"), 10, "flip2 lets go")
-            cluster.await_log("flip2", "was taken out of the cluster")
+            cluster.await_log("flip2", "was removed from the cluster")
             cluster.nodes["flip2"].send(SIGTERM)
             cluster.nodes["flip2"].wait(10)

@@ -56,7 +56,7 @@ class CheckTests(DaemonTestCase):
         assert_that(status["systems"]["ip"]["standing"], equal_to("unfit"))
         assert_that(status["systems"]["ip"]["check"]["reason"], contains_string("exit status 1"))
         shown = cluster.flip("status", "--socket", str(cluster.root / "flip1" / "control")).stdout
-        assert_that(shown, contains_string("UNFIT, NOT ELIGIBLE"))
+        assert_that(shown, contains_string("UNHEALTHY, NOT ELIGIBLE"))
         self.service(cluster, "flip1").touch()
         self.await_files(cluster, AT_HOME)
         self.assert_one_owner(cluster)
@@ -69,7 +69,7 @@ class CheckTests(DaemonTestCase):
         self.await_files(cluster, MOVED)
         cluster.kill("flip1")
         cluster.start("flip1")
-        cluster.await_log("flip1", "settled")
+        cluster.await_log("flip1", "ready: all peers have responded")
         cluster.wait(lambda: (cluster.status("flip1") or {}).get("settled"), 10, "flip1 settles")
         time.sleep(0.5)
         self.await_files(cluster, MOVED)
@@ -84,8 +84,8 @@ class CheckTests(DaemonTestCase):
         cluster = self.prepare()
         (cluster.root / "flip1" / "holds" / TWO).unlink()
         self.await_files(cluster, AT_HOME)
-        cluster.await_log("flip1", f"ip: {TWO} is not here, so alive runs again")
-        assert_that(cluster.logged("flip1"), contains_string(f"it said: {TWO} is gone"))
+        cluster.await_log("flip1", f"ip: {TWO} is missing on this node; running the alive hook")
+        assert_that(cluster.logged("flip1"), contains_string(f"last output: {TWO} is gone"))
         cluster.wait(lambda: self.lives(cluster) >= 2, 10, "alive has run twice")
 
     def lives(self, cluster: Cluster) -> int:

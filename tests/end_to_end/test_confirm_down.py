@@ -38,7 +38,7 @@ class ConfirmDownTests(DaemonTestCase):
         )
         status = cluster.status("flip")
         assert status is not None
-        assert_that(status["alarms"], has_item(contains_string("confirmed that flip1 is off")))
+        assert_that(status["alarms"], has_item(contains_string("confirmed that flip1 is down")))
         again = cluster.flip(*words, "--force", "flip")
         assert_that(again.stderr, contains_string("flip is this node"))
         cluster.start("flip1", "flip2")

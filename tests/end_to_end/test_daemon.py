@@ -60,7 +60,7 @@ class StoryTests(DaemonTestCase):
         cluster = self.story(ping_timeout=UNNOTICED)
         since = cluster.kill("flip1")
         cluster.start("flip1")
-        cluster.await_log("flip", "flip1 was restarted")
+        cluster.await_log("flip", "flip1 restarted (incarnation")
         cluster.wait(lambda: events(cluster, "flip1", TWO, since), 5, "flip1 runs alive again")
         cluster.await_row(ALL_ACTIVE)
         assert_that(events(cluster, "flip1", TWO, since), equal_to(["alive"]))
@@ -104,7 +104,7 @@ class StoryTests(DaemonTestCase):
         cluster.wait(started.exists, 5, "the down hook runs")
         self.addCleanup(_kill_each, started)
         node.send(signal.SIGTERM)
-        cluster.await_log("flip1", "SIGTERM again")
+        cluster.await_log("flip1", "received SIGTERM, already shutting down")
         assert_that(node.running, equal_to(True))
         cluster.wait(lambda: node.send(signal.SIGINT) or not node.running, 6, "Ctrl-C ends it")
         assert_that(node.wait(5), equal_to(128 + signal.SIGINT))
@@ -129,7 +129,7 @@ class StoryTests(DaemonTestCase):
         armed.unlink()
         since = cluster.kill("flip1")
         cluster.start("flip1")
-        cluster.await_log("flip1", f"process {started.read_text().strip()}, a hook that an earlier")
+        cluster.await_log("flip1", f"killed process {started.read_text().strip()}, a hook left")
         cluster.wait(lambda: events(cluster, "flip1", TWO, since), 5, "flip1 runs alive again")
         over.touch()
         time.sleep(0.5)  # it would go on now
@@ -141,7 +141,7 @@ class StoryTests(DaemonTestCase):
         cluster = self.story(ping_timeout=1500)
         node = cluster.nodes["flip1"]
         node.send(signal.SIGHUP)  # is no reason to end
-        cluster.await_log("flip1", "says nothing new")
+        cluster.await_log("flip1", "flip.json: no changes")
         node.send(signal.SIGSTOP)
         began = time.time_ns()
         cluster.wait(lambda: cluster.took("flip", TWO, began), 5, "flip takes over")
@@ -149,7 +149,7 @@ class StoryTests(DaemonTestCase):
         thawed = time.time_ns()
         node.send(signal.SIGCONT)
         cluster.await_row(ALL_ACTIVE)
-        cluster.await_log("flip1", "this node stood still for ")
+        cluster.await_log("flip1", "this node stalled for ")
         # The winner announces what it never lost, at once or when the other has let go.
         cluster.wait(lambda: events(cluster, "flip1", TWO, thawed), 5, "flip1 announces")
         assert_that(set(events(cluster, "flip1", TWO, thawed)), equal_to({"alive"}))
@@ -210,7 +210,7 @@ class RefusalTests(DaemonTestCase):
         """Another process has the port: one clear line, status 1, and nothing is left open."""
         cluster = self.cluster()
         cluster.start("flip")
-        cluster.await_log("flip", "starting on")
+        cluster.wait(lambda: cluster.status("flip"), 10, "flip responds")
         # As if another program had it: a configuration in which the port is flip1's alone.
         port = cluster.servers.pop("flip")["port"]
         cluster.servers["flip1"]["port"] = port
@@ -232,7 +232,7 @@ class RefusalTests(DaemonTestCase):
         """Two live nodes never share a state directory; the line names the other process."""
         cluster = self.cluster()
         cluster.start("flip")
-        cluster.await_log("flip", "starting on")
+        cluster.wait(lambda: cluster.status("flip"), 10, "flip responds")
         state = cluster.root / "flip" / "state"
         path = cluster.write("shared.json", state_dir=str(state))
         said = self.refused(cluster, "flip1", status=1, path=path)
@@ -269,8 +269,10 @@ class DoubleTests(DaemonTestCase):
         log = cluster.root / "double.log"
         double = cluster.spawn(cluster.command("flip1", path), log=log)
         assert_that(double.wait(20), equal_to(2), log.read_text())
-        assert_that(log.read_text(), contains_string("an older process runs as flip1"))
-        cluster.await_log("flip1", "another process runs as flip1")
+        assert_that(
+            log.read_text(), contains_string("duplicate node ID flip1: this process started later")
+        )
+        cluster.await_log("flip1", "duplicate node ID flip1: the other process started later")
         cluster.await_row(ALL_ACTIVE)
 
 
@@ -290,7 +292,7 @@ class TwistdTests(DaemonTestCase):
         self.addCleanup(_kill, pid)
         cluster.start("flip", "flip2")
         cluster.wait(lambda: TWO in cluster.workplace.files("flip1"), 10, "flip1 takes its share")
-        assert_that(log.read_text(), contains_string("in touch with a quorum"))
+        assert_that(log.read_text(), contains_string("quorum established"))
         os.kill(pid, signal.SIGTERM)
         cluster.wait(lambda: not pidfile.exists(), LEAVING, "the daemon removes its pidfile")
         assert_that(cluster.workplace.files("flip1"), empty())
@@ -299,14 +301,14 @@ class TwistdTests(DaemonTestCase):
         """``twistd flip`` returns with status 1 and the reason, and leaves no pidfile."""
         cluster = self.cluster()
         cluster.start("flip")
-        cluster.await_log("flip", "starting on")
+        cluster.wait(lambda: cluster.status("flip"), 10, "flip responds")
         path = cluster.write("shared.json", state_dir=str(cluster.root / "flip" / "state"))
         pidfile, log = cluster.root / "flip1.pid", cluster.root / "flip1.log"
         words = cluster.command("flip1", path, f"--pidfile={pidfile}", f"--logfile={log}")
         words.remove("-n")
         said = cluster.root / "launcher.log"
         assert_that(cluster.spawn(words, log=said).wait(10), equal_to(1))
-        assert_that(said.read_text(), contains_string("uses this state directory"))
+        assert_that(said.read_text(), contains_string("state directory is in use by another"))
         cluster.wait(lambda: not pidfile.exists(), 5, "the daemon removes its pidfile")
         reasons = [line for line in log.read_text().splitlines() if "state directory" in line]
         assert_that(reasons, has_length(1))
@@ -365,7 +367,7 @@ class ControlTests(DaemonTestCase):
         assert_that(stat.S_IMODE(socket.stat().st_mode), equal_to(0o600))
         page = cluster.flip("status", "-c", path, "--id", "flip1")
         assert_that(page.returncode, equal_to(0), page.stderr)
-        for words in ("flip1 is active", "in touch", "flip2", TWO):
+        for words in ("flip1 is active", "has quorum", "flip2", TWO):
             assert_that(page.stdout, contains_string(words))
         answer = cluster.flip("status", "--socket", str(socket), "--json")
         status = json.loads(answer.stdout)
@@ -447,7 +449,7 @@ class JournalTests(DaemonTestCase):
         cluster.start("flip1")
         cluster.await_row(ALL_ACTIVE)
         assert_that(list(state.glob("journal.sqlite.unreadable-*")), not_(empty()))
-        cluster.await_log("flip1", "It is kept as")
+        cluster.await_log("flip1", "The file was moved to")
         self.assert_one_owner(cluster)
 
     def test_full_disk(self) -> None:
@@ -472,7 +474,7 @@ class JournalTests(DaemonTestCase):
         status = cluster.status("flip")
         assert status is not None
         assert_that(status["journal"]["error"], contains_string("full"))
-        assert_that(" ".join(status["alarms"]), contains_string("journal"))
+        assert_that(" ".join(status["alarms"]), contains_string("state database"))
         cluster.await_log("flip", "cannot be written")
         (disk / "ballast").unlink()
         cluster.start("flip1")

@@ -78,11 +78,11 @@ class DemoTests(SynchronousTestCase):
             "all active 192.168.0.1 192.168.0.2 (arbiter)",
             "flip1 killed 192.168.0.1, 192.168.0.2 x (arbiter)",
             "flip1 back 192.168.0.1 192.168.0.2 (arbiter)",
-            "nobody can talk 192.168.0.1 192.168.0.2 (arbiter)",
-            "after the cut 192.168.0.1 192.168.0.2 (arbiter)",
+            "partitioned 192.168.0.1 192.168.0.2 (arbiter)",
+            "partition healed 192.168.0.1 192.168.0.2 (arbiter)",
         ):
             assert_that(rows.count(row), greater_than(0), row)
-        assert_that(told, contains_string("All as told"))
+        assert_that(told, contains_string("All steps passed"))
         assert_that(max(len(line) for line in told.splitlines()), less_than(81))
         assert_that(process.returncode, equal_to(0))
         assert_that(self.nodes(), empty())

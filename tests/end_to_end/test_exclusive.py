@@ -123,7 +123,7 @@ class DaemonTests(ExclusiveTestCase):
         self.report(let_go=let_go, taken=taken, gap=taken - let_go, lease=cluster.lease)
         assert_that(let_go, less_than(taken))
         cluster.wait(lambda: not cluster.guards("flip1"), 2, "the guard ends")
-        assert_that(cluster.logged("flip1"), contains_string("the daemon is gone"))
+        assert_that(cluster.logged("flip1"), contains_string("because the daemon exited"))
         self.assert_one_owner()
 
     def test_restarted_at_once(self) -> None:
@@ -161,7 +161,7 @@ class DaemonTests(ExclusiveTestCase):
         assert_that(let_go, less_than(taken))
         cluster.nodes["flip1"].send(signal.SIGCONT)
         cluster.await_home()
-        why = f"the guard lets go of {datum}: its deadline has passed"
+        why = f"the lease watchdog is releasing {datum}: the lease deadline passed"
         assert_that(cluster.logged("flip1"), contains_string(why))
         self.assert_one_owner()
 
@@ -192,7 +192,7 @@ class DaemonTests(ExclusiveTestCase):
         ]
         self.report(let_go=let_go)
         assert_that(ended, empty())
-        assert_that(cluster.logged("flip1"), contains_string("the daemon is gone"))
+        assert_that(cluster.logged("flip1"), contains_string("because the daemon exited"))
         self.assert_one_owner()
 
 
@@ -225,7 +225,7 @@ class GuardTests(ExclusiveTestCase):
         self.rest(cluster.lease)
         self.report(replaced=took)
         assert_that(cluster.guards("flip1"), has_length(1))
-        assert_that(cluster.logged("flip1"), contains_string("another is started beside it"))
+        assert_that(cluster.logged("flip1"), contains_string("starting a standby"))
 
     def test_asked_to_end(self) -> None:
         """SIGTERM, SIGINT and SIGHUP do not end a guard that guards something."""

@@ -74,7 +74,7 @@ class HttpTests(SynchronousTestCase):
         assert_that(status["systems"]["s"], has_entries(held=["p1"]))
         stream = self.get(first, "/v1/events?after=0", Accept="text/event-stream")
         told = iter(stream.readline, b"")
-        assert_that(any(b"another configuration is in force" in line for line in told))
+        assert_that(any(b"configuration changed: " in line for line in told))
         self.reload({"listen": f"{LOOPBACK}:{second}"})
         assert_that(calling(self.get).with_args(first, "/"), raises(ConnectionRefusedError))
         assert_that(self.get(second, "/v1/ready").status, equal_to(200))

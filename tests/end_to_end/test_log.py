@@ -41,8 +41,9 @@ class LogTests(SynchronousTestCase):
         self.node.wait(lambda: not self.node.held, "lets go of its data")
         text = reader.read().decode()
         assert_that(process.wait(LEAVING), equal_to(-signal.SIGTERM))
-        assert_that(text.count("says: "), equal_to(90))
-        assert_that(text, contains_string("Server Shut Down."))
+        assert_that(text.count("output: "), equal_to(90))
+        assert_that(text, contains_string("a left: graceful shutdown complete"))
+        assert_that(text.splitlines()[-1], contains_string("a released p1: a was stopped"))
 
     def test_dead_reader(self) -> None:
         """Nobody will ever read again: the node ends all the same."""
@@ -70,7 +71,7 @@ class LogTests(SynchronousTestCase):
         old = log.with_name("old")
         log.rename(old)
         process.send_signal(signal.SIGUSR1)
-        self.await_line(log, "the log goes on here")
+        self.await_line(log, "received SIGUSR1, log reopened")
         os.truncate(log, 0)
         process.send_signal(signal.SIGTERM)
         assert_that(process.wait(LEAVING), equal_to(-signal.SIGTERM))
@@ -108,7 +109,7 @@ class LogTests(SynchronousTestCase):
         words = ["logrotate", "--force", "--state", str(state), str(rules)]
         done = subprocess.run(words, capture_output=True, text=True, check=False)
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
-        self.await_line(log, "the log goes on here")
+        self.await_line(log, "received SIGUSR1, log reopened")
         process.send_signal(signal.SIGTERM)
         process.wait(LEAVING)
         (old,) = self.node.root.glob("flip.log-*")

@@ -67,7 +67,7 @@ class NotifyTests(DaemonTestCase):
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
         # Who takes it has the new programs; others may see that a moment before they have them.
         self.await_told(cluster, "one-flip1", THREE)
-        cluster.await_log("flip", "another configuration is in force")
+        cluster.await_log("flip", "configuration changed: ")
         path = str(cluster.write(notify=str(cluster.root / "hooks" / "all")))
         done = cluster.flip("reload", "-c", path, "--id", "flip")
         assert_that((done.returncode, done.stderr), equal_to((0, "")))

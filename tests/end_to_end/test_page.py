@@ -64,19 +64,21 @@ class BrowserTests(DaemonTestCase):
     def explained(self) -> str:
         """What the page says when the bar of a data point in its picture is clicked on."""
         self.browser.value(CLICK)
-        text: str = self.browser.value('document.getElementById("explained").textContent')
+        text: str = self.browser.value('document.getElementById("explained").innerText')
         return text
 
     def test_death(self) -> None:
         """It shows who has what, and by itself that a server is down and who has its data now."""
         second, first = DATA
-        self.await_page("all is well", "", flip=[first], flip1=[second, MARKUP], flip2=[])
-        self.nodes.wait(lambda: "flip is next" in self.explained(), 30, self.explained)
+        self.await_page("healthy", "", flip=[first], flip1=[second, MARKUP], flip2=[])
+        self.nodes.wait(
+            lambda: "next owner: flip" in self.explained().splitlines(), 30, self.explained
+        )
         self.nodes.kill("flip1")
         everything = [*DATA, MARKUP]
-        self.await_page("not well", "flip1 is down", flip=everything, flip1=[], flip2=[])
+        self.await_page("problem", "flip1 is down", flip=everything, flip1=[], flip2=[])
         self.assertIn("node-down", self.browser.value(SHOWN)["troubles"])
-        self.nodes.wait(lambda: "flip has it since" in self.explained(), 30, self.explained)
+        self.nodes.wait(lambda: "held by flip since" in self.explained(), 30, self.explained)
         assert_that(self.browser.value('document.querySelectorAll("u").length'), equal_to(0))
 
     def test_no_history_without_events(self):

@@ -60,7 +60,7 @@ class ProcessTests(SynchronousTestCase):
         self.addCleanup(self.end, pid)
         self.node.serve()
         os.kill(pid, signal.SIGHUP)
-        self.node.logged("says nothing new")
+        self.node.logged("flip.json: no changes")
         os.kill(pid, signal.SIGTERM)
         self.node.wait(lambda: not pidfile.exists(), "removes its pidfile")
         assert_that(self.node.held, empty())

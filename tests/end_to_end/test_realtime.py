@@ -112,7 +112,7 @@ class NotPermittedTests(DaemonTestCase):
         cluster.await_row(ALL_ACTIVE)
         status = cluster.status("flip1")
         assert status is not None
-        text = "it takes CAP_SYS_NICE, or RLIMIT_RTPRIO of 7 or more, and that is 0"
+        text = "requires CAP_SYS_NICE or an RLIMIT_RTPRIO of at least 7, but the limit is 0"
         assert_that(status["alarms"], has_item(contains_string(text)))
         assert_that(os.sched_getscheduler(cluster.nodes["flip1"].pid), equal_to(os.SCHED_OTHER))
 

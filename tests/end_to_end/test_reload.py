@@ -54,11 +54,11 @@ class ReloadTests(DaemonTestCase):
         cluster = self.story()
         cluster.write(ping_timeout="soon")
         cluster.nodes["flip1"].send(signal.SIGHUP)
-        cluster.await_log("flip1", "the old configuration stays in force")
+        cluster.await_log("flip1", "reload failed; keeping the old configuration")
         cluster.await_log("flip1", "ping_timeout: expected a number of milliseconds")
         cluster.write(ping_timeout=350)
         cluster.nodes["flip1"].send(signal.SIGHUP)
-        cluster.await_log("flip1", "another configuration is in force: ping_timeout: changed")
+        cluster.await_log("flip1", "configuration changed: ping_timeout: changed")
         cluster.await_row(ALL_ACTIVE)
 
     def test_exclusive(self) -> None:

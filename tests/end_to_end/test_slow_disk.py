@@ -69,5 +69,5 @@ class SlowDiskTests(SynchronousTestCase):
             lines = cluster.logged(id)[before[id] :].splitlines()
             wrong = [line for line in lines if f"{other} is " in line and "down" in line]
             assert_that(wrong, empty())
-            assert_that([line for line in lines if "stood still" in line], empty())
+            assert_that([line for line in lines if "stalled" in line], empty())
         assert_that(overlaps(cluster.spans()), empty())

@@ -30,24 +30,24 @@ class LostQuorumTests(DaemonTestCase):
         assert_that(several.stdout, contains_string("--id flip2"))
         self.await_severity(cluster, "flip2", Severity.OK)
         well = cluster.flip("health", "--id", "flip2", environ=here)
-        assert_that(well.stdout, starts_with("FLIP OK - all is well: 3 of 3 servers are there"))
+        assert_that(well.stdout, starts_with("FLIP OK - healthy: 3 of 3 nodes online"))
         cluster.kill("flip1")
         cluster.kill("flip2")
         self.await_severity(cluster, "flip", Severity.CRITICAL)
         # Now there is only one, which is found without a name.
         health = cluster.flip("health", environ=here)
         assert_that(health.returncode, equal_to(2))
-        assert_that(health.stdout, starts_with("FLIP CRITICAL - no quorum: this node reaches 1 of"))
+        assert_that(health.stdout, starts_with("FLIP CRITICAL - no quorum: 1 of 3 nodes"))
         told = cluster.flip("status", environ=here)
         assert_that(told.returncode, equal_to(0))
         text = " ".join(told.stdout.split())
-        assert_that(text, starts_with("ALARM no quorum: this node reaches 1 of 3 servers"))
+        assert_that(text, starts_with("ALARM no quorum: 1 of 3 nodes reachable"))
         assert_that(" ".join(text.split()), contains_string("flip confirm-down flip1 flip2"))
         for id in ("flip1", "flip2"):
             (line,) = (line for line in told.stdout.splitlines() if line.startswith(f"{id} "))
-            assert_that(line, contains_string("NOT REACHED"))
+            assert_that(line, contains_string("UNREACHABLE"))
         whose = cluster.flip("status", "192.168.0.2", environ=here).stdout
-        assert_that(whose, contains_string("is on flip1 (NOT REACHED)"))
+        assert_that(whose, contains_string("is on flip1 (UNREACHABLE)"))
 
     def await_severity(self, cluster: Cluster, id: str, expected: Severity) -> None:
         """Wait until a node finds the cluster so well, or so bad."""

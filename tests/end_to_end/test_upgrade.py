@@ -5,11 +5,14 @@ import subprocess
 from pathlib import Path
 from signal import SIGTERM
 
-from hamcrest import assert_that, contains_string, equal_to, not_
+from hamcrest import assert_that, contains_string, empty, equal_to, not_
 from twisted.trial.unittest import SkipTest
 
-from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.demo import records
+from flip.demo.scenario import ALL_ACTIVE, DATA, IDS
+from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.case import DaemonTestCase
+from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
 from tests.end_to_end.processes import BIN
 from tests.required import require
 
@@ -17,10 +20,12 @@ RELEASE = "8b399aa"
 ROOT = Path(__file__).resolve().parent.parent.parent
 
 
-class UpgradeTests(DaemonTestCase):
-    def setUp(self):
+class ReleaseTestCase(DaemonTestCase):
+    """A cluster in which each node runs either `RELEASE` or this checkout."""
+
+    def prepare(self, cluster):
         require("git")
-        self.nodes = self.cluster()
+        self.nodes = cluster
         self.old = self.nodes.root / RELEASE
         self.old.mkdir()
         words = ["git", "-C", ROOT, "archive", RELEASE, "flip", "twisted"]
@@ -34,6 +39,79 @@ class UpgradeTests(DaemonTestCase):
         cluster, environ = self.nodes, {"PYTHONPATH": str(self.old)} if old else {}
         words = cluster.command(id, self.path)
         cluster.nodes[id] = cluster.spawn(words, log=cluster.workplace.log(id), environ=environ)
+
+
+class HandoverTests(ReleaseTestCase):
+    """Resources move between an old node, flip, and a new one, flip1, in both directions."""
+
+    def start_mixed(self, *ids):
+        for id in ids:
+            self.start(id, old=id != "flip1")
+
+    def stop(self, id, *, crash):
+        if crash:
+            self.nodes.kill(id)
+        else:
+            self.nodes.nodes[id].send(SIGTERM)
+            assert_that(self.nodes.nodes[id].wait(10), equal_to(-SIGTERM))
+
+    def assert_mixed(self):
+        """Check by their wording that the nodes ran different releases, and did so cleanly."""
+        old, new = self.nodes.logged("flip"), self.nodes.logged("flip1")
+        assert_that(old, contains_string("quorum reached, flip1 is down"))
+        assert_that(old, contains_string("flip1 left"))
+        assert_that(new, contains_string("flip is down: unreachable from"))
+        assert_that(new, contains_string("flip left: graceful shutdown complete"))
+        for id in IDS:
+            assert_that(self.nodes.logged(id), not_(contains_string(TRACEBACK)))
+
+    def test_both_directions(self):
+        """Each release takes over when the other stops or crashes, and hands back afterwards."""
+        cluster = self.cluster(ping_timeout=1500)  # no false failover on a busy host
+        self.prepare(cluster)
+        self.start_mixed(*IDS)
+        cluster.await_row(ALL_ACTIVE)
+        for crash in (False, True):
+            for owner, peer in (("flip", "flip1"), ("flip1", "flip")):
+                self.stop(owner, crash=crash)
+                cluster.wait(
+                    lambda peer=peer: cluster.observe().held(peer) == {*DATA},
+                    10,
+                    f"{peer} takes over from {owner}",
+                )
+                assert_that(cluster.workplace.files(peer), equal_to({*DATA}))
+                self.start_mixed(owner)
+                cluster.await_row(ALL_ACTIVE)
+        assert_that(records.overlaps(cluster.runs(), cluster.deaths), empty())
+        self.assert_mixed()
+
+    def test_both_directions_exclusive(self):
+        """The same holds for an exclusive system, which never has two owners."""
+        cluster = ExclusiveCluster()
+        self.addCleanup(cluster.close)
+        cluster.servers["flip2"]["systems"] = []
+        cluster.system["voters"] = list(IDS)
+        self.prepare(cluster)
+
+        def shared():
+            owners = set().union(*cluster.holders().values())
+            return cluster.served() and owners == {"flip", "flip1"}
+
+        self.start_mixed(*IDS)
+        cluster.wait(shared, 30, "both nodes serve")
+        for crash in (False, True):
+            for owner in ("flip", "flip1"):
+                self.stop(owner, crash=crash)
+                cluster.await_served(without=owner)
+                self.start_mixed(owner)
+                cluster.wait(shared, 30, f"resources fail back to {owner}")
+        assert_that(overlaps(cluster.spans()), empty())
+        self.assert_mixed()
+
+
+class UpgradeTests(ReleaseTestCase):
+    def setUp(self):
+        self.prepare(self.cluster())
 
     def flip(self, id, *words, old=False):
         """Run a command that must succeed; return its output."""

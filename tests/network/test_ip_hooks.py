@@ -282,7 +282,7 @@ class IpHooksTests(SynchronousTestCase):
         """No interface, one that is down, the loopback."""
         missing = self.hook(self.one, "up", ADDRESS, config='{"interface": "lo0"}')
         assert_that(missing.returncode, equal_to(2))
-        assert_that(missing.stderr, contains_string("no interface lo0 here, only: lo, eth0"))
+        assert_that(missing.stderr, contains_string("lo0: no such interface (available: lo, eth0)"))
         gone = self.hook(self.one, "down", ADDRESS, config='{"interface": "lo0"}')
         assert_that(gone.returncode, equal_to(0))
         loopback = self.hook(self.one, "up", ADDRESS, config='{"interface": "lo"}')
@@ -335,7 +335,7 @@ class IpHooksTests(SynchronousTestCase):
         self.one.run("ip", "addr", "add", f"{ADDRESS6}/64", "dev", "eth0", "nodad")
         done = self.hook(self.one, "up", ADDRESS6)
         assert_that(done.returncode, equal_to(2))
-        assert_that(done.stderr, contains_string(f"{ADDRESS6}/64 on eth0 is in the way"))
+        assert_that(done.stderr, contains_string(f"conflicts with {ADDRESS6}/64 on eth0"))
 
     def test_capabilities(self) -> None:
         """Without CAP_NET_ADMIN nothing works; without CAP_NET_RAW only the announcement fails."""
