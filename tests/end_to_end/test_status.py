@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from signal import SIGSTOP
+
 from hamcrest import assert_that, contains_string, equal_to, starts_with
 
 from flip.control.socket_discovery import VARIABLE
@@ -31,6 +33,9 @@ class LostQuorumTests(DaemonTestCase):
         self.await_severity(cluster, "flip2", Severity.OK)
         well = cluster.flip("health", "--id", "flip2", environ=here)
         assert_that(well.stdout, starts_with("FLIP OK - healthy: 3 of 3 nodes online"))
+        # Silence both at once: while flip2 still responds, flip would vote against flip1.
+        for id in ("flip1", "flip2"):
+            cluster.nodes[id].send(SIGSTOP)
         cluster.kill("flip1")
         cluster.kill("flip2")
         self.await_severity(cluster, "flip", Severity.CRITICAL)

@@ -282,7 +282,7 @@ class IpHooksTests(SynchronousTestCase):
         """No interface, one that is down, the loopback."""
         missing = self.hook(self.one, "up", ADDRESS, config='{"interface": "lo0"}')
         assert_that(missing.returncode, equal_to(2))
-        assert_that(missing.stderr, contains_string("lo0: no such interface (available: lo, eth0)"))
+        assert_that(missing.stderr, contains_string("no such interface: lo0 (available: lo, eth0)"))
         gone = self.hook(self.one, "down", ADDRESS, config='{"interface": "lo0"}')
         assert_that(gone.returncode, equal_to(0))
         loopback = self.hook(self.one, "up", ADDRESS, config='{"interface": "lo"}')
