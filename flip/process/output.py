@@ -38,12 +38,12 @@ from flip.process.log_format import (
     as_message,
     as_object,
     escaped,
-    is_journal,
     level_of,
     with_severity,
 )
 from flip.process.sinks import STANDARD_ERROR, LogFile, SharedStream
 from flip.process.spool import Spool
+from flip.process.systemd import is_journal
 
 PATIENCE = 3.0  # seconds to wait at exit for the log to be flushed
 
