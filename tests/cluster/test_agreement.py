@@ -106,7 +106,7 @@ class ChangeTests(AgreementCase):
         asked = self.apply(world, "n0", larger(3, 7))
         world.run(30)
         refusal = self.failureResultOf(asked, CannotAgree)
-        assert_that(str(refusal.value), contains_string("n2: not there"))
+        assert_that(str(refusal.value), contains_string("n2: unreachable"))
 
     def test_away(self) -> None:
         """Who was away takes what is in force when it is back."""
@@ -296,7 +296,7 @@ class MemberTests(AgreementCase):
             assert_that(before[id] - after[id], equal_to(set()))
         assert_that(dark.longest, less_than(0.1))
         assert_that([*world["n0"].running_node.config.servers], equal_to(["n0", "n1", "n2"]))
-        assert_that(self.consensus(world, "n3").trouble, contains_string("stop it"))
+        assert_that(self.consensus(world, "n3").trouble, contains_string("Stop this node"))
         world["n3"].leave()
         world.await_end(world["n3"], 10)
         self.decided(world, self.apply(world, "n1", larger(3, 9)))
@@ -307,7 +307,7 @@ class MemberTests(AgreementCase):
         without = larger(2, 4)
         del without["servers"]["n0"]
         self.apply(world, "n0", without)
-        world.run_until(lambda: "stop it" in self.consensus(world, "n0").trouble, 20)
+        world.run_until(lambda: "Stop this node" in self.consensus(world, "n0").trouble, 20)
         world["n0"].reboot()
         without["ping_timeout"] = 1400
         self.successful(world, self.apply(world, "n1", without))

@@ -66,7 +66,7 @@ class RefusalTests(AgreementCase):
         changed["cluster"]["system"]["ip"]["voters"] = ["n2", "n3", "n4"]
         asked = self.apply(world, "n0", changed)
         world.run(3)
-        self.refused(asked, "could each decide without the other")
+        self.refused(asked, "could form separate quorums (split brain)")
 
     def test_voters_are_away(self) -> None:
         """Voters change only where most of those before know of the last change."""
@@ -83,4 +83,4 @@ class RefusalTests(AgreementCase):
         changed["cluster"]["system"]["ip"]["voters"] = ["n0", "n3", "n4"]
         asked = self.apply(world, "n0", changed)
         world.run(3)
-        self.refused(asked, "most of the voters before have to be there")
+        self.refused(asked, "a majority of the current voters must be up")

@@ -95,10 +95,10 @@ class SurvivorTests(ClusterTestCase):
         world = self.burned()
         confirm(world, "flip", "flip1")
         said = status(world["flip"].running_node.parts)
-        text = "an operator confirmed that flip1 is off: it counts as down until it returns"
+        text = "an operator confirmed that flip1 is down; this applies until flip1 rejoins"
         assert_that([alarm["message"] for alarm in said["active_alarms"]], has_item(text))
         texts = [event["text"] for event in said["events"] if event["kind"] == "confirmed-down"]
-        assert_that(texts, has_item("alice (as root) confirmed here that flip1 is off"))
+        assert_that(texts, has_item("alice (as root) ran confirm-down on this node for flip1"))
         assert_that(said["members"]["flip1"]["state"], equal_to("down"))
 
 
@@ -115,7 +115,7 @@ class RefusalTests(ClusterTestCase):
         world = self.story()
         world["flip1"].reboot()
         world.run(5)
-        assert_that(self.refused(world, "flip1", "flip2"), contains_string("flip2 answers"))
+        assert_that(self.refused(world, "flip1", "flip2"), contains_string("flip2 still responds"))
         votes = world["flip"].running_node.parts.membership.roster["flip1"].votes
         assert_that(OPERATOR in votes, equal_to(False))
 
@@ -125,7 +125,7 @@ class RefusalTests(ClusterTestCase):
 
     def test_unknown(self) -> None:
         """An id that does not exist; those that do are named."""
-        text = "There is no member 'flip3'; the others are: flip1, flip2."
+        text = "Unknown node 'flip3'; the peers are: flip1, flip2."
         assert_that(self.refused(self.story(), "flip3"), contains_string(text))
 
     def test_too_early(self) -> None:
@@ -133,7 +133,7 @@ class RefusalTests(ClusterTestCase):
         world = self.cluster()
         world.start("flip")
         world.run(0.2)
-        assert_that(self.refused(world, "flip1"), contains_string("repeat in a moment"))
+        assert_that(self.refused(world, "flip1"), contains_string("Try again in a moment"))
 
     def test_not_twice(self) -> None:
         """Without being asked twice nothing is done."""

@@ -306,7 +306,7 @@ class DoubleTests(ClusterTestCase):
             world.run(SETTLING)
             self.expect(world, ALL_ACTIVE)
             (alarm,) = world["flip1"].running_node.parts.alarms.active()
-            assert_that(alarm.message, starts_with("another process runs as flip1"))
+            assert_that(alarm.message, starts_with("duplicate node ID flip1"))
             rises = world["flip1"].running_node.parts.membership.own.record.incarnation
             world.run(30)
             assert_that(

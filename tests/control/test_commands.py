@@ -101,4 +101,4 @@ class ReleaseTests(ClusterTestCase):
         release = calling(ask).with_args(
             world, "flip", "release", system="ip", datum=ONE, force=True
         )
-        assert_that(release, raises(CannotRelease, "is held by flip.*flip drain"))
+        assert_that(release, raises(CannotRelease, "is in state 'held' on flip,.*flip drain"))

@@ -55,7 +55,7 @@ class ExampleTests(SynchronousTestCase):
         """The last line on standard error is the reason."""
         done = self.run_hook("touch_file", "alive", "a", {})
         assert_that(done.returncode, equal_to(1))
-        assert_that(done.stderr, equal_to('touch_file: the config lacks "directory"\n'))
+        assert_that(done.stderr, equal_to('touch_file: "directory" is missing from the config\n'))
         done = self.run_hook("touch_file", "alive", "a", {"directory": "/dev/null/x"})
         assert_that(done.returncode, equal_to(1))
         assert_that(done.stderr, contains_string("Not a directory: '/dev/null"))

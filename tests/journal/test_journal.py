@@ -537,7 +537,7 @@ class UnwritableTests(JournalTestCase):
         owner.hold(ONE)
         self.now += RETRY
         late.hold(TWO)
-        assert_that(self.error(late), contains_string("Another live node"))
+        assert_that(self.error(late), contains_string("in use by another running node"))
         heir = self.after_crash()
         assert_that([heir.held(), heir.clean], equal_to([[ONE], True]))
 

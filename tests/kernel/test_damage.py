@@ -54,7 +54,7 @@ class DamageTests(SynchronousTestCase):
         for _ in range(3 * ATTEMPTS):
             bench.turn(1.1)
         for error in self.successResultOf(done):
-            assert_that(error is None or str(error).startswith("The kernel did not do this"))
+            assert_that(error is None or str(error).startswith("An address operation failed"))
         bench.kernel.stop()
         bench.turn()
         assert_that(bench.reactor.readers, empty())

@@ -78,7 +78,7 @@ class GrantsTests(ClusterTestCase):
         assert_that(answer["voting"]["silent"], greater_than(WAIT - 3.1))
         assert_that(
             answer["alarms"],
-            has_item(contains_string("as a voter of exclusive systems this node is silent")),
+            has_item(contains_string("lease voter hold-down: this node grants no leases")),
         )
         assert_that(
             answer["systems"]["ip"]["waiting"][ONE],
@@ -116,7 +116,9 @@ class GrantsTests(ClusterTestCase):
         world.cut(("flip",), ("flip1", "flip2"))
         world.await_served("flip", set(), 5)
         events = [event["text"] for event in ask(world, "flip")["events"]]
-        assert_that(events, has_item("ip: isolated, so it lets go of everything"))
+        assert_that(
+            events, has_item("ip: this node is isolated (no quorum); releasing all resources")
+        )
         world.run(1)
         assert_that(ask(world, "flip")["systems"]["ip"]["grants"]["points"], empty())
 
@@ -134,8 +136,8 @@ class GrantsTests(ClusterTestCase):
             events,
             has_item(
                 matches_regexp(
-                    rf"^ip: {re.escape(ONE)}: no quorum of voters has answered for 3\.[67] s"
-                    r" \(flip2 silent\): this node lets go before its lease ends$"
+                    rf"^ip: {re.escape(ONE)}: lease not renewed by a quorum of voters for 3\.[67] s"
+                    r" \(no response from flip2\); releasing before the lease expires$"
                 )
             ),
         )

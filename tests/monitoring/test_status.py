@@ -139,7 +139,7 @@ class TroubleTests(ClusterTestCase):
         system = ask(world, "flip1")["systems"]["ip"]
         assert_that(system, has_entries(wanted=[], held=[]))
         assert_that(system["failed"], has_key(TWO))
-        assert_that(system["ineligible"], equal_to("its alive hook kept failing"))
+        assert_that(system["ineligible"], equal_to("the alive hook failed repeatedly"))
         assert_that(
             ask(world, "flip")["members"]["flip1"]["systems"]["ip"], has_entries(eligible=False)
         )
@@ -191,7 +191,7 @@ class TroubleTests(ClusterTestCase):
         self.patch(world["flip"].disk, "save", _refuse)
         node.journal.durable()
         answer = ask(world, "flip")
-        assert_that(answer["alarms"], has_item(contains_string("the register cannot be written")))
+        assert_that(answer["alarms"], has_item(contains_string("cannot write the grant store")))
         assert_that(answer["journal"]["error"], none())
 
     def test_stuck_disk(self) -> None:
@@ -200,7 +200,7 @@ class TroubleTests(ClusterTestCase):
         world["flip"].disk.latency = 30.0
         world["flip"].running_node.journal.durable()
         world.run(STUCK + 1)
-        assert_that(ask(world, "flip")["alarms"], has_item(contains_string("has not answered")))
+        assert_that(ask(world, "flip")["alarms"], has_item(contains_string("has been blocked")))
         world.run(30)
         assert_that(ask(world, "flip")["alarms"], empty())
 

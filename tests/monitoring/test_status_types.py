@@ -126,7 +126,7 @@ class AnswerTests(SynchronousTestCase):
         answer, file = everything(), io.StringIO()
         answer["config"]["revision"] = 7
         show(read(answer), Page(file))
-        assert_that(" ".join(file.getvalue().split()), contains_string("revision 7 of what all"))
+        assert_that(" ".join(file.getvalue().split()), contains_string("flip.json (revision 7)"))
 
     def test_sentence(self) -> None:
         """It names both versions, what is missing, and what to do."""

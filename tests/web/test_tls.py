@@ -137,7 +137,7 @@ class CheckTests(CommandCase):
         assert_that(self.out.getvalue() + self.err.getvalue(), contains_string(words))
 
     def test_valid(self):
-        self.expect(0, "is good")
+        self.expect(0, "is valid for node flip")
         self.assertNotIn("http.", self.out.getvalue())
 
     def test_wrong_key(self):
