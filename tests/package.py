@@ -129,7 +129,8 @@ class ContentTests(SynchronousTestCase):
     def test_manual_pages(self):
         """The manual pages have every command and every top-level setting."""
         require("man")
-        commands = run("man", "-l", self.root / "usr/share/man/man1/flip.1.gz")
+        page = run("man", "-l", self.root / "usr/share/man/man1/flip.1.gz")
+        commands = " ".join(page.split())
         assert_that([name for name in COMMANDS if f"usage: flip {name}" not in commands], empty())
         settings = run("man", "-l", self.root / "usr/share/man/man5/flip.json.5.gz").split()
         assert_that([one.name for one in TOP if one.name not in settings], empty())
