@@ -13,6 +13,7 @@ from flip.wire.eligibility import EligibilityState, standing
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 VOTES_TOLD = 8  # failure votes per member that are logged singly; then only each doubling
+LABELS = {EligibilityState.FIT: "healthy", EligibilityState.UNFIT: "unhealthy"}
 
 _log = Logger()
 
@@ -116,7 +117,7 @@ class MembershipLogger:
             # A health check that passes for the first time is the normal case, and is not logged.
             known = was is not EligibilityState.UNKNOWN or state is not EligibilityState.FIT
             if was is not state and state is not EligibilityState.UNKNOWN and known:
-                now, then = state.name.lower(), was.name.lower()
+                now, then = (LABELS.get(one, one.name.lower()) for one in (state, was))
                 text = f"{system}: eligibility of {after.member} changed from {then} to {now}"
                 self.note("standing", text, EventDetails(system, source=after.member))
 

@@ -70,9 +70,9 @@ class ChronicleTests(SynchronousTestCase):
         self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.RETURNED)
         self.others.say("flip1")
         texts = [
-            "ip: eligibility of flip1 changed from fit to unfit",
-            "ip: eligibility of flip1 changed from unfit to returned",
-            "ip: eligibility of flip1 changed from returned to fit",
+            "ip: eligibility of flip1 changed from healthy to unhealthy",
+            "ip: eligibility of flip1 changed from unhealthy to returned",
+            "ip: eligibility of flip1 changed from returned to healthy",
         ]
         assert_that(self.news(), equal_to([("standing", text) for text in texts]))
 
@@ -83,7 +83,7 @@ class ChronicleTests(SynchronousTestCase):
         assert_that(self.news(), empty())
         self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNKNOWN)
         self.others.say("flip1", ineligible=("ip",), standing=EligibilityState.UNFIT)
-        text = "ip: eligibility of flip1 changed from unknown to unfit"
+        text = "ip: eligibility of flip1 changed from unknown to unhealthy"
         assert_that(self.news(), equal_to([("standing", text)]))
 
     def test_logged_and_kept(self) -> None:
