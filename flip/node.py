@@ -325,7 +325,7 @@ class Node(OrderedService):
             addresses=addresses,
             health=HealthChecks(config, reactor, self._prober, eligibility, journal.note_event),
             consensus=consensus,
-            adopted=self._ticket is not None and journal.clean,
+            adopted=self._ticket is not None and (journal.clean or not config.me.systems),
         )
 
     def _addresses(

@@ -190,7 +190,8 @@ class Reconciler:
         recorded = self._overlap.remember(self._journal.held())
         with self._journal.batch():
             for name, system in self.systems.items():
-                system.remember(recorded[name], complete=self._journal.clean, adopt=bool(ticket))
+                adopt = ticket is not None and name not in ticket.unsure
+                system.remember(recorded[name], complete=self._journal.clean, adopt=adopt)
         self.failback.start(ticket.eligible if ticket else ())
         for name, system in self.systems.items():
             system.quarantine.start(recorded[name])

@@ -22,6 +22,7 @@ from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.state_hooks import StateHooks
 from flip.reconciler.verification import CHECK
+from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import RESTART_GRACE, RestartState
 
@@ -105,12 +106,14 @@ class GracefulRestart:
         """Return the node's current state, for its next run."""
         systems, standing = self._reconciler.systems, self._reconciler.eligibility.standing
         holdings = (one for system in systems.values() for one in system.holdings.values())
+        unsure = frozenset(one for one in systems if Phase.UNSURE in systems[one].claims().values())
         return RestartTicket(
             deadline,
             frozenset(name for name in systems if standing(name) is EligibilityState.FIT),
+            unsure,
             dict(anchors),
             reannounce=any(one.again or one.running == "alive" for one in holdings),
-            state_hooks_pending=not self._state_hooks.idle,
+            state_hooks_pending=not self._state_hooks.idle or bool(unsure),
         )
 
     def _peers(self) -> list[str]:

@@ -14,6 +14,8 @@ class RestartTicket(msgspec.Struct, frozen=True):
 
     :ivar deadline: the end of the grace period, on the host's monotonic clock.
     :ivar eligible: the systems for which the node was eligible.
+    :ivar unsure: the systems with unsure claims. Their records may predate a reboot, so nothing in
+        them is adopted.
     :ivar anchors: the anchor address of each system with `shared_lease`.
     :ivar reannounce: whether a re-announcement was still pending.
     :ivar state_hooks_pending: whether a state hook had yet to succeed.
@@ -21,6 +23,7 @@ class RestartTicket(msgspec.Struct, frozen=True):
 
     deadline: float
     eligible: frozenset[str] = frozenset()
+    unsure: frozenset[str] = frozenset()
     anchors: dict[str, str] = {}
     reannounce: bool = False
     state_hooks_pending: bool = False

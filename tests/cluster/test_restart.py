@@ -119,6 +119,9 @@ class UndisturbedTests(RestartTestCase):
         """Nodes that are told to restart at the same moment take turns."""
         self.check(",".join(IDS), None, **vips())
 
+    def test_arbiter(self):
+        assert_that(self.check("flip2")["flip2"].running_node.parts.adopted)
+
     def test_state_hooks(self):
         """Neither state hook runs for a resource that stays."""
         world = self.begin(on_acquire="acquire", on_release="release", **vips())
@@ -161,6 +164,17 @@ class FailureTests(RestartTestCase):
         self.upgrade("flip1", 15)
         world.run(30)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
+
+    def test_unconfirmed(self):
+        """Records from before a reboot are not adopted by a restart that follows at once."""
+        world = self.begin()
+        world["flip2"].reboot()
+        world["flip1"].reboot()
+        world["flip1"].start()
+        world.run(0.1)
+        self.upgrade("flip1")
+        world.run(15)
+        assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
     def test_grace_ends(self):
         """After the restart, a crash is detected as fast as ever."""
