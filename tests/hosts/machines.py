@@ -10,7 +10,7 @@ from tests.waiting import wait_until
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BASE = Path(os.environ.get("HOSTS_BASE") or ROOT / "build" / "hosts-base").resolve()
-BASE_PACKAGES = "systemd-sysv,dbus,polkitd,iproute2,procps,python3"
+BASE_PACKAGES = "systemd-sysv,dbus,libpam-systemd,polkitd,iproute2,procps,python3"
 GATEWAY = "192.0.2.254"  # also the address of the client
 COMMAND_LIMIT = 300  # seconds
 
