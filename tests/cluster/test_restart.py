@@ -31,7 +31,7 @@ def vips(**config):
 
 
 class Changes(WorldObserver):
-    """Records every start and end of service."""
+    """Records every start and end of service, and every change of eligibility."""
 
     def __init__(self, world):
         self.seen = []
@@ -39,6 +39,9 @@ class Changes(WorldObserver):
 
     def served_changed(self, machine, point, serves):
         self.seen.append((machine.id, point[1], serves))
+
+    def standing_changed(self, machine, system, standing):
+        self.seen.append((machine.id, system, standing))
 
 
 class RestartTestCase(ClusterTestCase):
@@ -80,7 +83,7 @@ class UndisturbedTests(RestartTestCase):
 
     def check(self, ids="flip1", lasting=6, **settings):
         world = self.begin(**settings)
-        before = {id: world[id].running_node for id in IDS}
+        self.before = before = {id: world[id].running_node for id in IDS}
         self.upgrade(ids, lasting)
         world.run(40)
         for id in ids.split(","):
@@ -101,7 +104,10 @@ class UndisturbedTests(RestartTestCase):
         self.check(**vips())
 
     def test_shared_lease(self):
-        self.check(**vips(shared_lease=True))
+        """Linux would have to remove an address in order to change its anchor."""
+        world = self.check(**vips(shared_lease=True))
+        anchors = world["flip1"].running_node.parts.addresses.anchors
+        assert_that(anchors, equal_to(self.before["flip1"].parts.addresses.anchors))
 
     def test_long_lease_with_wait(self):
         self.check(**vips(kernel_lease=10000, wait_for_lease=True))
