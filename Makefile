@@ -49,10 +49,11 @@ test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted packag
 test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt install systemd-container debootstrap)
 	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
 
-schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; and two tenths with changes
+schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus and restarts
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 1000000
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 2000000
+	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 3000000
 
 quiet: $(STAMP)  ## no member is ever down under 20 % loss: a sample, or RUNS per size
 	$(BIN)/python -m flip.simulation.bounds quiet --runs $(RUNS)
