@@ -36,7 +36,7 @@ from flip.consensus.history import REVISIONS, RevisionHistory
 from flip.control.commands import commands
 from flip.control.server import ControlService
 from flip.control.socket_discovery import directories
-from flip.errors import FlipError
+from flip.errors import ConfigError, FlipError
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import Journal
@@ -127,7 +127,10 @@ def makeService(options: Mapping[str, Any]) -> IService:
     except FlipError as error:
         print_error(str(error))
         systemd.notify(STATUS=summary(error))
-        raise SystemExit(BAD_CONFIGURATION) from None
+        # At boot, the address that identifies this host may appear later, so systemd must retry.
+        places = {one.place for one in error.problems} if isinstance(error, ConfigError) else set()
+        retry = systemd.enabled and options["id"] is None and places == {"id"}
+        raise SystemExit(1 if retry else BAD_CONFIGURATION) from None
     log.set_level(loaded.config.log_level)
     output = Output()
     output.json = loaded.config.log_format == "json"

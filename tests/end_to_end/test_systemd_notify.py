@@ -62,3 +62,14 @@ class NotifyTests(SynchronousTestCase):
         assert_that(list(fields), equal_to(["STATUS"]))
         assert_that(fields["STATUS"], contains_string("qourum"))
         assert_that(node.wait(LIMIT), equal_to(BAD_CONFIGURATION))
+
+    def test_address_missing(self):
+        """A node that cannot identify itself exits with a status that systemd retries."""
+        for number, server in enumerate(self.cluster.servers.values(), 1):
+            server["ip"] = f"192.0.2.{number}"
+        del self.cluster.configuration["id"]
+        words = self.cluster.command("flip", self.cluster.write())[:-2]
+        environ = {"NOTIFY_SOCKET": self.receiver.getsockname()}
+        node = self.cluster.spawn(words, self.cluster.workplace.log("flip"), environ=environ)
+        assert_that(self.receive("STATUS")["STATUS"], contains_string("no server has this host"))
+        assert_that(node.wait(LIMIT), equal_to(1))
