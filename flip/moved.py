@@ -264,7 +264,8 @@ MOVED = {
     "flip.wire.replay": "flip.wire.seal",
     "flip.wire.standing": "flip.wire.eligibility",
 }
-# Released path of a class, function or class member: its current name.
+# Released path of a class, function or class member: its current name, or its path if it is
+# in a different module.
 RENAMED = {
     "flip.addresses.addresses.Addresses": "AddressService",
     "flip.addresses.conflicts.Conflicts": "ConflictDetector",
@@ -311,6 +312,7 @@ RENAMED = {
     "flip.checks.health.Findings": "CheckResults",
     "flip.checks.names.Names": "ThreadedResolver",
     "flip.checks.tcp.Conversation": "SendExpectProtocol",
+    "flip.cli.join.FILE": "flip.config.paths.SYSTEM_FILE",
     "flip.cli.orders.Order": "NodeCommand",
     "flip.cli.plan.Case": "PlanScenario",
     "flip.cli.simulate.EPILOG": "NOTES",
@@ -490,7 +492,9 @@ RENAMED = {
     "flip.membership.unplanned.Pace": "ProbeRateLimiter",
     "flip.membership.unplanned.Search": "PeerSearch",
     "flip.membership.witness.Witness": "Witnesses",
+    "flip.node.UNGUARDED": "flip.reconciler.guard_supervisor.UNGUARDED",
     "flip.notify.Teller": "EventRunner",
+    "flip.process.lines.is_journal": "flip.process.systemd.is_journal",
     "flip.proposing.Proposing": "ConfigCommands",
     "flip.simulation.agreed.SimulatedFile": "SimulatedHost",
     "flip.simulation.agreed.ledger": "acceptor_store",
@@ -699,7 +703,10 @@ def _add_aliases(module: ModuleType, paths: Sequence[str]) -> None:
         owner: object = module
         if parent != _module_of(path):
             owner = getattr(module, RENAMED.get(parent, parent.rpartition(".")[2]))
-        if path in ARGUMENTS:
+        if "." in new:
+            home, _, name = new.rpartition(".")
+            setattr(owner, old, getattr(importlib.import_module(home), name))
+        elif path in ARGUMENTS:
             setattr(owner, old, _accepting(ARGUMENTS[path], getattr(owner, new)))
         elif owner is module or callable(getattr(owner, new, None)):
             setattr(owner, old, getattr(owner, new))

@@ -33,7 +33,9 @@ class MovedTests(SynchronousTestCase):
         for path, name in RENAMED.items():
             parent, _, old = path.rpartition(".")
             owner = resolve_name(parent)
-            if not isinstance(getattr(owner, old), property) and path not in ARGUMENTS:
+            if "." in name:
+                assert_that(getattr(owner, old), same_instance(resolve_name(name)))
+            elif not isinstance(getattr(owner, old), property) and path not in ARGUMENTS:
                 assert_that(getattr(owner, old), same_instance(getattr(owner, name)))
 
     def test_arguments(self) -> None:

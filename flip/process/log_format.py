@@ -58,9 +58,9 @@ def escaped(event: LogEvent) -> LogEvent:
     return fields | {"log_format": safe.replace("{", "{{").replace("}", "}}")}
 
 
-def with_severity(text: str, level: NamedConstant) -> str:
-    """Prefix each line with a level's severity, for journald."""
-    prefix = f"<{SEVERITIES[level]}>"
+def with_severity(text: str, event: LogEvent) -> str:
+    """Prefix each line with the event's severity, for journald."""
+    prefix = f"<{SEVERITIES[level_of(event)]}>"
     return "".join(f"{prefix}{line}\n" for line in text.removesuffix("\n").split("\n"))
 
 

@@ -38,7 +38,6 @@ from flip.process.log_format import (
     as_message,
     as_object,
     escaped,
-    level_of,
     with_severity,
 )
 from flip.process.sinks import STANDARD_ERROR, LogFile, SharedStream
@@ -152,7 +151,7 @@ class Output:
 
         def made(event: LogEvent) -> str:
             text = as_object(event) if self.json else escape_text(as_text(event) or "")
-            return with_severity(text, level_of(event)) if text and journal else text
+            return with_severity(text, event) if text and journal else text
 
         self.files.append(sink)
         return self._add(Spool(write, lambda *gap: made(_gap(*gap))), made)
@@ -168,7 +167,7 @@ def print_error(text: str) -> None:
     """Report an error on standard error, before logging has started."""
     text = escape_text(text)
     if is_journal(STANDARD_ERROR, os.environ):
-        sys.stderr.write(with_severity(text, LogLevel.error))
+        sys.stderr.write(with_severity(text, {"log_level": LogLevel.error}))
     else:
         print(text, file=sys.stderr)
 
