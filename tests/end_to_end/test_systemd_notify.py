@@ -5,10 +5,12 @@ from __future__ import annotations
 import signal
 import socket
 import time
+from itertools import filterfalse
 
 from hamcrest import assert_that, contains_string, equal_to, not_, starts_with
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.config.identity import is_local
 from flip.tap import BAD_CONFIGURATION
 from tests.end_to_end.processes import Cluster
 
@@ -65,8 +67,9 @@ class NotifyTests(SynchronousTestCase):
 
     def test_address_missing(self):
         """A node that cannot identify itself exits with a status that systemd retries."""
-        for number, server in enumerate(self.cluster.servers.values(), 1):
-            server["ip"] = f"192.0.2.{number}"
+        foreign = filterfalse(is_local, (f"203.0.113.{number}" for number in range(1, 255)))
+        for server in self.cluster.servers.values():
+            server["ip"] = next(foreign)
         del self.cluster.configuration["id"]
         words = self.cluster.command("flip", self.cluster.write())[:-2]
         environ = {"NOTIFY_SOCKET": self.receiver.getsockname()}
