@@ -294,6 +294,8 @@ class DaemonTests(TapTestCase):
         self.patch(daemon.node, "startService", lambda: None)
         self.patch(daemon.control, "startService", lambda: None)
         self.patch(daemon._file, "start", lambda: None)
+        self.patch(daemon._reporter, "start", lambda parts: None)
+        daemon.node.parts = None
         self.addCleanup(gc.unfreeze)
         daemon.startService()
         assert_that(gc.get_freeze_count(), greater_than(10_000))

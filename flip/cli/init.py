@@ -21,7 +21,6 @@ from flip.config.identity import UnidentifiedHost, identify, is_local
 from flip.config.loading import assemble
 from flip.config.settings import PORT
 from flip.errors import ConfigError, NotWritten, UnusableOption
-from flip.log import few
 
 Settings = Mapping[str, Any]  # the JSON value of a configuration file
 
@@ -95,7 +94,7 @@ def run(args: argparse.Namespace) -> int:
     _report(config, key_file)
     others = [id for id in config.servers if id != config.id]
     if others and args.invitation is None:
-        print(f"\nRun this on {few(others)} (it contains the key):", file=sys.stderr)
+        print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         print(_command(args.directory, settings, key), flush=True)
     print(f"\n{start_advice(file)}", file=sys.stderr)
     return 0
@@ -176,8 +175,9 @@ def _check_interfaces(config: Config) -> None:
     present = [name for _, name in socket.if_nameindex()]
     if missing := sorted(named.difference(present)):
         raise UnusableOption(
-            f"this host has no interface {few(missing)}, only {few(present)}. The name must be the"
-            " same on all hosts: rename the interface, or start over with --interface NAME"
+            f"this host has no interface {', '.join(missing)}, only {', '.join(present)}. The name"
+            " must be the same on all hosts: rename the interface, or start over with"
+            " --interface NAME"
         )
 
 
@@ -212,6 +212,6 @@ def _report(config: Config, key_file: Path) -> None:
     lines = [f"{config.path} and {key_file.name} configure this host as node {config.id}."]
     lines += (f"  VIP {vip} on {interface}" for vip, interface in _interfaces(config).items())
     if config.witness is not None:
-        lines.append(f"  witness {few(config.witness.addresses)}, which must answer pings")
+        lines.append(f"  witness {', '.join(config.witness.addresses)}, which must answer pings")
     lines += (f"warning: {warning}" for warning in config.warnings)
     print("\n".join(lines), file=sys.stderr)

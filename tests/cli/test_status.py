@@ -19,6 +19,7 @@ from hamcrest import assert_that, contains_string, ends_with, equal_to, less_tha
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip.control.client
+import flip.version
 from flip.cli import main
 from flip.cli.page import Page
 from flip.cli.status import show
@@ -111,6 +112,7 @@ class ShowTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.patch(os, "environ", {**os.environ, "COLUMNS": "80"})
+        self.patch(flip.version, "version", lambda: STATUS["version"])
         self.status: Any = copy.deepcopy(STATUS)
 
     def shown(self) -> list[str]:
@@ -136,6 +138,11 @@ class ShowTests(SynchronousTestCase):
         assert_that(lines[3], equal_to("up for 3 h, flip 0.1.0, /etc/flip/flip.json"))
         assert_that(lines[4], equal_to(""))
         assert_that(lines[5], starts_with("NODE "))
+
+    def test_installed_version(self):
+        """A note appears while the node runs a different version from the installed one."""
+        self.status["version"] = "0.0.9"
+        assert_that(self.line("note:"), starts_with("note: flip 0.1.0 is installed; run 'flip res"))
 
     def test_quorum_lost(self) -> None:
         """The first line is the worst, with its cure; and who is not reached is not shown alive."""
