@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, ClassVar
 
-from twisted.internet.defer import Deferred
-
 from flip.errors import CannotRestart
 from flip.simulation.faults.fault import Fault, NodeFault
 
@@ -45,6 +43,8 @@ class Upgrade(NodeFault):
         raise AssertionError("a restart is not a state")
 
     def _begin(self, machine: Machine) -> None:
+        from twisted.internet.defer import Deferred  # late, because flip --help imports the faults
+
         if not machine.leaving:
             Deferred.fromCoroutine(self._restart(machine))
 
