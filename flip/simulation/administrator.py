@@ -50,6 +50,7 @@ class Administrator:
         self._tasks: deque[Task] = deque()
         self._refusals: set[str] = set()
         self._unseen: set[str] = set()  # the nodes that had not accepted the previous file
+        self._runs: dict[str, object] = {}  # each machine's node when the last change began
         self._ticking = False
 
     @property
@@ -75,6 +76,7 @@ class Administrator:
     def _change(self, method: Method, file: File) -> Task:
         self._refusals.clear()
         self._unseen = {one.id for one in self._members() if not self._has_accepted(one)}
+        self._runs = {one.id: one.node for one in self._members()}
         if method is Method.APPLY:
             yield from self._apply(file)
         self._file, self._fingerprint = file, fingerprint(shared(file))
@@ -239,6 +241,11 @@ class Administrator:
             return False
         if all(node.fingerprint == self._fingerprint for node in nodes):
             return False
+        # Restarting every node commits a deployed file that none has accepted yet, and its edits
+        # win over a concurrent change.
+        restarted = {id for id, run in self._runs.items() if self._world[id].node is not run}
+        if self._runs and self._runs.keys() == restarted & self._unseen:
+            return True
         lost = sum(machine.disks_lost for machine in self._world.machines.values())
         return not 0 < newest.config.revision < ERA or 2 * lost >= len(self._file["servers"])
 
