@@ -64,7 +64,7 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
 def _with_restarts(rng: random.Random, schedule: Schedule) -> Schedule:
     """Add graceful restarts, some of them slower than the grace period."""
     duration = schedule.duration + rng.choice((0.0, 4.0, 14.0))
-    draw = _Draw(rng, schedule.config, duration, {_Draw.upgrade: 1})
+    draw = _Draw(rng, dict(schedule.config), duration, {_Draw.upgrade: 1})
     faults = (*schedule.faults, *(draw.fault() for _ in range(rng.randint(1, 3))))
     return replace(schedule, duration=duration, faults=tuple(sorted(faults, key=_begin)))
 
