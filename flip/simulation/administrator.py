@@ -243,7 +243,8 @@ class Administrator:
             return False
         # Restarting every node commits a deployed file that none has accepted yet, and its edits
         # win over a concurrent change.
-        restarted = {id for id, run in self._runs.items() if self._world[id].node is not run}
+        machines = self._world.machines
+        restarted = {id for id, run in self._runs.items() if machines[id].node is not run}
         if self._runs and self._runs.keys() == restarted & self._unseen:
             return True
         lost = sum(machine.disks_lost for machine in self._world.machines.values())
