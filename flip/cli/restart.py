@@ -45,7 +45,8 @@ def run(args: argparse.Namespace) -> int:
     try:
         answer = request(socket, "restart", timeout=PREPARING)
     except RequestRefused as error:
-        if "'restart'" not in error.details:  # every version quotes an unknown command
+        # Every version quotes an unknown command. Further lines are the output of a failed check.
+        if "'restart'" not in error.details.partition("\n")[0]:
             raise
         print(
             "The running version does not support 'flip restart'. Restart its service instead, for"

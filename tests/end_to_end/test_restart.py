@@ -58,8 +58,9 @@ class RestartTests(DaemonTestCase):
         nodes.await_log("flip", "flip1 left")
 
     def test_new_version_crashes(self):
-        """The check fails, and the old process continues."""
-        nodes = self.begin("True", "sys.modules['flip.node'] = None")
+        """The check fails, and the old process continues, whatever the check has printed."""
+        action = "print(repr('restart'), file=sys.stderr); sys.modules['flip.node'] = None"
+        nodes = self.begin("True", action)
         ended = self.restart()
         assert_that(ended.returncode, equal_to(1))
         assert_that(ended.stderr, contains_string("The installed version cannot start"))
