@@ -204,6 +204,10 @@ class ClusterView:
         serve = {id for claims in points for id, phase in claims.items() if phase in SERVING}
         return frozenset(serve & self.fit(system))
 
+    def may_serve(self, system: str) -> frozenset[str]:
+        """Like `serving`, but include peers whose claims cannot be read."""
+        return self.serving(system) | (self.fit(system) & self._unknown)
+
     def fit(self, system: str) -> frozenset[str]:
         """Return the peers that report being healthy or have not reported otherwise."""
         return frozenset(

@@ -94,7 +94,8 @@ class Failback:
         if drained:
             self._eligibility.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
         for name in added:
-            self._return(name)
+            # Peers with unreadable claims have not switched yet, so they do not know this system.
+            self._return(name, added=True)
 
     def heed(self, change: Change) -> None:
         """Record whether a newly seen peer was active before this node joined."""
@@ -172,7 +173,7 @@ class Failback:
         self._eligibility.declare()
         return self._journal.durable()
 
-    def _return(self, system: str) -> None:
+    def _return(self, system: str, *, added: bool = False) -> None:
         """Defer failback if peers serve the system, or until it is known whether they do."""
         seconds = self._systems[system].failback
         if not seconds:
@@ -182,7 +183,8 @@ class Failback:
             self._returning.add(system)
             self._keep_out(system, math.inf)
             return
-        incumbents = self._cluster_view.serving(system)
+        view = self._cluster_view
+        incumbents = view.serving(system) if added else view.may_serve(system)
         if system in self._undecided:
             incumbents &= self._active_before_join
         self._undecided.discard(system)
