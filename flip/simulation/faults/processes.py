@@ -126,6 +126,11 @@ class RestartEmpty(Restart):
             machine.kill()
         machine.lose_disk()
         machine.start()
+        # Neither a record nor the file names these any more, so the operator has to release them.
+        systems = machine.config.systems
+        for system, datum in sorted(machine.served):
+            if system not in systems or datum not in systems[system].data:
+                machine.cease((system, datum))
 
 
 @dataclass(frozen=True)
