@@ -164,6 +164,8 @@ def told(args: argparse.Namespace, answer: dict[str, Any]) -> int:
     """Print the outcome of a change and return the exit status."""
     if args.json:
         print(json.dumps(answer, indent=2))
+    elif answer["outcome"] == "unchanged" and not answer.get("missing"):
+        print("Nothing was changed: no majority accepted the change in time. Try again.")
     elif answer["outcome"] in OUTCOMES:
         missing = ", ".join(answer.get("missing", ())) or "none"
         again = AGAIN if args.command != "revert" else AGAIN_REVERTED

@@ -273,15 +273,17 @@ class ConfigCommands:
         return not (revision.sealing and acceptor_set.all_follow(revision.wanted))
 
     def config(self, request: Mapping[str, Any]) -> Answer:
-        """Return the active cluster-wide settings and their revision.
+        """Return the committed cluster-wide settings, which may not be active on this node yet.
 
         Revision 0 means that each node runs its own file.
         """
         consensus, config = self.consensus, self._running().config
+        revision = consensus.revision
+        file = consensus.shared if revision is None else revision.file
         return {
             "revision": consensus.number,
-            "file": dict(consensus.shared),
-            "seen": file_digest(consensus.shared),
+            "file": dict(file),
+            "seen": file_digest(file),
             "former": consensus.former,
             "key_file": config.key_file and str(config.key_file),
         }

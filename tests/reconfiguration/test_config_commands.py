@@ -13,7 +13,7 @@ from hamcrest import (
     has_key,
     starts_with,
 )
-from twisted.internet.defer import fail
+from twisted.internet.defer import Deferred, fail
 
 from flip.errors import CheckFailed, ConfigError
 from flip.simulation.checks import SimulatedProber
@@ -92,6 +92,16 @@ class RequestTests(ReconfigurationCase):
         self.apply(self.file | {"ping_timeout": 1400}, "n1")
         answer = self.apply(self.file | {"max_packet": 1000}, seen=seen)
         assert_that(answer["outcome"], equal_to("overtaken"))
+
+    def test_config_during_a_switch(self):
+        """`flip config` never labels the previous settings with the new revision's number."""
+        world = self.running()
+        node, changed = self.node("n1"), self.file | {"ping_timeout": 1400}
+        number = node.config_commands.config({})["revision"]
+        self.patch(node._reload, "follow", lambda revision: Deferred())
+        self.node().config_commands.apply({"file": changed})
+        world.run_until(lambda: node.config_commands.config({})["revision"] > number, 30)
+        assert_that(self.committed("n1"), equal_to(changed))
 
     def test_voters(self):
         """They change one at a time."""
