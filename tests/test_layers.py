@@ -52,6 +52,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.wire": {"flip.config"},
     "flip.allocation": {"flip.config"},
     "flip.membership": {"flip.config", "flip.wire"},
+    "flip.importer": {"flip.config"},
     "flip.kernel": set(),
     "flip.hooks": {"flip.kernel"},
     "flip.process": set(),

@@ -1,0 +1,1 @@
+"""Conversion of keepalived and vippy configurations. Nothing in them is ever executed."""
