@@ -10,22 +10,22 @@ from ipaddress import IPv4Address
 from itertools import accumulate
 from typing import Any
 
-from flip.config import routes
+from flip.config import per_server, routes
 from flip.config.address_settings import (
     ANNOUNCE,
     CONFIG,
-    INTERFACE,
     LONGEST_LABEL,
     NEEDLESS,
     OWN,
     PAUSES,
     SHARED,
+    UNIFORM,
     WHOLE_SECOND,
 )
 from flip.config.declarations import HOOK, Setting, value_of
 from flip.config.hosts import host, never_of_one
-from flip.config.locations import JsonPath, ValidationIssue, meant, place, shown
-from flip.config.partial import PartialDocument, Section
+from flip.config.locations import JsonPath, ValidationIssue, closest, meant, place, shown
+from flip.config.partial import PartialDocument, Section, listed
 from flip.config.points import members_at, written_points
 from flip.config.schema import fits
 from flip.config.values import Addressing
@@ -56,12 +56,13 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in each system's provider settings, and missing hooks."""
+    yield from _server_settings(parts)
     for name, system in parts.systems.items():
         path: JsonPath = ("cluster", "system", name)
         if path in parts.lost or (*path, "provider") in parts.lost:
             continue
         if "provider" in system:
-            yield from _faults(parts, system, path)
+            yield from _faults(parts, name, path)
             continue
         for event in ("alive", "down"):
             if event not in system and (*path, event) not in parts.lost:
@@ -69,17 +70,44 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
                 yield ValidationIssue((*path, event), message)
 
 
-def _faults(parts: PartialDocument, system: Section, path: JsonPath) -> Iterator[ValidationIssue]:
+def _server_settings(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield the errors in the names that servers override for systems with the provider."""
+    known = [setting.name for setting in CONFIG]
+    for id, server in parts.servers.items():
+        names = [name for name in listed(server) if "provider" in parts.systems.get(name, {})]
+        for name in names:
+            for path, layer in per_server.overrides(parts, name, id):
+                for key in filter(layer.__contains__, UNIFORM):
+                    message = "must be the same on all servers; set it in the system's config"
+                    yield ValidationIssue((*path, key), message)
+            path, layer = per_server.overrides(parts, name, id)[-1]
+            yield from _unknown_settings(layer, path, CONFIG)
+        # Other names are parameters for programs, but a misspelled interface must not go unnoticed.
+        if names and names == listed(server):
+            misspelled = [key for key in server.get("config", ()) if closest(key, known, alike=0.8)]
+            yield from _unknown_settings(misspelled, ("servers", id, "config"), CONFIG)
+
+
+def _faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[ValidationIssue]:
+    system = parts.systems[name]
     for setting in NEEDLESS:
         if setting in system:
             message = 'not allowed with "provider", which replaces the hooks; remove it'
             yield ValidationIssue((*path, setting), message)
-    common = parts.cluster.get("config", {})
-    places = {key: ("cluster", "config", key) for key in common}
-    shared = system.get("config", {})
-    places |= {key: (*path, "config", key) for key in shared}
-    yield from _unknown_settings(shared, (*path, "config"), CONFIG)
-    config = {**common, **shared}
+    yield from _unknown_settings(system.get("config", {}), (*path, "config"), CONFIG)
+    reported: set[ValidationIssue] = set()
+    for config, places, id in per_server.variants(parts, name):
+        for fault in _config(system, config, places, path):
+            if fault not in reported:
+                reported.add(fault)
+                named = id is None or fault.path[0] == "servers"
+                message = f"with the overrides of server {shown(id)}: {fault.message}"
+                yield fault if named else ValidationIssue(fault.path, message)
+
+
+def _config(
+    system: Section, config: Section, places: Mapping[str, JsonPath], path: JsonPath
+) -> Iterator[ValidationIssue]:
     wrong = [*_invalid_values(config, places)]
     yield from wrong
     if not wrong:
@@ -89,7 +117,7 @@ def _faults(parts: PartialDocument, system: Section, path: JsonPath) -> Iterator
 
 
 def _unknown_settings(
-    config: Section, path: JsonPath, settings: Iterable[Setting]
+    config: Iterable[str], path: JsonPath, settings: Iterable[Setting]
 ) -> Iterator[ValidationIssue]:
     known = [setting.name for setting in settings]
     for key in config:
@@ -139,9 +167,8 @@ def _data(
 ) -> Iterator[ValidationIssue]:
     first: dict[bytes, JsonPath] = {}
     own = {setting.name for setting in OWN}
-    no_interface = False
     for at, written in written_points(system):
-        if isinstance(written, str) and at and ("interface" in config or no_interface):
+        if isinstance(written, str) and at:
             # Errors in the shared config are reported only once.
             yield from _member(written, config, (*path, "data", at), first)
             continue
@@ -159,11 +186,7 @@ def _data(
         ]
         yield from wrong
         complete = {**config, **special}
-        if "interface" not in complete and not no_interface:
-            no_interface = True
-            message = f"missing; expected {INTERFACE['description']}"
-            yield ValidationIssue((*path, "config", "interface"), message)
-        elif not wrong and ("label" in special or "interface" in special or at == 0):
+        if not wrong and ("label" in special or "interface" in special or at == 0):
             yield from _label(complete, here if special else (*path, "config"))
         for where, member in members_at(written):
             yield from _member(member, complete, (*path, "data", at, *where), first)

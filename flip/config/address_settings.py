@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from flip.config.declarations import FLAG, REQUIRED, Setting, milliseconds, one_of, structure, whole
+from flip.config.declarations import FLAG, Setting, milliseconds, one_of, structure, whole
 
 PROVIDERS = ("address",)
 LONGEST_LABEL = 15  # Linux's limit for "INTERFACE:LABEL", in bytes
 DEFAULT_LABEL = "flip"
+UNDETECTED = ""  # stands for an omitted interface until the host has detected it
 KERNEL_DELAY = 1100  # milliseconds by which the kernel may expire an address late, plus a margin
 WHOLE_SECOND = 1000  # milliseconds; the kernel counts lifetimes in seconds
 SHORTEST_EXCLUSIVE_LEASE = 4000  # milliseconds
@@ -64,8 +65,11 @@ OWN = (
     Setting(
         "interface",
         INTERFACE,
-        REQUIRED,
-        "Specifies the network interface to which the addresses are added.",
+        None,
+        "Specifies the network interface to which the addresses are added. If it is omitted, each"
+        " host uses the one interface that has an address in the same subnet; a host with none or"
+        " several raises an alarm and is ineligible.",
+        "detected",
     ),
     Setting(
         "prefix",
@@ -153,6 +157,8 @@ SHARED = (
     ),
 )
 CONFIG = (*OWN, *SHARED)
+# Peers and clients rely on these being the same on every node, so a server cannot override them.
+UNIFORM = ("kernel_lease", "wait_for_lease", "virtual_mac")
 NEEDLESS = ("alive", "down", "hook_timeout", "hook_concurrency")  # not allowed with a provider
 SWEEP = 15e-9  # seconds that the kernel spends per remaining address when it removes one
 

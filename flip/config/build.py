@@ -17,6 +17,7 @@ from flip.config import (
     exclusive,
     http,
     key_file,
+    per_server,
     points,
     realtime,
     witness,
@@ -34,7 +35,7 @@ ABOVE_FILES = 1 << 40  # higher than the `config_version` of any ordinary file
 
 def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
     """Build the `Config` of node `id` from a validated document, with no warnings attached."""
-    servers, systems = layout(parts.top)
+    servers, systems = _servers(parts), _systems(parts, id)
     quorum = int(parts.top.get("quorum", len(servers) // 2 + 1))
     bind = parts.top.get("bind")
     key, key_path = parts.top["key"], parts.top.get("key_file")
@@ -69,7 +70,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
 
 
 class Layout(NamedTuple):
-    """The servers and systems of a configuration, which are the same on every host."""
+    """The servers and systems of a configuration, without the overrides of any server applied."""
 
     servers: Mapping[str, Server]
     systems: Mapping[str, System]
@@ -97,6 +98,8 @@ def _server(id: str, server: Section) -> Server:
         # Adding 0.0 turns -0.0 into 0.0, which keeps the sign out of the digest.
         priority=None if priority is None else float(priority) + 0.0,
         weight=int(value_of(SERVER, server, "weight")),
+        config=server.get("config", {}),
+        system_config=server.get("system_config", {}),
     )
 
 
@@ -104,19 +107,14 @@ def _order(server: Server) -> tuple[bool, float, str]:
     return server.priority is None, server.priority or 0.0, server.id
 
 
-def _systems(parts: PartialDocument) -> dict[str, System]:
-    """Return the systems, sorted by name."""
-    common = parts.cluster.get("config", {})
-    return {
-        name: _system(name, system, common, parts) for name, system in sorted(parts.systems.items())
-    }
+def _systems(parts: PartialDocument, id: str | None = None) -> dict[str, System]:
+    """Return the systems, sorted by name, with the overrides of server `id` applied."""
+    return {name: _system(name, one, parts, id) for name, one in sorted(parts.systems.items())}
 
 
-def _system(
-    name: str, system: Section, common: Mapping[str, Any], parts: PartialDocument
-) -> System:
+def _system(name: str, system: Section, parts: PartialDocument, id: str | None) -> System:
     value = partial(value_of, SYSTEM, system)
-    is_exclusive, config = value("exclusive"), {**common, **system.get("config", {})}
+    is_exclusive, config = value("exclusive"), per_server.merged(parts, name, id).values
     return System(
         name=name,
         alive=system.get("alive", ""),
@@ -145,6 +143,8 @@ def _system(
         special=points.special(system["data"], config),
         provider=system.get("provider"),
         addressing=address_provider.addressing(system, config),
+        common_config=per_server.merged(parts, name).values,
+        order=tuple(system.get("order", ())),
     )
 
 
@@ -199,6 +199,8 @@ def _system_digest_input(system: System) -> list[Any]:
     }
     if special:
         described.append(special)
+    if system.order:
+        described.append({"order": system.order})
     if system.homes:
         described.append({"homes": dict(system.homes)})
     return described if system.all_unfit == "stay" else [*described, system.all_unfit]

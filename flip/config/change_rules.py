@@ -17,7 +17,7 @@ from flip.config.resources import exclusive_slots
 from flip.config.values import Config
 from flip.log import few
 
-NAMES = {"keys": "key", "special": "data"}  # field name -> setting name, where they differ
+NAMES = {"keys": "key", "special": "data", "common_config": "config"}  # setting names, by field
 DERIVED = {  # fields that are computed, or whose changes are reported separately
     "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
     "key_file",
@@ -98,7 +98,7 @@ def changes(before: Config, after: Config) -> list[str]:
         found += _name_changes(
             place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data)
         )
-        found += _settings(path, old, new, {"name", "data"})
+        found += _settings(path, old, new, {"name", "data", "config"})
         if set(old.data) == set(new.data) and old.data != new.data:
             found.append(f"{place((*path, 'data'))}: reordered")
     return found

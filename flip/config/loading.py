@@ -20,6 +20,7 @@ from flip.config import (
     exclusive,
     http,
     key_file,
+    per_server,
     points,
     rules,
     schema,
@@ -180,7 +181,7 @@ def from_document(
     faults = [*document.faults, *schema.faults(value)]
     parts = usable(value, faults)
     me = _own_id(parts, id, environ, faults)
-    for module in (rules, points, exclusive, checks, address_provider, witness, http):
+    for module in (rules, per_server, points, exclusive, checks, address_provider, witness, http):
         faults += module.faults(parts)
     faults += addresses.faults(parts, me)
     file = Path(os.path.abspath(path))

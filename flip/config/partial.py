@@ -52,7 +52,7 @@ class PartialDocument:
     @property
     def knows_lists(self) -> bool:
         """True if no server's list of systems can have lost an entry through removal."""
-        other = ("ip", "port", "priority")
+        other = ("ip", "port", "priority", "config", "system_config")
         return "servers" in self.top and not any(
             path[:1] == ("servers",) and (len(path) < 3 or path[2] not in other)
             for path in self.lost

@@ -7,7 +7,8 @@ from typing import Any
 
 from flip.config.declarations import TYPES
 from flip.config.locations import JsonPath, Suggestions, ValidationIssue, place, shown
-from flip.config.partial import PartialDocument, Section, listed
+from flip.config.partial import PartialDocument, Section
+from flip.config.per_server import unlisted
 from flip.config.values import Point
 
 Written = str | list[str] | Section
@@ -42,16 +43,16 @@ def members_of(written: Written) -> tuple[str, ...]:
 def special(data: Iterable[Written], config: Mapping[str, Any]) -> dict[str, Point]:
     """Return the data points that are written as lists or objects, by ID.
 
-    :param config: the system's `config`, merged with `cluster.config`.
+    :param config: the system's `config`, merged with `cluster.config` and the server's overrides.
     """
     found: dict[str, Point] = {}
     for written in data:
         if isinstance(written, str):
             continue
         own = {} if isinstance(written, list) else written
-        id = id_of(written)
+        id, own_config = id_of(written), own.get("config", {})
         found[id] = Point(
-            id, members_of(written), own.get("prefer"), {**config, **own.get("config", {})}
+            id, members_of(written), own.get("prefer"), {**config, **own_config}, own_config
         )
     return found
 
@@ -137,11 +138,5 @@ def _preferences(
         id, here = written["prefer"], (*path, at, "prefer")
         if type is not None and TYPES[type] != "shard":
             yield ValidationIssue(here, f"requires type shard, but the system's type is {type}")
-        elif parts.servers and id not in parts.servers:
-            yield ValidationIssue(here, f"unknown server {shown(id)}{guesses[id]}")
-        elif parts.knows_lists and name not in listed(parts.servers.get(id, {})):
-            message = (
-                f"server {shown(id)} does not list the system {shown(name)}; add it to that"
-                " server's systems, or prefer a different server"
-            )
+        elif message := unlisted(parts, name, id, guesses, "prefer a different server"):
             yield ValidationIssue(here, message)

@@ -13,7 +13,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from itertools import chain
 from typing import Any
 
-from flip.config.address_settings import LONGEST_LABEL, PRIORITY
+from flip.config.address_settings import LONGEST_LABEL, PRIORITY, UNDETECTED
 from flip.config.locations import JsonPath, ValidationIssue, meant, place, shown
 from flip.config.partial import Section
 from flip.config.points import members_at, written_points
@@ -105,7 +105,7 @@ def _spots(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
     spots = {}
     for _, written in written_points(system):
         own = written.get("config", {}) if isinstance(written, Mapping) else {}
-        interface = own.get("interface", config.get("interface"))
+        interface = own.get("interface", config.get("interface", UNDETECTED))
         for _, member in members_at(written):
             ip = _normal(member.partition("/")[0])
             if ip is not None and isinstance(interface, str):
@@ -121,7 +121,8 @@ def _companion(
     owner = next((ip for ip in named if ip in spots), None)
     belongs = [(owner, spots[owner])] if owner is not None else spots.items()
     if setting == "routes" and "dev" not in words:
-        interface = config.get("interface") if owner is None else spots[owner]
+        detected = UNDETECTED if UNDETECTED in spots.values() else None
+        interface = config.get("interface", detected) if owner is None else spots[owner]
         if not isinstance(interface, str):
             raise ValueError("the interface is missing; add dev NAME")
         words["dev"] = interface

@@ -9,6 +9,7 @@ from typing import Any
 from flip.config.declarations import KEYS
 from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
 from flip.config.partial import PartialDocument, listed
+from flip.config.per_server import variants
 
 MAX_NAME = 64  # bytes; several names must fit in a 512-byte packet
 MAX_ARGUMENT = 100_000  # bytes; Linux limits a single program argument to 131,072
@@ -95,15 +96,21 @@ def systems_given(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def config_fits_argument(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    common = parts.cluster.get("config", {})
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
-        config = {**common, **system.get("config", {})}
-        yield from _fits(config, (*path, "config"), "cluster.config")
-        for at, written in enumerate(system.get("data", ())):
-            if isinstance(written, Mapping) and "config" in written:
-                own = {**config, **written["config"]}
-                yield from _fits(own, (*path, "data", at, "config"), "the system's config")
+        own = [
+            ((*path, "data", at, "config"), written["config"])
+            for at, written in enumerate(system.get("data", ()))
+            if isinstance(written, Mapping) and "config" in written
+        ]
+        for config, _, id in variants(parts, name):
+            server = "" if id is None else f" and the overrides of server {shown(id)}"
+            found = [*_fits(config, (*path, "config"), f"cluster.config{server}")]
+            for where, values in own:
+                found += _fits(config | values, where, f"the system's config{server}")
+            yield from found
+            if found:
+                break
 
 
 def _fits(config: Mapping[str, Any], path: JsonPath, base: str) -> Iterator[ValidationIssue]:

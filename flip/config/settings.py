@@ -222,6 +222,28 @@ SERVER = (
         "Sets the server's relative share of each `shard` system: a server with twice the weight"
         " gets twice as many data points.",
     ),
+    Setting(
+        "config",
+        OBJECT,
+        None,
+        "Specifies parameters for the hooks or the provider of every system on this server, such as"
+        " its `interface`. They override `cluster.config` and the system's `config`, but not a data"
+        " point's. See [Placement](../guides/placement.md).",
+        "`{}`",
+    ),
+    Setting(
+        "system_config",
+        {
+            "type": "object",
+            "propertyNames": NAME,
+            "additionalProperties": OBJECT,
+            "description": "an object with one object of parameters per system name",
+        },
+        None,
+        "Specifies parameters for single systems on this server, by system name. They override the"
+        " server's `config`.",
+        "`{}`",
+    ),
 )
 
 

@@ -112,6 +112,20 @@ SYSTEM = (
         " (a group) or an object. See the `data` section below.",
     ),
     Setting(
+        "order",
+        {
+            "type": "array",
+            "items": ID,
+            "uniqueItems": True,
+            "minItems": 1,
+            "description": "a non-empty list of unique server IDs",
+        },
+        None,
+        "Lists the servers that come first in this system's placement order. The others follow in"
+        " the order of their `priority`. Not allowed in `replicate` systems.",
+        "the order of `priority`",
+    ),
+    Setting(
         "delay",
         milliseconds(0),
         50,

@@ -24,7 +24,10 @@ class Problem:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """An entry of `servers`. A server without systems is an arbiter."""
+    """An entry of `servers`. A server without systems is an arbiter.
+
+    :ivar config: its parameters for all systems; `system_config` has those for single systems.
+    """
 
     id: str
     ip: str
@@ -32,6 +35,12 @@ class Server:
     systems: tuple[str, ...]
     priority: float | None
     weight: int = 1
+    config: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    system_config: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, hash=False)
+
+    def overrides(self, system: str) -> dict[str, Any]:
+        """Return the parameters that replace those of a system on this server."""
+        return {**self.config, **self.system_config.get(system, {})}
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,13 +50,14 @@ class Point:
     :ivar id: its name in status output, claims, plans and logs.
     :ivar members: the resources that hooks run for, in order; a group has more than one.
     :ivar prefer: the preferred server, or None for automatic placement.
-    :ivar config: the hook parameters: ``cluster.config``, overridden by the system's, then its own.
+    :ivar config: the hook parameters on this node: `System.config`, overridden by `own_config`.
     """
 
     id: str
     members: tuple[str, ...]
     prefer: str | None
     config: Mapping[str, Any]
+    own_config: Mapping[str, Any] = field(default_factory=dict, compare=False)
 
 
 class Points(Mapping[str, Point]):
@@ -185,7 +195,9 @@ class System:
     """A set of data points with one placement policy, and its hooks or provider.
 
     :ivar type: "shard", "failover" or "replicate", never an alias.
-    :ivar config: the hook parameters: ``cluster.config``, overridden by the system's own.
+    :ivar config: the hook parameters on this node: `common_config` with the server's overrides.
+    :ivar common_config: ``cluster.config``, overridden by the system's own.
+    :ivar order: the servers that precede all others in its placement order.
     :ivar data: the IDs of its data points, in order.
     :ivar exclusive: whether leases guarantee a single owner per data point. If false, `lease` is 0
         and `voters` (sorted IDs) is empty.
@@ -232,6 +244,13 @@ class System:
     on_acquire: str | None = None
     on_release: str | None = None
     fenced: frozenset[str] = frozenset()
+    common_config: Mapping[str, Any] = field(default_factory=dict)
+    order: tuple[str, ...] = ()
+
+    def placement_order(self, servers: Mapping[str, Server]) -> tuple[str, ...]:
+        """Return the IDs of those `servers` that list the system: `order` first, then the rest."""
+        ids = dict.fromkeys((*self.order, *servers))
+        return tuple(id for id in ids if id in servers and self.name in servers[id].systems)
 
     @cached_property
     def points(self) -> Points:
@@ -302,9 +321,12 @@ class Config:
         """Return the IDs of the servers that list a system, in placement order."""
         return self._servers_of.get(system, ())
 
+    def config_on(self, server: str, system: str, datum: str) -> dict[str, Any]:
+        """Return the hook parameters of a data point on any server that lists its system."""
+        found = self.systems[system]
+        own = found.special[datum].own_config if datum in found.special else {}
+        return {**found.common_config, **self.servers[server].overrides(system), **own}
+
     @cached_property
     def _servers_of(self) -> dict[str, tuple[str, ...]]:
-        return {
-            name: tuple(server.id for server in self.servers.values() if name in server.systems)
-            for name in self.systems
-        }
+        return {name: one.placement_order(self.servers) for name, one in self.systems.items()}

@@ -165,7 +165,7 @@ def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
         for at, one in enumerate(addressing.companions if addressing is not None else ()):
             dev = one.words.get("dev")
             known = (*host.interfaces, *(interface for interface, _ in one.spots))
-            if dev is not None and dev not in known:
+            if dev and dev not in known:
                 path: JsonPath = ("cluster", "system", name, "config", "routes", at)
                 yield ValidationIssue(path, _no_interface(dev, host))
 

@@ -31,14 +31,10 @@ def at_home(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
 def _homes(
     cluster: Layout, members: Container[str], name: str, old: Mapping[str, str]
 ) -> dict[str, str]:
-    weights = {
-        id: server.weight
-        for id, server in cluster.servers.items()
-        if id in members and name in server.systems
-    }
+    system, servers = cluster.systems[name], cluster.servers
+    weights = {id: servers[id].weight for id in system.placement_order(servers) if id in members}
     if not weights:
         return {}
-    system = cluster.systems[name]
     prefer = {id: one.prefer for id, one in system.special.items() if one.prefer in weights}
     preferences = PlacementPreferences(weights if len({*weights.values()}) > 1 else {}, prefer)
     return rehome(system.data, [*weights], preferences, old)

@@ -11,6 +11,7 @@ import msgspec
 
 from flip.config.canonical import canonical
 from flip.config.partial import PartialDocument, listed
+from flip.config.per_server import restrict_order
 from flip.config.points import Written
 from flip.errors import CannotAgree
 
@@ -137,6 +138,7 @@ def _restricted(parts: PartialDocument, servers: Values) -> dict[str, Any]:
             systems[name] = {**system, "data": [_point(one, servers) for one in system["data"]]}
             if voters := [id for id in system.get("voters", ()) if id in servers]:
                 systems[name]["voters"] = voters
+            restrict_order(systems[name], servers)
     return {**parts.cluster, "system": systems}
 
 

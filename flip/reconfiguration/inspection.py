@@ -67,7 +67,7 @@ def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list
             ]
         for route in system.addressing.companions if system.addressing is not None else ():
             device = route.words.get("dev")
-            if device is not None and device not in links:
+            if device and device not in links:
                 found.append(Unservable(name, "", f"a route's {problem(device)}"))
     return found
 
