@@ -203,4 +203,6 @@ def _system_digest_input(system: System) -> list[Any]:
         described.append({"order": system.order})
     if system.homes:
         described.append({"homes": dict(system.homes)})
+    if any(check.penalty for check in system.checks):
+        described.append("penalties")  # older versions ignore gossiped penalties
     return described if system.all_unfit == "stay" else [*described, system.all_unfit]

@@ -6,15 +6,31 @@ import math
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
+from itertools import count
 from urllib.parse import quote, urlsplit
 
-from flip.config.declarations import HOOK, Setting, milliseconds, value_of, whole
-from flip.config.locations import ValidationIssue, shown
+from flip.config.address_settings import INTERFACE
+from flip.config.declarations import (
+    FLAG,
+    HOOK,
+    NAME,
+    PATH,
+    Setting,
+    milliseconds,
+    structure,
+    value_of,
+    whole,
+)
+from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.partial import PartialDocument, Section
 from flip.config.values import Check
 
 # The check types. Each check has exactly one.
-KINDS = ("run", "tcp", "http")
+KINDS = ("run", "tcp", "http", "link")
+TIMING = ("interval", "timeout", "rise", "fall")
+TLS = ("server_name", "ca_file", "verify")
+MAX_CHECKS = 32  # per system
+MAX_PENALTY = 255
 PORTS = 65535
 WELL = 200  # the default expected HTTP status
 LONGEST_TEXT = 1000  # maximum characters in `send` and `expect`
@@ -25,8 +41,17 @@ TEXT = {
     "maxLength": LONGEST_TEXT,
     "description": f"a string of at most {LONGEST_TEXT} characters",
 }
+_HOST = r"([0-9A-Za-z_-]{1,63}\.)*[0-9A-Za-z_-]{1,63}\.?|\[[0-9A-Fa-f:.]+\]"
 
 CHECK = (
+    Setting(
+        "name",
+        NAME,
+        None,
+        "Names the check in status output, events, alarms and metrics. Each check in a list needs a"
+        " name that is unique in its system.",
+        "none",
+    ),
     Setting(
         "run",
         HOOK,
@@ -62,6 +87,22 @@ CHECK = (
         "-",
     ),
     Setting(
+        "link",
+        INTERFACE,
+        None,
+        "Specifies a network interface that must be up and have a carrier. The check follows kernel"
+        " events, so `interval`, `timeout`, `rise` and `fall` do not apply.",
+        "-",
+    ),
+    Setting(
+        "penalty",
+        whole(1, MAX_PENALTY),
+        None,
+        "Makes a failure of this check demote the node instead of making it unhealthy. Among the"
+        " healthy nodes, those with the lowest sum of penalties serve.",
+        "none",
+    ),
+    Setting(
         "expect",
         {
             "anyOf": [STATUS, TEXT],
@@ -79,6 +120,46 @@ CHECK = (
         "Specifies the request that a `tcp` check sends after connecting. Include the line ending:"
         ' `"PING\\r\\n"`.',
         "none",
+    ),
+    Setting(
+        "host",
+        {
+            "type": "string",
+            "pattern": rf"^({_HOST})(:[0-9]{{1,5}})?$",
+            "not": {"pattern": r"\n"},
+            "maxLength": 260,
+            "description": 'an ASCII host name with an optional port, such as "www.example.com"',
+        },
+        None,
+        "Sets the Host header of an `http` check. It still connects to the host in the URL.",
+        "the host in the URL",
+    ),
+    Setting(
+        "server_name",
+        {
+            "type": "string",
+            "pattern": rf"^({_HOST})$",
+            "not": {"pattern": r"\n"},
+            "maxLength": 253,
+            "description": 'an ASCII host name without a port, such as "www.example.com"',
+        },
+        None,
+        "Sets the name that an HTTPS check requests (SNI) and that the certificate must contain.",
+        "`host`",
+    ),
+    Setting(
+        "ca_file",
+        PATH,
+        None,
+        "Specifies a PEM file with the certificate authorities that an HTTPS check trusts. A"
+        " relative path is resolved against the directory of the configuration file.",
+        "the operating system's authorities",
+    ),
+    Setting(
+        "verify",
+        FLAG,
+        True,
+        "Determines whether an HTTPS check verifies the certificate. If false, it accepts any.",
     ),
     Setting("interval", milliseconds(100), 1000, "Sets the interval between checks."),
     Setting(
@@ -100,6 +181,20 @@ CHECK = (
         "Sets the number of consecutive failures after which a healthy node becomes unhealthy.",
     ),
 )
+_ONE = structure("an object with one of run, tcp, http and link", CHECK)
+CHECKS = {
+    "anyOf": [
+        _ONE,
+        {
+            "type": "array",
+            "items": _ONE,
+            "minItems": 1,
+            "maxItems": MAX_CHECKS,
+            "description": f"a list of 1 to {MAX_CHECKS} checks",
+        },
+    ],
+    "description": f"{_ONE['description']}, or a list of such objects",
+}
 _FAILBACK = '"auto", "manual" or {"after": milliseconds}'
 FAILBACK = {
     "anyOf": [
@@ -116,11 +211,15 @@ FAILBACK = {
 }
 
 
-def check(system: Section) -> Check | None:
-    """Return the health check of a validated system, or None if it has none."""
+def check(system: Section) -> Check | tuple[Check, ...] | None:
+    """Return the health check or list of checks of a validated system, or None if it has none."""
     given = system.get("check")
     if given is None:
         return None
+    return tuple(map(_check, given)) if isinstance(given, list) else _check(given)
+
+
+def _check(given: Section) -> Check:
     value = partial(value_of, CHECK, given)
     kind = next(kind for kind in KINDS if kind in given)
     expect, send = given.get("expect", ""), given.get("send", "")
@@ -134,6 +233,12 @@ def check(system: Section) -> Check | None:
         fall=int(value("fall")),
         send=send.encode(),
         answer=expect.encode() if kind == "tcp" and given.keys() & {"expect", "send"} else None,
+        name=given.get("name", ""),
+        penalty=int(given.get("penalty", 0)),
+        host=given.get("host"),
+        server_name=given.get("server_name"),
+        ca_file=given.get("ca_file"),
+        verify=value("verify"),
     )
 
 
@@ -156,7 +261,9 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
         given = system.get("check")
-        if given is not None and (*path, "check") not in parts.lost:
+        if isinstance(given, list):
+            yield from _list_faults(parts, (*path, "check"), given)
+        elif given is not None and (*path, "check") not in parts.lost:
             yield from _faults(parts, (*path, "check"), given)
         if "verify" in system and "provider" in system:
             message = 'not allowed with "provider", which verifies its own addresses; remove it'
@@ -167,9 +274,22 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
             yield ValidationIssue((*path, "check_interval"), message)
 
 
-def _faults(
-    parts: PartialDocument, path: tuple[str, ...], given: Section
+def _list_faults(
+    parts: PartialDocument, path: JsonPath, checks: list[Section]
 ) -> Iterator[ValidationIssue]:
+    first: dict[str, JsonPath] = {}
+    places = ((*path, at) for at in count() if (*path, at) not in parts.lost)
+    for given, here in zip(checks, places, strict=False):
+        yield from _faults(parts, here, given)
+        name = given.get("name")
+        if name is None and (*here, "name") not in parts.lost:
+            yield ValidationIssue((*here, "name"), "missing; each check in a list needs a name")
+        elif name is not None and first.setdefault(name, here) != here:
+            message = f"{shown(name)} is already the name of {place(first[name])}; rename one"
+            yield ValidationIssue((*here, "name"), message)
+
+
+def _faults(parts: PartialDocument, path: JsonPath, given: Section) -> Iterator[ValidationIssue]:
     kinds = [kind for kind in KINDS if kind in given]
     lost = any((*path, kind) in parts.lost for kind in KINDS)
     if len(kinds) != 1 and not lost:
@@ -177,6 +297,7 @@ def _faults(
         yield ValidationIssue(path, f"expected exactly one of {', '.join(KINDS)}; found {found}")
     if len(kinds) == 1:
         yield from _answer(path, given, kinds[0])
+        yield from _inapplicable(path, given, kinds[0])
     if "tcp" in given and not 1 <= host_and_port(given["tcp"])[1] <= PORTS:
         message = f"expected a port from 1 to {PORTS}, not {shown(given['tcp'])}"
         yield ValidationIssue((*path, "tcp"), message)
@@ -186,7 +307,23 @@ def _faults(
             yield ValidationIssue((*path, "http"), reason)
 
 
-def _answer(path: tuple[str, ...], given: Section, kind: str) -> Iterator[ValidationIssue]:
+def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:
+    """Yield an error for each setting that would have no effect in this check."""
+    reasons: dict[str, str] = {}
+    if kind == "link":
+        reason = "not allowed in a link check, which follows kernel events"
+        reasons |= dict.fromkeys((*TIMING, "expect"), reason)
+    if kind != "http":
+        reasons |= dict.fromkeys(("host", *TLS), "allowed only in an http check")
+    elif not given["http"].lower().startswith("https:"):
+        reasons |= dict.fromkeys(TLS, 'allowed only with a URL that begins with "https://"')
+    elif given.get("verify") is False:
+        reasons["ca_file"] = 'has no effect with "verify": false'
+    for name in filter(reasons.__contains__, given):
+        yield ValidationIssue((*path, name), f"{reasons[name]}; remove it")
+
+
+def _answer(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:
     """Yield an error if `send` or `expect` is invalid for the check type."""
     expect = given.get("expect")
     if "send" in given and kind != "tcp":

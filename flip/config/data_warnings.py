@@ -114,17 +114,16 @@ class _Addresses:
 
     def elsewhere(self, config: Config) -> Iterator[ValidationIssue]:
         """Yield a warning for each health check or witness whose target is a VIP."""
-        for name, system in config.systems.items():
-            target = _target(system.check)
-            found = self._first.get((_packed(target), "")) if target else None
-            if system.check is not None and found is not None:
-                message = (
-                    f"{target} is a VIP of system {found[0]}, so the check tests its current owner"
-                    " instead of this node; use an address that does not move"
-                )
-                yield ValidationIssue(
-                    ("cluster", "system", name, "check", system.check.kind), message
-                )
+        for system in config.systems.values():
+            for check in system.checks:
+                target = _target(check)
+                found = self._first.get((_packed(target), "")) if target else None
+                if found is not None:
+                    message = (
+                        f"{target} is a VIP of system {found[0]}, so the check tests its current"
+                        " owner instead of this node; use an address that does not move"
+                    )
+                    yield ValidationIssue((*system.place_of(check), check.kind), message)
         for address in () if config.witness is None else config.witness.addresses:
             found = self._first.get((_packed(address), ""))
             if found is not None:
@@ -140,9 +139,9 @@ def _packed(address: str) -> bytes:
     return b"" if found is None else found.packed
 
 
-def _target(check: Check | None) -> str:
+def _target(check: Check) -> str:
     """Return the host that a check connects to, or "" if there is none."""
-    if check is None or check.kind == "run":
+    if check.kind in ("run", "link"):
         return ""
     if check.kind == "tcp":
         return host_and_port(check.target)[0]

@@ -68,9 +68,9 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     ),
     (
         "check",
-        "A system's health check runs on every node that lists the system. Set exactly one of"
-        " `run`, `tcp` and `http`. [Health checks](../guides/health-checks.md) explains how the"
-        " results affect placement.",
+        "A system's health checks run on every node that lists the system. Each has exactly one of"
+        " `run`, `tcp`, `http` and `link`. [Health checks](../guides/health-checks.md) explains how"
+        " the results affect placement.",
         CHECK,
     ),
     (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flip.config.address_settings import PROVIDERS
-from flip.config.checks import CHECK, FAILBACK
+from flip.config.checks import CHECKS, FAILBACK
 from flip.config.declarations import (
     DATUM,
     EXCLUSIVE_HOOK_TIMEOUT,
@@ -180,10 +180,10 @@ SYSTEM = (
     ),
     Setting(
         "check",
-        structure("an object with one of run, tcp and http", CHECK),
+        CHECKS,
         None,
-        "Configures the system's health check. An unhealthy node is not assigned the system's data"
-        " points. See the `check` section below.",
+        "Configures the system's health check, or a list of named checks. An unhealthy node is not"
+        " assigned the system's data points. See the `check` section below.",
         "none",
     ),
     Setting(

@@ -95,14 +95,20 @@ class Points(Mapping[str, Point]):
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """The health check of a system; times in seconds.
+    """A health check of a system; times in seconds.
 
-    :ivar kind: "run", "tcp" or "http".
-    :ivar target: the hook, "host:port" or the URL.
+    :ivar kind: "run", "tcp", "http" or "link".
+    :ivar target: the hook, "host:port", the URL or the interface.
     :ivar expect: the expected HTTP status.
     :ivar send: the request of a TCP check.
     :ivar answer: the bytes that the TCP response must contain. If empty, any response passes; if
         None, connecting is sufficient.
+    :ivar name: unique in its system; empty only for a system's sole check.
+    :ivar penalty: the amount by which a failure demotes the node; 0 makes it unhealthy instead.
+    :ivar host: the Host header, if it differs from the URL's.
+    :ivar server_name: the name for SNI and verification, if it differs from the Host header.
+    :ivar ca_file: the trusted authorities, relative to the directory of the configuration file.
+    :ivar verify: whether the server's certificate is verified.
     """
 
     kind: str
@@ -114,6 +120,22 @@ class Check:
     fall: int
     send: bytes = b""
     answer: bytes | None = None
+    name: str = ""
+    penalty: int = 0
+    host: str | None = None
+    server_name: str | None = None
+    ca_file: str | None = None
+    verify: bool = True
+
+    @property
+    def hook_key(self) -> str:
+        """The key of a run check's program among its system's resolved hooks."""
+        return f"check {self.name}" if self.name else "check"
+
+    @property
+    def uses_tls(self) -> bool:
+        """True for an HTTPS check."""
+        return self.kind == "http" and self.target.lower().startswith("https:")
 
 
 class RouteOrRule(NamedTuple):
@@ -201,6 +223,7 @@ class System:
     :ivar data: the IDs of its data points, in order.
     :ivar exclusive: whether leases guarantee a single owner per data point. If false, `lease` is 0
         and `voters` (sorted IDs) is empty.
+    :ivar check: one health check or several, as the file has them; see `checks`.
     :ivar all_unfit: "stay", "divide" or "release".
     :ivar failback: the seconds that a node stays drained after it was down or unhealthy; infinity
         means until an operator undrains it.
@@ -231,7 +254,7 @@ class System:
     exclusive: bool = False
     lease: float = 0.0
     voters: tuple[str, ...] = ()
-    check: Check | None = None
+    check: Check | tuple[Check, ...] | None = None
     all_unfit: str = "stay"
     failback: float = 0.0
     verify: str | None = None
@@ -251,6 +274,16 @@ class System:
         """Return the IDs of those `servers` that list the system: `order` first, then the rest."""
         ids = dict.fromkeys((*self.order, *servers))
         return tuple(id for id in ids if id in servers and self.name in servers[id].systems)
+
+    @property
+    def checks(self) -> tuple[Check, ...]:
+        """The system's health checks, in configuration order."""
+        return (self.check,) if isinstance(self.check, Check) else self.check or ()
+
+    def place_of(self, check: Check) -> tuple[str | int, ...]:
+        """Return the path of one of `checks` in the configuration file."""
+        path = ("cluster", "system", self.name, "check")
+        return (*path, self.check.index(check)) if isinstance(self.check, tuple) else path
 
     @cached_property
     def points(self) -> Points:

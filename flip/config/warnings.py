@@ -241,10 +241,8 @@ def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of health checks that always fail or that cannot detect a hung service."""
-    for name, system in config.systems.items():
-        check, path = system.check, ("cluster", "system", name, "check")
-        if check is None:
-            continue
+    systems = config.systems.values()
+    for check, path in ((one, system.place_of(one)) for system in systems for one in system.checks):
         if check.kind == "http" and (check.expect < FIRST_FINAL or check.expect == NOT_MODIFIED):
             message = f"a plain GET never has the final status {check.expect}, so this check always"
             yield ValidationIssue((*path, "expect"), f"{message} fails; the usual status is 200")
@@ -270,8 +268,9 @@ def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
         system = config.systems[name]
         for event in ("alive", "down", "verify", "notify", "on_acquire", "on_release"):
             given.append((("cluster", "system", name, event), f"/{getattr(system, event) or ''}"))
-        if system.check is not None and system.check.kind == "run":
-            given.append((("cluster", "system", name, "check", "run"), f"/{system.check.target}"))
+        for check in system.checks:
+            if check.kind == "run":
+                given.append(((*system.place_of(check), "run"), f"/{check.target}"))
     for path, text in given:
         found = _EXPANDED.search(redact_urls(text))
         if found:

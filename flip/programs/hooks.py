@@ -109,15 +109,13 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Validati
 
 def _without_tls(system: System) -> Iterator[ValidationIssue]:
     """Yield an error if the system has an HTTPS check and pyOpenSSL is not installed."""
-    check = system.check
-    if check is None or check.kind != "http" or not check.target.lower().startswith("https:"):
-        return
-    if importlib.util.find_spec("OpenSSL") is None:
-        message = "an https check requires pyOpenSSL; run 'pip install pyOpenSSL'"
-        yield ValidationIssue(("cluster", "system", system.name, "check", "http"), message)
+    for check in system.checks:
+        if check.uses_tls and importlib.util.find_spec("OpenSSL") is None:
+            message = "an https check requires pyOpenSSL; run 'pip install pyOpenSSL'"
+            yield ValidationIssue((*system.place_of(check), "http"), message)
 
 
-def _wanted(system: System) -> Iterator[tuple[str, tuple[str, ...], str]]:
+def _wanted(system: System) -> Iterator[tuple[str, JsonPath, str]]:
     """Yield the event, the setting's path and the name of each of a system's programs."""
     if system.provider is None:
         yield "alive", ("alive",), system.alive
@@ -127,8 +125,9 @@ def _wanted(system: System) -> Iterator[tuple[str, tuple[str, ...], str]]:
     for setting, program in (("on_acquire", system.on_acquire), ("on_release", system.on_release)):
         if program is not None:
             yield setting, (setting,), program
-    if system.check is not None and system.check.kind == "run":
-        yield "check", ("check", "run"), system.check.target
+    for check in system.checks:
+        if check.kind == "run":
+            yield check.hook_key, (*system.place_of(check)[3:], "run"), check.target
 
 
 def _candidates(

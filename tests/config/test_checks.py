@@ -5,7 +5,16 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from hamcrest import assert_that, contains_inanyorder, empty, equal_to, none
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_inanyorder,
+    empty,
+    equal_to,
+    is_not,
+    none,
+    starts_with,
+)
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -46,7 +55,7 @@ class CheckTests(ConfigurationCase):
     def test_one_kind(self) -> None:
         """There is one way to look, not two, and not none."""
         self.check(interval=500)
-        one = f"{PLACE}: expected exactly one of run, tcp, http; found"
+        one = f"{PLACE}: expected exactly one of run, tcp, http, link; found"
         assert_that(self.problems(), equal_to([f"{one} none"]))
         self.check(run="a", tcp="b:1")
         assert_that(self.problems(), equal_to([f"{one} run and tcp"]))
@@ -145,6 +154,56 @@ class CheckTests(ConfigurationCase):
     def test_addresses(self, address: Any, port: int) -> None:
         """Every IPv6 address can be written."""
         assert_that(host_and_port(f"[{address}]:{port}"), equal_to((str(address), port)))
+
+
+class SeveralChecksTests(ConfigurationCase):
+    """Lists of checks, penalties, links and the HTTPS settings."""
+
+    def test_list(self) -> None:
+        """The checks keep their order, and each knows its place in the file."""
+        self.systems["ip"]["check"] = [
+            {"name": "uplink", "link": "eth1", "penalty": 20},
+            {"name": "web", "http": "https://[::1]/", "host": "a.example:8443", "verify": False},
+        ]
+        system = self.load().systems["ip"]
+        uplink, web = system.checks
+        assert_that((uplink.kind, uplink.target, uplink.penalty), equal_to(("link", "eth1", 20)))
+        assert_that((web.name, web.host, web.verify), equal_to(("web", "a.example:8443", False)))
+        assert_that(system.place_of(web), equal_to(("cluster", "system", "ip", "check", 1)))
+
+    def test_names(self) -> None:
+        """Names are required and unique; an invalid entry does not shift the places of others."""
+        named = {"name": "a", "link": "eth1"}
+        self.systems["ip"]["check"] = [7, named, {"link": "eth2"}, dict(named)]
+        expected = (
+            f"{PLACE}[0]: expected an object with one of run, tcp, http and link, not 7",
+            f"{PLACE}[2].name: missing; each check in a list needs a name",
+            f'{PLACE}[3].name: "a" is already the name of {PLACE}[1]; rename one',
+        )
+        assert_that(self.problems(), contains_inanyorder(*expected))
+
+    def test_refused(self) -> None:
+        """A setting that is out of range or would have no effect is an error."""
+        for check, name, reason in (
+            ({"link": "eth1", "fall": 2}, "fall", "not allowed in a link check"),
+            ({"link": "a b"}, "link", "expected an interface name"),
+            ({"link": "eth1", "penalty": -20}, "penalty", "expected an integer from 1 to 255"),
+            ({"tcp": "a:1", "host": "b"}, "host", "allowed only in an http check"),
+            ({"http": "http://a/", "verify": False}, "verify", "allowed only with a URL that"),
+            ({"http": "https://a/", "verify": False, "ca_file": "c"}, "ca_file", "has no effect"),
+            ({"http": "http://a/", "host": "b\n"}, "host", "expected an ASCII host name"),
+            ({"http": "https://a/", "server_name": "b:1"}, "server_name", "expected an ASCII"),
+        ):
+            self.systems["ip"]["check"] = check
+            assert_that(self.problems(), contains_exactly(starts_with(f"{PLACE}.{name}: {reason}")))
+
+    def test_digest(self) -> None:
+        """A node that ignores penalties must not seem to compute the same placement."""
+        before = self.load().digest
+        self.systems["ip"]["check"] = [{"name": "a", "link": "eth1"}]
+        assert_that(self.load().digest, equal_to(before))
+        self.systems["ip"]["check"][0]["penalty"] = 1
+        assert_that(self.load().digest, is_not(before))
 
 
 class FailbackTests(ConfigurationCase):
