@@ -16,6 +16,7 @@ from flip.config import (
     checks,
     exclusive,
     http,
+    keepalived_notify,
     key_file,
     per_server,
     points,
@@ -26,6 +27,7 @@ from flip.config.addresses import normal
 from flip.config.declarations import TYPES, value_of
 from flip.config.partial import PartialDocument, Section, listed
 from flip.config.paths import Paths
+from flip.config.programs import program
 from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import SYSTEM
 from flip.config.values import Config, Server, System
@@ -62,7 +64,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
         witness=witness.witness(parts.top),
         realtime=realtime.realtime(parts.top),
         http=http.http(parts.top, id, file.parent),
-        notify=parts.top.get("notify"),
+        notify=program(parts.top, "notify"),
         joining="cluster" not in parts.top,
         log_format=value("log_format"),
         key_file=key_path and key_file.location(key_path, file.parent),
@@ -117,8 +119,8 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
     is_exclusive, config = value("exclusive"), per_server.merged(parts, name, id).values
     return System(
         name=name,
-        alive=system.get("alive", ""),
-        down=system.get("down", ""),
+        alive=program(system, "alive") or "",
+        down=program(system, "down") or "",
         type=TYPES[system["type"]],
         config=config,
         data=tuple(map(points.id_of, system["data"])),
@@ -135,10 +137,11 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
         check=checks.check(system),
         all_unfit=value("all_unfit"),
         failback=checks.failback(system),
-        verify=system.get("verify"),
-        notify=system.get("notify"),
-        on_acquire=system.get("on_acquire"),
-        on_release=system.get("on_release"),
+        verify=program(system, "verify"),
+        notify=program(system, "notify"),
+        on_acquire=program(system, "on_acquire"),
+        on_release=program(system, "on_release"),
+        keepalived_notify=keepalived_notify.scripts(system),
         check_interval=value("check_interval") / 1000,
         special=points.special(system["data"], config),
         provider=system.get("provider"),

@@ -41,11 +41,23 @@ ID = {
     "description": '1 to 64 characters, without "/", ",", control characters or surrounding'
     ' whitespace, and not "." or ".."',
 }
+_PROGRAM = "a program name or path"
 HOOK = {
-    "type": "string",
-    "minLength": 1,
-    "pattern": _WITHOUT_NUL,
-    "description": "a program name or path",
+    "anyOf": [
+        {"type": "string", "minLength": 1, "pattern": _WITHOUT_NUL, "description": _PROGRAM},
+        {
+            "type": "array",
+            "prefixItems": [{"minLength": 1, "description": _PROGRAM}],
+            "items": {
+                "type": "string",
+                "pattern": _WITHOUT_NUL,
+                "description": "a string without NUL",
+            },
+            "minItems": 1,
+            "description": "a program and its arguments, as a non-empty list of strings",
+        },
+    ],
+    "description": f"{_PROGRAM}, or a list of a program and its arguments",
 }
 PATH = {"type": "string", "minLength": 1, "pattern": _WITHOUT_NUL, "description": "a path"}
 DATUM = {

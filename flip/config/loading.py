@@ -19,6 +19,7 @@ from flip.config import (
     checks,
     exclusive,
     http,
+    keepalived_notify,
     key_file,
     per_server,
     points,
@@ -181,7 +182,17 @@ def from_document(
     faults = [*document.faults, *schema.faults(value)]
     parts = usable(value, faults)
     me = _own_id(parts, id, environ, faults)
-    for module in (rules, per_server, points, exclusive, checks, address_provider, witness, http):
+    for module in (
+        rules,
+        per_server,
+        points,
+        exclusive,
+        checks,
+        address_provider,
+        witness,
+        http,
+        keepalived_notify,
+    ):
         faults += module.faults(parts)
     faults += addresses.faults(parts, me)
     file = Path(os.path.abspath(path))

@@ -15,6 +15,7 @@ from flip.config.address_settings import CONFIG
 from flip.config.checks import CHECK
 from flip.config.declarations import REQUIRED, Setting
 from flip.config.http import HTTP
+from flip.config.keepalived_notify import ENTRY
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
 from flip.config.witness_settings import WITNESS
@@ -35,6 +36,9 @@ encoded in UTF-8 or UTF-16. It is limited to 64 MiB and 64 levels of nesting.
 All durations are in milliseconds. In `hook_dir`, `state_dir` and `control`, a leading `~/` expands
 to the user's home directory and `{id}` to the node's ID. Relative paths, including those of hooks,
 are resolved against the directory of the configuration file.
+
+A program is a name or path, or a [list](../guides/hooks.md#arguments) of a program and its exact
+arguments, such as `["pidof", "haproxy"]`. No shell is involved.
 """
 
 SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
@@ -81,6 +85,12 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
         " and logs, a list is named after its first member. A string can occur only once in a"
         " system, in any of these forms. See [Placement](../guides/placement.md) for examples.",
         POINT,
+    ),
+    (
+        "keepalived_notify",
+        "Each entry stands for one `vrrp_instance` or `vrrp_sync_group`, and needs at least one"
+        " program. [Hooks](../guides/hooks.md#keepalived-notify-scripts) describes the calls.",
+        ENTRY,
     ),
     (
         "addresses",

@@ -23,6 +23,7 @@ from flip.config.declarations import (
     structure,
     whole,
 )
+from flip.config.keepalived_notify import ENTRIES
 
 POINT = (
     Setting(
@@ -232,6 +233,14 @@ SYSTEM = (
         None,
         "Specifies a program to run for this system's events, such as changes of owner and"
         " failures. It can be combined with a provider. See [Hooks](../guides/hooks.md).",
+        "none",
+    ),
+    Setting(
+        "keepalived_notify",
+        ENTRIES,
+        None,
+        "Lists notify scripts that were written for keepalived. They run when this node's role in"
+        " the system changes. See the `keepalived_notify` section below.",
         "none",
     ),
     Setting(

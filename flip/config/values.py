@@ -10,6 +10,9 @@ from typing import Any, NamedTuple
 
 ERA = 1_000_000  # revision numbers per forced reconfiguration; more than operators will ever use
 
+# A name or path, which receives flip's arguments, or an argument list, which is run as it is.
+Program = str | tuple[str, ...]
+
 
 @dataclass(frozen=True, slots=True)
 class Problem:
@@ -174,6 +177,22 @@ class Addressing:
 
 
 @dataclass(frozen=True, slots=True)
+class NotifyScripts:
+    """The notify scripts of a keepalived instance or sync group.
+
+    :ivar priority: the priority that `notify` receives, by server ID.
+    :ivar servers: the servers that run the scripts; empty means all.
+    :ivar programs: by setting, such as "notify_master".
+    """
+
+    name: str
+    group: bool
+    priority: Mapping[str, int]
+    servers: tuple[str, ...]
+    programs: Mapping[str, Program]
+
+
+@dataclass(frozen=True, slots=True)
 class Witness:
     """The external addresses that a node pings to test its connectivity; times in seconds."""
 
@@ -239,8 +258,8 @@ class System:
     """
 
     name: str
-    alive: str
-    down: str
+    alive: Program
+    down: Program
     type: str
     config: Mapping[str, Any]
     data: tuple[str, ...]
@@ -257,15 +276,15 @@ class System:
     check: Check | tuple[Check, ...] | None = None
     all_unfit: str = "stay"
     failback: float = 0.0
-    verify: str | None = None
-    notify: str | None = None
+    verify: Program | None = None
+    notify: Program | None = None
     check_interval: float = 30.0
     special: Mapping[str, Point] = field(default_factory=dict)
     provider: str | None = None
     addressing: Addressing | None = None
     homes: Mapping[str, str] = field(default_factory=dict)
-    on_acquire: str | None = None
-    on_release: str | None = None
+    on_acquire: Program | None = None
+    on_release: Program | None = None
     fenced: frozenset[str] = frozenset()
     common_config: Mapping[str, Any] = field(default_factory=dict)
     order: tuple[str, ...] = ()
@@ -284,6 +303,8 @@ class System:
         """Return the path of one of `checks` in the configuration file."""
         path = ("cluster", "system", self.name, "check")
         return (*path, self.check.index(check)) if isinstance(self.check, tuple) else path
+
+    keepalived_notify: tuple[NotifyScripts, ...] = ()
 
     @cached_property
     def points(self) -> Points:
@@ -330,7 +351,7 @@ class Config:
     realtime: int = 0
     revision: int = 0
     http: Http | None = None
-    notify: str | None = None
+    notify: Program | None = None
     joining: bool = False
     log_format: str = "text"
     key_file: Path | None = None

@@ -19,6 +19,7 @@ from flip.config.address_settings import sweep
 from flip.config.declarations import ONE_OWNER
 from flip.config.insecure_keys import everybody_knows
 from flip.config.locations import JsonPath, ValidationIssue, shown
+from flip.config.programs import executable
 from flip.config.redaction import redact_urls
 from flip.config.routes import outliving
 from flip.config.values import Config, Problem, System
@@ -263,11 +264,12 @@ def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
     given: list[tuple[JsonPath, str]] = [
         ((name,), str(getattr(config, name) or "")) for name in own
     ]
-    given.append((("notify",), f"/{config.notify or ''}"))
+    given.append((("notify",), f"/{executable(config.notify or '')}"))
     for name in config.me.systems:
         system = config.systems[name]
         for event in ("alive", "down", "verify", "notify", "on_acquire", "on_release"):
-            given.append((("cluster", "system", name, event), f"/{getattr(system, event) or ''}"))
+            program = executable(getattr(system, event) or "")
+            given.append((("cluster", "system", name, event), f"/{program}"))
         for check in system.checks:
             if check.kind == "run":
                 given.append(((*system.place_of(check), "run"), f"/{check.target}"))

@@ -153,6 +153,8 @@ def decode_report(line: bytes) -> Report:
 def _plain(value: Any) -> Any:
     if isinstance(value, ReleaseStage):
         return value.value
+    if isinstance(value, Hook) and value.arguments is None:
+        return [value.name, value.argv]  # the form that earlier versions send and expect
     if isinstance(value, tuple):
         return [_plain(part) for part in value]
     return value
@@ -174,8 +176,8 @@ def _call(plain: Any) -> HookCall:
 
 
 def _hook(plain: Any) -> Hook:
-    name, argv = plain
-    return Hook(name, tuple(argv))
+    name, *lists = plain
+    return Hook(name, *map(tuple, lists))
 
 
 def _point(plain: Any) -> Point:

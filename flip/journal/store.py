@@ -32,7 +32,7 @@ TABLES = (
 class Held(msgspec.Struct, frozen=True):
     """The record of a claimed data point, with everything needed to release it.
 
-    `down` is the hook to run, as the start of an argument list; `config` is the JSON that the hook
+    `down` is the hook to run, in the form of `Hook.recorded`; `config` is the JSON that the hook
     received; `members` are the resources that it ran for, in order. They are stored because the
     configuration may have changed or dropped the data point by the next start.
     """

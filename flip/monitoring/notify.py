@@ -133,8 +133,8 @@ class Notifier(Service):
     def _enqueue(self, event: Event) -> None:
         concerned = [self._programs.get(name) for name in ("", event.about.system or "")]
         # A program that is configured both globally and for the system runs only once.
-        for argv, program in {one.argv: one for one in concerned if one is not None}.items():
-            self._listeners.setdefault(argv, _Listener(program)).add(event)
+        for command, program in {_command(one): one for one in concerned if one}.items():
+            self._listeners.setdefault(command, _Listener(program)).add(event)
         self._plan()
 
     def _plan(self) -> None:
@@ -150,7 +150,8 @@ class Notifier(Service):
     def _begin(self) -> None:
         self._call = None
         for listener in self._ready():
-            self._listeners[listener.program.argv] = self._listeners.pop(listener.program.argv)
+            command = _command(listener.program)
+            self._listeners[command] = self._listeners.pop(command)
             event, missed = listener.waiting.popleft(), listener.missed
             listener.running, listener.missed = True, 0
             call = EventCall(
@@ -184,6 +185,11 @@ class Notifier(Service):
 
     def _is_idle(self) -> bool:
         return not any(one.waiting or one.running for one in self._listeners.values())
+
+
+def _command(program: Hook) -> tuple[str, ...]:
+    """Return what identifies a notify program: its executable and arguments."""
+    return (*program.argv, *(program.arguments or ()))
 
 
 def variables(event: Event, node: str, missed: int) -> dict[str, str]:

@@ -19,18 +19,24 @@ PRIVATE = frozenset(
 )
 FIRST_PAUSE, LONGEST_PAUSE = 0.5, 30.0  # seconds
 PROVIDERS = frozenset(("address",))  # these names cannot collide with an absolute path
+# Ends the arguments in a record. No argument can contain NUL, and a version that does not know
+# argument lists fails to start such a hook instead of running it with other arguments.
+_END_OF_ARGUMENTS = "\0"
 
 
 class Hook(NamedTuple):
     """A resolved executable, or a built-in provider.
 
     :ivar name: the name in the configuration, or the provider's name.
-    :ivar argv: the command, with absolute paths, to which the data point and its config are
-        appended. Empty if there is no program.
+    :ivar argv: the executable, after its interpreter if it needs one, as absolute paths. Empty if
+        there is no program.
+    :ivar arguments: the configured arguments, which may be secret. None if the program receives
+        those of the call: the data point and its config.
     """
 
     name: str
     argv: tuple[str, ...]
+    arguments: tuple[str, ...] | None = None
 
     @property
     def provided(self) -> bool:
@@ -40,6 +46,8 @@ class Hook(NamedTuple):
     @property
     def recorded(self) -> tuple[str, ...]:
         """The hook in the form that the journal stores."""
+        if self.arguments is not None:
+            return (*self.arguments, _END_OF_ARGUMENTS, *self.argv)
         return (self.name,) if self.provided else self.argv
 
     @classmethod
@@ -47,6 +55,9 @@ class Hook(NamedTuple):
         """Rebuild a hook from `recorded`. An empty record gives a hook that cannot be run."""
         if len(words) == 1 and words[0] in PROVIDERS:
             return cls(words[0], ())
+        if _END_OF_ARGUMENTS in words:
+            end = words.index(_END_OF_ARGUMENTS)
+            return cls(words[-1], words[end + 1 :], words[:end])
         return cls(words[-1] if words else "?", words)
 
 
@@ -82,10 +93,10 @@ class HookCall(NamedTuple):
         return f"{', '.join(self.members)} of {self.datum}"
 
     @property
-    def words(self) -> tuple[str, str]:
+    def words(self) -> tuple[str, ...]:
         """The program's arguments; requires a call with one member."""
         (member,) = self.members
-        return member, self.config
+        return (member, self.config) if self.hook.arguments is None else self.hook.arguments
 
     @property
     def variables(self) -> dict[str, str]:
@@ -138,8 +149,8 @@ class EventCall(NamedTuple):
 
     @property
     def words(self) -> tuple[str, ...]:
-        """The program's arguments, which are always empty."""
-        return ()
+        """The program's arguments; flip adds none."""
+        return self.hook.arguments or ()
 
     @property
     def frequent(self) -> bool:

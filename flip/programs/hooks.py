@@ -3,47 +3,80 @@
 from __future__ import annotations
 
 import importlib.util
+import json
 import os
+import re
+import shlex
 import stat
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 from flip.config import Config, System
-from flip.config.locations import JsonPath, ValidationIssue
+from flip.config.locations import JsonPath, ValidationIssue, printable
+from flip.config.programs import executable
+from flip.config.values import Program
 from flip.errors import ConfigError, HookNotFound
 from flip.programs.call import Hook
 
 OWN = Path(__file__).resolve().parent.parent / "hooks"  # the bundled hooks
 FIRST_LINE = 256  # bytes; Linux reads no more of a `#!` line
 
+_SHELL_SYNTAX = re.compile(r"[|&;<>$`*?(\n]|^\w+=|^!|(^|\s)~")
+
 
 __all__ = ["OWN", "Hook", "find_hook", "find_hooks", "find_notified"]
 
 
-def find_hook(hook: str, *, base: Path, hook_dir: Path | None, path: str) -> Hook:
+def find_hook(hook: Program, *, base: Path, hook_dir: Path | None, path: str) -> Hook:
     """Find a hook: as a path, beside the configuration, in `hook_dir`, on PATH, or bundled.
 
     A name with a slash is never looked up on PATH. A file beside the configuration or in `hook_dir`
     that cannot be run ends the search, because the operator meant that file and must not silently
     get a different one.
 
+    :param hook: for an argument list, the first item is looked up.
     :param base: the directory of the configuration file.
     :param path: the value of PATH. Relative entries are skipped, because they depend on the
         daemon's working directory.
     :raises HookNotFound: no runnable file was found; lists each location with the reason.
     """
+    name, arguments = executable(hook), None if isinstance(hook, str) else hook[1:]
     refused = []
-    for place, meant in _candidates(hook, base, hook_dir, path):
+    for place, meant in _candidates(name, base, hook_dir, path):
         reason = _refusal(place)
         if reason is None:
-            return Hook(hook, _argv(place))
+            if arguments == () and _is_own(place):
+                raise HookNotFound(f'{name} needs DATUM and CONFIG; write "{name}", not a list.')
+            return Hook(name, _argv(place), arguments)
         refused.append(f"{place} {reason}")
         if meant and os.path.isfile(place):
             break
-    if "://" in hook:  # not quoted, because a URL may contain a token
-        raise HookNotFound("Give the name or path of a program, not a URL or a command line.")
-    raise HookNotFound(f"{hook!r}: {'; '.join(refused) or 'not a valid file name'}.")
+    else:
+        if (advice := _as_list(name, arguments)) is not None:
+            raise HookNotFound(advice)
+    raise HookNotFound(f"{name!r}: {'; '.join(refused) or 'not a valid file name'}.")
+
+
+def _as_list(name: str, arguments: tuple[str, ...] | None) -> str | None:
+    """Return advice if the name of a missing program looks like a command line."""
+    if "://" in name:  # not quoted, because a URL may contain a token
+        return (
+            "Give the name or path of a program, not a URL or a command line. Write arguments as"
+            ' a list: ["curl", "-f", "URL"].'
+        )
+    try:
+        words = shlex.split(name)
+    except ValueError:  # an unmatched quote
+        return None
+    if len(words) < 2:
+        return None
+    if arguments:
+        return f"No program is named {name!r}; write each argument as a separate item of the list."
+    if _SHELL_SYNTAX.search(name):
+        words = ["sh", "-c", name]
+    written = printable(json.dumps(words, ensure_ascii=False))
+    return f"No program is named {name!r}. To pass arguments, write a list: {written}."
 
 
 def is_own(hook: Hook) -> bool:
@@ -92,7 +125,7 @@ def find_notified(config: Config, path: str) -> dict[str, Hook]:
 
 
 def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[ValidationIssue]]:
-    wanted: list[tuple[str, JsonPath, str | None]] = [("", ("notify",), config.notify)]
+    wanted: list[tuple[str, JsonPath, Program | None]] = [("", ("notify",), config.notify)]
     for name in config.me.systems:
         wanted.append((name, ("cluster", "system", name, "notify"), config.systems[name].notify))
     found, faults = {}, []

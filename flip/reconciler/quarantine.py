@@ -239,8 +239,10 @@ class Quarantine:
         """A checksum that changes with the hook programs and their configuration."""
         system, version = self._system, 0
         configs = (system.config, *(point.config for point in system.special.values()))
-        programs = (path for hook in self._resource_table.hooks.values() for path in hook.argv)
-        for one in (system.hook_timeout, *configs, *((path, _stamp(path)) for path in programs)):
+        hooks = self._resource_table.hooks.values()
+        programs = ((path, _stamp(path)) for hook in hooks for path in hook.argv)
+        arguments = (hook.arguments for hook in hooks if hook.arguments is not None)
+        for one in (system.hook_timeout, *configs, *programs, *arguments):
             version = crc32(repr(one).encode(errors="backslashreplace"), version)
         return version
 

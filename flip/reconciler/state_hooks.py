@@ -300,7 +300,7 @@ class StateHooks:
         program = self._programs.get((system, RELEASE))
         if program is not None:
             for member, datum in data.items():
-                self._duties[system, member] = ReleaseDuty(system, member, datum, program.argv)
+                self._duties[system, member] = ReleaseDuty(system, member, datum, program.recorded)
             self._journal.remember_release_duties(self._duties.values())
 
     def _complete(self, system: str, members: Sequence[str]) -> None:

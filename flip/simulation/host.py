@@ -12,6 +12,7 @@ from typing import Any
 from flip.config import Config, Problem, System
 from flip.config.document import Document
 from flip.config.loading import OWNERS_ONLY, assemble
+from flip.config.values import Program
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorStore, read
 from flip.consensus.host import Programs
 from flip.errors import ConfigError
@@ -97,7 +98,13 @@ def _hooks(system: System) -> dict[str, Hook]:
         programs |= {"alive": system.alive, "down": system.down, "verify": system.verify}
     else:
         found = dict.fromkeys(("alive", "down", "verify"), Hook(system.provider, ()))
-    return found | {event: Hook(name, (name,)) for event, name in programs.items() if name}
+    return found | {event: _hook(program) for event, program in programs.items() if program}
+
+
+def _hook(program: Program) -> Hook:
+    if isinstance(program, str):
+        return Hook(program, (program,))
+    return Hook(program[0], program[:1], program[1:])
 
 
 def acceptor_store(

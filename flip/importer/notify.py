@@ -1,0 +1,75 @@
+"""Conversion of keepalived's notify scripts to a system's `keepalived_notify` setting."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from flip.config.keepalived_notify import PROGRAMS, SETTING
+
+DIRECTIVES = PROGRAMS  # the directives that `settings` converts
+
+# The differences to report for a system with notify scripts, as the topic and text of a `Note`.
+DIFFERENCES = (
+    (
+        "order of notify scripts",
+        "The scripts of a transition start when those of the previous one have exited, and are"
+        " terminated after 30 s. keepalived neither waits for them nor limits them. Start a"
+        " daemon through systemctl, not in the foreground.",
+    ),
+    (
+        "notify scripts at a start",
+        "A node that starts and takes over reports BACKUP and then MASTER without a pause, even"
+        " with priority 255. 'flip restart' runs no script.",
+    ),
+    (
+        "priority in notify scripts",
+        "The priority that 'notify' receives is the configured one; weights do not change it.",
+    ),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Scripts:
+    """The notify scripts of one instance or sync group.
+
+    :ivar commands: the argument lists, by node ID and directive. It has every node that runs the
+        instance or group, with or without scripts.
+    :ivar priorities: an instance's priority, by node ID.
+    """
+
+    name: str
+    commands: Mapping[str, Mapping[str, Sequence[str]]]
+    priorities: Mapping[str, int] = field(default_factory=dict)
+    group: bool = False
+
+
+def settings(parts: Iterable[Scripts], servers: Iterable[str] = ()) -> dict[str, Any]:
+    """Return the settings that run the scripts of a system's instances and sync group.
+
+    :param servers: the servers of the system, if `parts` may not name all of them.
+    """
+    parts = list(parts)
+    everyone = {*servers, *(node for part in parts for node in part.commands)}
+    entries = [entry for part in parts for entry in _entries(part, everyone)]
+    return {SETTING: entries} if entries else {}
+
+
+def _entries(part: Scripts, everyone: set[str]) -> Iterator[dict[str, Any]]:
+    """Yield one entry for each set of nodes that have the same scripts."""
+    alike: dict[tuple[tuple[str, tuple[str, ...]], ...], list[str]] = {}
+    for node, commands in part.commands.items():
+        programs = tuple((name, tuple(commands[name])) for name in PROGRAMS if commands.get(name))
+        if programs:
+            alike.setdefault(programs, []).append(node)
+    for programs, nodes in alike.items():
+        entry: dict[str, Any] = {"name": part.name}
+        if part.group:
+            entry["type"] = "group"
+        if set(nodes) != everyone:
+            entry["servers"] = nodes
+        priorities = {node: part.priorities[node] for node in nodes if node in part.priorities}
+        if priorities and not part.group and "notify" in dict(programs):
+            entry["priority"] = priorities
+        yield entry | {name: list(words) for name, words in programs}
