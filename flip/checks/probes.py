@@ -25,8 +25,8 @@ class CheckProbe(Protocol):
 class RunProbe:
     """Runs a hook, for which exit status 0 means healthy.
 
-    The hook receives the system's config, and an empty argument in place of a data point. The hook
-    runner kills it after the check's timeout, starting with SIGTERM.
+    Unless the hook has its own arguments, it receives an empty data point and the system's config.
+    The hook runner kills it after the check's timeout, starting with SIGTERM.
     """
 
     def __init__(self, node: str, system: System, check: Check, hook: Hook, runner: Runner) -> None:

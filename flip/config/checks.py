@@ -23,6 +23,7 @@ from flip.config.declarations import (
 )
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.partial import PartialDocument, Section
+from flip.config.programs import executable
 from flip.config.values import Check
 
 # The check types. Each check has exactly one.
@@ -225,7 +226,7 @@ def _check(given: Section) -> Check:
     expect, send = given.get("expect", ""), given.get("send", "")
     return Check(
         kind=kind,
-        target=given[kind],
+        target=executable(given[kind]),
         expect=WELL if isinstance(expect, str) else int(expect),
         interval=value("interval") / 1000,
         timeout=value("timeout") / 1000,
@@ -239,6 +240,7 @@ def _check(given: Section) -> Check:
         server_name=given.get("server_name"),
         ca_file=given.get("ca_file"),
         verify=value("verify"),
+        arguments=tuple(given["run"][1:]) if isinstance(given.get("run"), list) else None,
     )
 
 

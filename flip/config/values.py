@@ -129,6 +129,12 @@ class Check:
     server_name: str | None = None
     ca_file: str | None = None
     verify: bool = True
+    arguments: tuple[str, ...] | None = None
+
+    @property
+    def program(self) -> Program:
+        """The program of a run check, with its `arguments` if it is written as a list."""
+        return self.target if self.arguments is None else (self.target, *self.arguments)
 
     @property
     def hook_key(self) -> str:
@@ -248,6 +254,7 @@ class System:
         means until an operator undrains it.
     :ivar verify: the hook that verifies each held data point every `check_interval`.
     :ivar notify: the program that is run for this system's events.
+    :ivar keepalived_notify: the scripts that run when this node's role in the system changes.
     :ivar on_acquire: the state hook that runs after acquiring; `on_release` is its counterpart.
     :ivar special: the data points that are written as lists or objects, by ID.
     :ivar provider: the built-in provider, or None if hooks are used. With a provider, `alive` and

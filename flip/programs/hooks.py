@@ -148,7 +148,7 @@ def _without_tls(system: System) -> Iterator[ValidationIssue]:
             yield ValidationIssue((*system.place_of(check), "http"), message)
 
 
-def _wanted(system: System) -> Iterator[tuple[str, JsonPath, str]]:
+def _wanted(system: System) -> Iterator[tuple[str, JsonPath, Program]]:
     """Yield the event, the setting's path and the name of each of a system's programs."""
     if system.provider is None:
         yield "alive", ("alive",), system.alive
@@ -160,7 +160,7 @@ def _wanted(system: System) -> Iterator[tuple[str, JsonPath, str]]:
             yield setting, (setting,), program
     for check in system.checks:
         if check.kind == "run":
-            yield check.hook_key, (*system.place_of(check)[3:], "run"), check.target
+            yield check.hook_key, (*system.place_of(check)[3:], "run"), check.program
 
 
 def _candidates(
