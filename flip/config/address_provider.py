@@ -10,11 +10,12 @@ from ipaddress import IPv4Address
 from itertools import accumulate
 from typing import Any
 
-from flip.config import per_server, routes
+from flip.config import per_server, routes, virtual_mac
 from flip.config.address_settings import (
     ANNOUNCE,
     CONFIG,
     LONGEST_LABEL,
+    MACVLAN_LABEL,
     NEEDLESS,
     OWN,
     PAUSES,
@@ -57,6 +58,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in each system's provider settings, and missing hooks."""
     yield from _server_settings(parts)
+    yield from virtual_mac.faults(parts)
     for name, system in parts.systems.items():
         path: JsonPath = ("cluster", "system", name)
         if path in parts.lost or (*path, "provider") in parts.lost:
@@ -176,7 +178,7 @@ def _data(
         here = (*path, "data", at, "config")
         for key in special:
             if key in {setting.name for setting in SHARED}:
-                message = "a data point can override only interface, prefix and label"
+                message = "a data point can override only interface, prefix, label and virtual_mac"
                 yield ValidationIssue((*here, key), f"{message}; set this in the system's config")
         yield from _unknown_settings(special, here, CONFIG)
         wrong = [
@@ -186,7 +188,7 @@ def _data(
         ]
         yield from wrong
         complete = {**config, **special}
-        if not wrong and ("label" in special or "interface" in special or at == 0):
+        if not wrong and (at == 0 or special.keys() & {"label", "interface", "virtual_mac"}):
             yield from _label(complete, here if special else (*path, "config"))
         for where, member in members_at(written):
             yield from _member(member, complete, (*path, "data", at, *where), first)
@@ -198,6 +200,11 @@ def _under(path: JsonPath, names: Iterable[str]) -> dict[str, JsonPath]:
 
 def _label(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
     interface, label = config.get("interface"), config.get("label")
+    if config.get("virtual_mac"):
+        if isinstance(label, str) and len(label.encode()) > MACVLAN_LABEL:
+            message = f"expected at most {MACVLAN_LABEL} bytes with virtual_mac, not {shown(label)}"
+            yield ValidationIssue((*path, "label"), message)
+        return
     if not isinstance(interface, str) or not isinstance(label, str):
         return
     if not label_fits(interface, label):

@@ -7,6 +7,7 @@ from flip.config.declarations import FLAG, Setting, milliseconds, one_of, struct
 PROVIDERS = ("address",)
 LONGEST_LABEL = 15  # Linux's limit for "INTERFACE:LABEL", in bytes
 DEFAULT_LABEL = "flip"
+MACVLAN_LABEL = 4  # bytes that the name of a virtual MAC's interface leaves for a label
 UNDETECTED = ""  # stands for an omitted interface until the host has detected it
 KERNEL_DELAY = 1100  # milliseconds by which the kernel may expire an address late, plus a margin
 WHOLE_SECOND = 1000  # milliseconds; the kernel counts lifetimes in seconds
@@ -34,6 +35,13 @@ NEVER = {"enum": [False]}
 KERNEL_LEASE = {
     "anyOf": [NEVER, milliseconds(2000)],
     "description": "false, or a number of milliseconds from 2000 to 86400000",
+}
+VIRTUAL_MAC = {
+    "anyOf": [
+        NEVER,
+        {"type": "string", "maxLength": 17, "pattern": "^[0-9A-Fa-f]{2}(:[0-9A-Fa-f]{2}){5}$"},
+    ],
+    "description": 'false, or a MAC address such as "00:00:5e:00:01:33"',
 }
 TEXTS = {"type": "array", "items": {"type": "string"}, "description": "a list of strings"}
 ANNOUNCE = (
@@ -86,6 +94,14 @@ OWN = (
         "Sets the label of IPv4 addresses to `INTERFACE:LABEL`, which must not exceed 15 bytes in"
         " total. IPv6 addresses have no labels.",
         f"`{DEFAULT_LABEL}`, truncated if the interface name is long",
+    ),
+    Setting(
+        "virtual_mac",
+        VIRTUAL_MAC,
+        False,
+        "Sets a MAC address that moves with the addresses, for clients that ignore gratuitous ARP."
+        " The owner adds the addresses to a macvlan on `interface`. Only the data points of one"
+        " `failover` system can share a MAC address.",
     ),
 )
 SHARED = (

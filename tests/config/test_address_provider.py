@@ -224,9 +224,10 @@ class FaultTests(ProviderCase):
         self.expect(
             f"{place}.interface: expected an interface name of 1 to 15 characters, without"
             ' whitespace or slashes, not ""',
-            f"{place}.kernel_lease: a data point can override only interface, prefix and label;"
-            " set this in the system's config",
-            f"{place}.vlan: unknown setting; available: interface, prefix, label, kernel_lease,"
-            " wait_for_lease, shared_lease, announce, on_conflict, reset_connections, routes,"
+            f"{place}.kernel_lease: a data point can override only interface, prefix, label and"
+            " virtual_mac; set this in the system's config",
+            f"{place}.vlan: unknown setting; available: interface, prefix, label, virtual_mac,"
+            " kernel_lease, wait_for_lease, shared_lease, announce, on_conflict,"
+            " reset_connections, routes,"
             " rules",
         )

@@ -1,0 +1,75 @@
+"""The setting `virtual_mac`."""
+
+from __future__ import annotations
+
+from hamcrest import all_of, assert_that, contains_exactly, contains_string, starts_with
+
+from tests.config.test_address_provider import PLACE, ProviderCase
+
+MAC, OTHER = "00:00:5e:00:01:33", "00:00:5e:00:01:34"
+
+
+class VirtualMacTests(ProviderCase):
+    """One MAC address has one owner."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.system |= {"type": "failover", "data": ["192.0.2.10", "2001:db8::10"]}
+        self.config["virtual_mac"] = MAC
+
+    def refused(self, place: str, reason: str) -> None:
+        """The file has exactly this problem."""
+        problem = all_of(starts_with(f"{place}: "), contains_string(reason))
+        assert_that(self.problems(), contains_exactly(problem))
+
+    def test_failover_shares(self) -> None:
+        """All data points of a failover system are on one node."""
+        self.load()
+
+    def test_shard_cannot_share(self) -> None:
+        """The data points of a shard system are not, however the address is spelled."""
+        self.system["type"] = "shard"
+        self.system["data"][1] = {"id": "2001:db8::10", "config": {"virtual_mac": MAC.upper()}}
+        self.refused(f"{PLACE}.data[1].config.virtual_mac", '"192.0.2.10" and "2001:db8::10"')
+
+    def test_shard_with_one_each(self) -> None:
+        """A group is one data point, and the others override or disable the system's address."""
+        self.system["type"] = "shard"
+        self.system["data"] = [
+            ["192.0.2.10", "2001:db8::10"],
+            {"id": "192.0.2.11", "config": {"virtual_mac": OTHER}},
+            {"id": "192.0.2.12", "config": {"virtual_mac": False}},
+        ]
+        self.load()
+
+    def test_replicate(self) -> None:
+        """A replicate system has no single owner."""
+        self.system["type"] = "replicate"
+        self.refused(f"{PLACE}.config.virtual_mac", "would be on every node")
+
+    def test_two_systems(self) -> None:
+        """Systems fail over independently, also if they inherit the address."""
+        self.file["cluster"]["config"] = {"virtual_mac": self.config.pop("virtual_mac")}
+        self.systems["web"] = self.system | {"data": ["192.0.2.20"]}
+        for server in self.file["servers"].values():
+            server["systems"] = ["ip", "web"]
+        self.refused("cluster.config.virtual_mac", f"{PLACE} and cluster.system.web")
+
+    def test_invalid(self) -> None:
+        """Only six bytes with colons are a MAC address."""
+        for value in ("00-00-5e-00-01-33", "00:00:5e:00:01", f"{MAC}\n", "", True, 51, None, [MAC]):
+            self.config["virtual_mac"] = value
+            self.refused(f"{PLACE}.config.virtual_mac", "expected false, or a MAC address")
+
+    def test_not_unicast(self) -> None:
+        """No interface can have a multicast or an all-zero address."""
+        for value in ("01:00:5e:00:00:12", "00:00:00:00:00:00"):
+            self.config["virtual_mac"] = value
+            self.refused(f"{PLACE}.config.virtual_mac", "is not a unicast address")
+
+    def test_label(self) -> None:
+        """The label follows the name of the macvlan, not that of its parent."""
+        self.config |= {"interface": "enp0s31f6.1000", "label": "vip1"}
+        self.load()
+        self.config |= {"interface": "lo", "label": "vip10"}
+        self.refused(f"{PLACE}.config.label", "at most 4 bytes")
