@@ -28,9 +28,10 @@ class UndecodableFile(Exception):
     """The file cannot be decoded as text; the message gives the reason and the remedy."""
 
 
-def decode(content: bytes) -> str:
+def decode(content: bytes, errors: str = "strict") -> str:
     r"""Decode UTF-8, UTF-16 or UTF-32, with or without a BOM, and normalize newlines to \n.
 
+    :param errors: what to do with invalid bytes, as in `bytes.decode`.
     :raises UndecodableFile: `content` is not text in one of these encodings.
     """
     for start, what in _OTHER_FORMATS:
@@ -42,7 +43,7 @@ def decode(content: bytes) -> str:
         )
     encoding = json.detect_encoding(content)
     try:
-        text = content.decode(encoding)
+        text = content.decode(encoding, errors)
     except UnicodeDecodeError as error:
         _raise_decode_error(content, encoding, error)
     return text.replace("\r\n", "\n").replace("\r", "\n") if "\r" in text else text

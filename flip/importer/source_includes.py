@@ -1,0 +1,147 @@
+"""Finding the files that an `include` line of keepalived names, on their host or in a copy."""
+
+from __future__ import annotations
+
+import fnmatch
+import os
+import re
+import stat
+from dataclasses import dataclass
+
+from flip.importer.source import ImportRefused, Location
+
+HOME = "/etc/keepalived"
+MAX_ENTRIES = 10_000  # directory entries and brace alternatives, for all patterns together
+
+_IN_HOME = re.compile(rf"(?P<home>(?:/usr/local)?{HOME})/+(?P<rest>.*)")
+_INNERMOST_BRACES = re.compile(r"\{([^{}]*)\}")
+_WILDCARD = re.compile(r"[*?\[]")
+
+
+@dataclass(frozen=True, slots=True)
+class Inclusion:
+    """What a pattern matches.
+
+    :ivar files: the files to read, in keepalived's order.
+    :ivar skipped: matches that keepalived does not read: executables and all but regular files.
+    :ivar missing: named files, and directories to be searched, that do not exist.
+    """
+
+    files: tuple[str, ...]
+    skipped: tuple[str, ...]
+    missing: tuple[str, ...]
+
+
+class IncludeFinder:
+    """Resolves the patterns of one main file and of the files that it includes.
+
+    A main file outside /etc/keepalived is a copy, and its directory stands for /etc/keepalived.
+    This host's own /etc/keepalived is then never read, because it describes another node.
+    """
+
+    def __init__(self, main: str) -> None:
+        self._directory = os.path.dirname(main)
+        self._entries = 0
+        # keepalived refuses an executable main file, so such a copy has lost its permissions.
+        self._trust_modes = not _mode(main) & 0o111
+
+    def directory_on_host(self, file: str) -> str:
+        """Return the directory that holds `file` on the host where keepalived runs."""
+        directory = os.path.abspath(os.path.dirname(file))
+        main = os.path.abspath(self._directory)
+        if _IN_HOME.match(f"{main}/") or not _is_within(directory, main):
+            return directory
+        return os.path.normpath(os.path.join(HOME, os.path.relpath(directory, main)))
+
+    def find(self, pattern: str, location: Location) -> Inclusion:
+        """Return what `pattern`, with its wildcards and braces, matches from `location`.
+
+        :raises ImportRefused: the search exceeds `MAX_ENTRIES`.
+        """
+        files: list[str] = []
+        skipped: list[str] = []
+        missing: list[str] = []
+        for alternative in self._alternatives(pattern, location):
+            start, rest = self._anchor(alternative, location)
+            wildcard = _WILDCARD.search(rest)
+            required = os.path.dirname(rest[: wildcard.start()]) if wildcard else rest
+            required = os.path.join(start, required) or os.curdir
+            if not _mode(required):
+                missing.append(required)
+                continue
+            for path in self._matches(start, rest, location):
+                mode = _mode(path)
+                readable = stat.S_ISREG(mode) and not (self._trust_modes and mode & 0o111)
+                (files if readable else skipped).append(path)
+        return Inclusion(tuple(files), tuple(skipped), tuple(missing))
+
+    def _alternatives(self, pattern: str, location: Location) -> list[str]:
+        finished = []
+        waiting = [pattern]
+        while waiting:
+            text = waiting.pop()
+            self._count(location)
+            if braces := _INNERMOST_BRACES.search(text):
+                before, after = text[: braces.start()], text[braces.end() :]
+                waiting += [before + choice + after for choice in reversed(braces[1].split(","))]
+            else:
+                finished.append(text)
+        return list(dict.fromkeys(finished))
+
+    def _anchor(self, pattern: str, location: Location) -> tuple[str, str]:
+        """Split a pattern into a literal directory and a pattern relative to it."""
+        if not os.path.isabs(pattern):
+            return os.path.dirname(location.file), pattern
+        match = _IN_HOME.match(pattern)
+        if match and not _is_within(os.path.abspath(self._directory), match["home"]):
+            return self._directory, match["rest"]
+        return "/", pattern.lstrip("/")
+
+    def _matches(self, start: str, pattern: str, location: Location) -> list[str]:
+        paths = [start]
+        for part in filter(None, pattern.split("/")):
+            paths = [
+                os.path.join(path, name)
+                for path in paths
+                for name in self._names(path, part, location)
+            ]
+        return sorted(path for path in paths if os.path.lexists(path))
+
+    def _names(self, directory: str, part: str, location: Location) -> list[str]:
+        self._count(location)
+        if not _WILDCARD.search(part):
+            return [part]
+        names = []
+        try:
+            with os.scandir(directory or os.curdir) as entries:
+                for entry in entries:
+                    self._count(location)
+                    if part.startswith(".") or not entry.name.startswith("."):
+                        names.append(entry.name)
+        except (FileNotFoundError, NotADirectoryError):
+            return []
+        except OSError as error:
+            message = f"cannot search {directory}: {error.strerror}"
+            raise ImportRefused.at(location, message) from None
+        return fnmatch.filter(names, part.replace("[^", "[!"))
+
+    def _count(self, location: Location) -> None:
+        self._entries += 1
+        if self._entries > MAX_ENTRIES:
+            raise ImportRefused.at(
+                location,
+                f"the include patterns search more than the limit of {MAX_ENTRIES:,} names; "
+                "make them narrower",
+            )
+
+
+def _mode(path: str) -> int:
+    """Return the type and permissions of a file, or 0 if it cannot be reached."""
+    try:
+        return os.stat(path).st_mode
+    except (OSError, ValueError):
+        return 0
+
+
+def _is_within(path: str, directory: str) -> bool:
+    return os.path.commonpath((path, directory)) == directory

@@ -1,0 +1,275 @@
+"""keepalived's preprocessing of lines: comments, conditions, variables, loops and includes."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from flip.importer.source import MAX_SIZE, ImportRefused, Location, Obstacle, read_text
+from flip.importer.source_includes import IncludeFinder
+from flip.importer.syntax_loops import NAME, is_loop, parse_loop
+from flip.importer.syntax_mistakes import line_mistakes, refuse_merge_markers
+
+MAX_LINE = 1024  # characters without the comment; keepalived's buffer has this size
+MAX_FILES = 256  # a file counts each time that it is included
+MAX_DEPTH = 16  # includes, loops and multi-line variables inside each other
+MAX_STEPS = 50_000  # lines and substitutions
+BLANKS = " \t\f\v"
+
+_COMMENT_OR_LITERAL = re.compile(r'\\.|"(?:\\.|[^"\\])*"?|[#!].*')
+_CONDITION = re.compile(r"@(?P<negated>\^?)(?P<host>[^ \t]*)[ \t]*(?P<rest>.*)")
+_DEFINITION = re.compile(rf"\$(?P<name>{NAME})=[ \t]*(?P<value>.*)")
+_REFERENCE = re.compile(
+    rf"\$(?:\{{(?P<braced>{NAME})\}}|(?P<bare>{NAME})(?![^ \t,)])"
+    r"|\{_RANDOM +(?P<minimum>[0-9]+)(?: +[0-9]+)?\})"
+)
+_INCLUDE = re.compile(r"include(?P<variant>[rmwba]?)[ \t]+(?P<pattern>.+)")
+
+_Lines = Iterator[tuple[Location, str]]
+
+
+@dataclass(frozen=True, slots=True)
+class ConsumedLine:
+    """A line that the parser resolved itself, and that no directive therefore accounts for.
+
+    :ivar text: the beginning of the line, without values, which may be passwords.
+    :ivar outcome: what became of it, for the report.
+    :ivar assumed: whether the outcome rests on an assumption that the user should verify.
+    :ivar skipped: whether the line is for other hosts.
+    """
+
+    location: Location
+    text: str
+    outcome: str
+    assumed: bool = False
+    skipped: bool = False
+
+
+def strip_comment(line: str) -> str:
+    r"""Remove the comment and the outer blanks of a line, and resolve `\#` and `\!`."""
+
+    def kept(match: re.Match[str]) -> str:
+        if match[0] in ("\\#", "\\!"):
+            return match[0][1]
+        return "" if match[0][0] in "#!" else match[0]
+
+    return _COMMENT_OR_LITERAL.sub(kept, line).strip(BLANKS)
+
+
+class Preprocessor:
+    """Turns a file into the lines that keepalived parses on one host.
+
+    :ivar hosts: the IDs that conditions have named so far, in order of appearance.
+    :ivar consumed: the lines that were resolved so far.
+    :ivar obstacles: the mistakes so far. Lines that have one are left out.
+    """
+
+    def __init__(self, path: str, host: str | None) -> None:
+        self.hosts: dict[str, None] = {}
+        self.consumed: dict[ConsumedLine, None] = {}
+        self.obstacles: dict[Obstacle, None] = {}
+        self._path = path
+        self._host = host
+        self._finder = IncludeFinder(path)
+        self._variables: dict[str, str] = {"_HASH": "\\#", "_BANG": "\\!"}
+        self._macros: dict[str, list[tuple[Location, str]]] = {}
+        self._open_files: list[str] = []
+        self._files = self._size = self._steps = 0
+
+    def lines(self) -> _Lines:
+        """Yield each line that is in effect, with its location.
+
+        :raises ImportRefused: a file is unreadable or has merge markers, or a limit is exceeded.
+        """
+        return self._file(self._path, Location(self._path), 0)
+
+    def _file(self, path: str, included_at: Location, depth: int) -> _Lines:
+        text = read_text(path)
+        identity = os.path.realpath(path)
+        if identity in self._open_files:
+            raise ImportRefused.at(included_at, f"{path} includes itself; remove the cycle")
+        self._files += 1
+        self._size += len(text.encode())
+        if self._files > MAX_FILES or self._size > MAX_SIZE:
+            raise ImportRefused.at(
+                included_at,
+                f"exceeds the limit of {MAX_FILES} files or {MAX_SIZE >> 20} MiB in all; "
+                "include less",
+            )
+        refuse_merge_markers(text, path)
+        self._open_files.append(identity)
+        yield from self._sequence(_content(text, path), depth)
+        self._open_files.pop()
+
+    def _sequence(self, lines: _Lines, depth: int) -> _Lines:
+        for location, text in lines:
+            if text:
+                yield from self._line(location, text, lines, depth)
+
+    def _line(self, location: Location, text: str, following: _Lines, depth: int) -> _Lines:
+        """Resolve one line. A multi-line definition takes its body from `following`."""
+        if depth > MAX_DEPTH:
+            raise ImportRefused.at(
+                location,
+                f"includes, loops and variables are nested more than {MAX_DEPTH} levels deep; "
+                "does a variable contain itself?",
+            )
+        while text:
+            self._step(location, text)
+            if condition := _CONDITION.fullmatch(text):
+                text = self._conditional(location, condition)
+            elif definition := _DEFINITION.fullmatch(text):
+                self._define(location, definition["name"], definition["value"], following)
+                return
+            elif is_loop(text):
+                yield from self._loop(location, text, depth + 1)
+                return
+            elif (substituted := self._substitute_first(location, text)) is not None:
+                text = substituted.strip(BLANKS)
+            else:
+                yield from self._resolved(location, text, depth)
+                return
+
+    def _resolved(self, location: Location, text: str, depth: int) -> _Lines:
+        """Handle a line in which at most a multi-line variable is left to replace."""
+        last = _REFERENCE.fullmatch(text, max(text.rfind("$"), 0))
+        name = last and (last["braced"] or last["bare"])
+        if last and name in self._macros:
+            self._note(location, f"${name}", "replaced by its lines")
+            (start, first), *others = self._macros[name]
+            yield from self._sequence(
+                iter([(start, text[: last.start()] + first), *others]), depth + 1
+            )
+        elif mistakes := list(line_mistakes(text, self._variables.keys() | self._macros.keys())):
+            for mistake in mistakes:
+                self._object(location, mistake)
+        elif include := _INCLUDE.fullmatch(text):
+            yield from self._include(location, include, depth + 1)
+        else:
+            yield location, text
+
+    def _conditional(self, location: Location, condition: re.Match[str]) -> str:
+        """Return the rest of a conditional line if it applies to this host, or else nothing."""
+        host, rest = condition["host"], condition["rest"]
+        if host:
+            self.hosts[host] = None
+        if (host == self._host) != bool(condition["negated"]):
+            return rest
+        keyword = re.split(r"[ \t=]", rest)[0]
+        text = f"@{condition['negated']}{host} {keyword}".strip()
+        self.consumed[ConsumedLine(location, text, "applies to other hosts", skipped=True)] = None
+        return ""
+
+    def _define(self, location: Location, name: str, value: str, following: _Lines) -> None:
+        self._note(location, f"${name}=", "a variable, replaced where it is used")
+        body = []
+        while value.endswith("\\"):
+            body.append((location, value[:-1].rstrip(BLANKS)))
+            location, value = next(following, (location, ""))
+            self._step(location, value)
+        body = [line for line in (*body, (location, value)) if line[1]]
+        if len(body) > 1:
+            self._variables.pop(name, None)
+            self._macros[name] = body
+        else:
+            self._macros.pop(name, None)
+            self._variables[name] = body[0][1] if body else ""
+
+    def _loop(self, location: Location, text: str, depth: int) -> _Lines:
+        def substitute(bounds: str) -> str:
+            while (substituted := self._substitute_first(location, bounds)) is not None:
+                bounds = substituted
+                self._step(location, bounds)
+            return bounds
+
+        try:
+            loop = parse_loop(text, location, substitute)
+        except ImportRefused as error:
+            for obstacle in error.obstacles:
+                self._object(location, obstacle.message)
+            return
+        self._note(location, text[:4], "a loop, replaced by its lines")
+        for values in loop.rounds:
+            self._step(location, "")
+            self._variables.update(values)
+            yield from self._line(location, loop.body, iter(()), depth)
+
+    def _substitute_first(self, location: Location, text: str) -> str | None:
+        """Replace the first variable that has a one-line value, or return None if none has."""
+        for reference in _REFERENCE.finditer(text):
+            value = self._value(location, reference)
+            if value is not None:
+                return text[: reference.start()] + value + text[reference.end() :]
+        return None
+
+    def _value(self, location: Location, reference: re.Match[str]) -> str | None:
+        name = reference["braced"] or reference["bare"] or "_RANDOM"
+        if name in self._variables:
+            return self._variables[name]
+        if name == "_INSTANCE":
+            if self._host is None:
+                self._object(location, "${_INSTANCE} is the name of the host; write that instead")
+            return self._host or "_"
+        if name == "_PWD":
+            value = self._finder.directory_on_host(location.file)
+        elif name == "_RANDOM":
+            value = reference["minimum"] or "0"
+        else:
+            return None
+        outcome = f"assumed to be {value}"
+        self.consumed[ConsumedLine(location, reference[0], outcome, assumed=True)] = None
+        return value
+
+    def _include(self, location: Location, include: re.Match[str], depth: int) -> _Lines:
+        found = self._finder.find(include["pattern"].strip('"'), location)
+        for path in found.missing:
+            self._object(
+                location,
+                f"{path} does not exist or is not accessible; copy it there from the keepalived "
+                "host, or remove the line if the host lacks it too",
+            )
+        for path in found.skipped:
+            reason = f"{path} is executable or is not a regular file"
+            if include["variant"]:
+                self._object(location, f"{reason}, which keepalived refuses; correct the pattern")
+            else:
+                outcome = f"{reason}, so keepalived skips it"
+                self.consumed[ConsumedLine(location, include[0], outcome, assumed=True)] = None
+        if found.files:
+            self._note(location, include[0], f"read {', '.join(found.files)}")
+        elif not (found.missing or found.skipped):
+            if include["variant"] in ("w", "a"):
+                self._object(location, "no file matches; copy the files from the keepalived host")
+            outcome = "no file matches"
+            self.consumed[ConsumedLine(location, include[0], outcome, assumed=True)] = None
+        for path in found.files:
+            yield from self._file(path, location, depth)
+
+    def _step(self, location: Location, text: str) -> None:
+        self._steps += 1
+        if len(text) > MAX_LINE:
+            raise ImportRefused.at(
+                location,
+                f"the line, with its variables, is longer than the limit of {MAX_LINE:,} "
+                "characters; shorten it",
+            )
+        if self._steps > MAX_STEPS:
+            raise ImportRefused.at(
+                location,
+                f"exceeds the limit of {MAX_STEPS:,} lines and substitutions; "
+                "is a loop too long, or does a variable contain itself?",
+            )
+
+    def _note(self, location: Location, text: str, outcome: str) -> None:
+        self.consumed[ConsumedLine(location, text, outcome)] = None
+
+    def _object(self, location: Location, message: str) -> None:
+        self.obstacles[Obstacle(location, message)] = None
+
+
+def _content(text: str, path: str) -> _Lines:
+    """Yield the lines of a file without their comments."""
+    for number, line in enumerate(text.split("\n"), 1):
+        yield Location(path, number), strip_comment(line)

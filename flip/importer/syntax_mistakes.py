@@ -1,0 +1,95 @@
+"""Recognition of text that shows that a file is not the one that the daemon runs with.
+
+keepalived logs such text and continues with whatever is left, which an import must not do.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Container, Iterator
+
+from flip.importer.source import UNDECODABLE, ImportRefused, Location
+from flip.importer.syntax_loops import NAME
+from flip.importer.syntax_scripts import takes_script
+
+_RENDER = "import the file that the daemon runs with, or fill it in"
+
+_MERGE_MARKER = re.compile(r"^(?:<{7}|>{7}|\|{7})(?: |$)", re.MULTILINE)
+_TEMPLATE = re.compile(r"\{\{[^}]{0,80}\}{0,2}|\{%[^%]{0,80}(?:%\})?|<%[-= \t][^%]{0,80}(?:%>)?")
+_CONTAINER_TOOL = re.compile(r"\b(?:docker|podman|nerdctl|crictl|kubectl)\b")
+_GO_TEMPLATE = re.compile(r"\{\{-? ?(?:(?:\w+ )*\(?\.|end\b|else\b)")
+_VARIABLE = re.compile(rf"\$\{{?({NAME})")
+_PLACEHOLDER = re.compile(
+    r"(?<![^ \t\"])(?:"
+    r"(?=[0-9.]{0,12}[xX])[0-9xX]{1,4}(?:\.[0-9xX]{1,4}){3}|[xX]{3,}"
+    r"|<[A-Za-z][^<>]{0,40}>|%+[A-Z_]+%+|__[A-Z][A-Z_]*__"
+    r")(?![^ \t\"/])"
+)
+_QUOTED = re.compile(r'"[^"]*"')
+_LOOKALIKE = re.compile(r"[^\S \t\f\v]|[\u200b\ufeff\u2018\u2019\u201c\u201d\uff03\uff5b\uff5d]")
+# Their values are never imported, and may look like anything.
+_FREE_TEXT = re.compile(r"auth_pass|smtp_\w+|notification_email\w*|regex|path|digest|password")
+
+
+def refuse_merge_markers(text: str, path: str) -> None:
+    """Refuse the text of a file if it contains an unresolved merge.
+
+    :raises ImportRefused: at the first marker.
+    """
+    if marker := _MERGE_MARKER.search(text):
+        raise ImportRefused.at(
+            Location(path, text.count("\n", 0, marker.start()) + 1),
+            f"{marker[0].strip()} marks an unresolved merge, so settings appear twice; "
+            "resolve the conflict",
+        )
+
+
+def template_mistakes(text: str) -> Iterator[str]:
+    """Describe the Jinja, Go and ERB template tags in a line."""
+    for tag in _TEMPLATE.finditer(text):
+        is_format_option = _GO_TEMPLATE.match(tag[0]) and _CONTAINER_TOOL.search(text)
+        if not is_format_option:
+            yield f"{tag[0]} is an unfilled template; {_RENDER}"
+
+
+def line_mistakes(text: str, defined: Container[str]) -> Iterator[str]:
+    """Describe what is wrong with a line of keepalived.conf, after variable substitution.
+
+    :param defined: the names of the variables that have a value.
+    """
+    if UNDECODABLE in text:
+        yield "text outside a comment is not valid UTF-8; save the file as UTF-8"
+    if lookalike := _LOOKALIKE.search(_QUOTED.sub("", text)):
+        character = f"U+{ord(lookalike[0]):04X} {unicodedata.name(lookalike[0], '')}".strip()
+        yield f"keepalived reads {character} as part of a word; retype the line in ASCII"
+    if tags := list(template_mistakes(text)):
+        yield from tags
+        return
+    for statement in re.split(r"(?<!\$)\{(?=[ \t])", _without_script_arguments(text)):
+        keyword = next(iter(statement.split()), "")
+        if _FREE_TEXT.fullmatch(keyword) and "${" not in statement:
+            continue
+        for name in _VARIABLE.findall(statement):
+            yield _variable_mistake(name, defined)
+        if keyword != "router_id":
+            for placeholder in _PLACEHOLDER.findall(statement):
+                yield f"{placeholder} is a placeholder; {_RENDER}"
+
+
+def _without_script_arguments(text: str) -> str:
+    """Cut a line after the name of its program, if any, because a shell may read the rest."""
+    for word in re.finditer(r"[^ \t{}]+", text):
+        if takes_script(word[0]):
+            program = re.match(r"[ \t]*[\"']?([^ \t\"']*)", text[word.end() :])
+            return f"{text[: word.end()]} {program[1] if program else ''}"
+    return text
+
+
+def _variable_mistake(name: str, defined: Container[str]) -> str:
+    if name in defined:
+        return (
+            f"keepalived does not replace ${name} here; write ${{{name}}}, "
+            "and last in its line if the value has several lines"
+        )
+    return f"${name} is not defined; add a line ${name}=VALUE above, or {_RENDER}"
