@@ -86,6 +86,11 @@ class AlarmCode(enum.StrEnum):
     KERNEL_UNAVAILABLE = "kernel-unavailable", WARNING, "Run 'flip check' as the daemon's user"
     ADDRESS_NOT_RENEWED = "address-not-renewed", WARNING, "Check the interface"
     ADDRESS_UNMANAGED = "address-unmanaged", WARNING, "Keep VIPs out of the host's network setup"
+    ADDRESS_CONFLICT = (
+        "address-conflict",
+        WARNING,
+        "Stop keepalived or whatever added the address on that host, or start flip there",
+    )
     INTERFACE_IS_PORT = "interface-is-port", WARNING, "Set 'interface' to the master device"
     LEASE_NOT_SHARED = "lease-not-shared", WARNING, "Remove the cause, or turn 'shared_lease' off"
     ROUTE_FAILED = "route-failed", WARNING, "Correct 'routes' or 'rules', or the host's network"

@@ -3,7 +3,7 @@
 The probe is sent at the first failure vote against the owner, so that the reply arrives before the
 votes reach a quorum. A node that is down should not reply, but its kernel does if only the daemon
 was killed. An address acquired without a vote is probed shortly afterwards, and a reply then means
-that it is a duplicate.
+that it is a duplicate. `flip.addresses.duplicates` asks for later probes.
 """
 
 from __future__ import annotations
@@ -40,9 +40,11 @@ class _Probe:
     """The pending probes for all addresses of one data point.
 
     :ivar left: how many probes have not completed yet.
+    :ivar held: whether this node held the data point when they were sent.
     """
 
     left: int
+    held: bool
     found: tuple[Address, str] | None = None
 
 
@@ -59,6 +61,9 @@ class ConflictDetector:
     :param remind: re-announces a held data point that another host also answers for.
     :param note: records an event for operators, given its kind and message.
     :param ended: records the end of such a condition, with the same arguments.
+    :param reclaim: announces a held data point anew, after another host has stopped claiming it.
+    :param duplicated: called with the held IPs that other hosts answer for, by system and MAC
+        address, when they have changed.
     :ivar answered: the address and the responder's MAC for each data point whose last probe got a
         reply.
     """
@@ -78,6 +83,8 @@ class ConflictDetector:
         ended: Callable[[str, str], None],
         held: Callable[[Point], bool],
         remind: Callable[[Point], None],
+        reclaim: Callable[[Point], None] = lambda point: None,
+        duplicated: Callable[[Mapping[str, Mapping[str, list[str]]]], None] = lambda found: None,
     ) -> None:
         self.answered: dict[Point, tuple[Address, str]] = {}
         self._clock = clock
@@ -91,6 +98,10 @@ class ConflictDetector:
         self._ended = ended
         self._held = held
         self._remind = remind
+        self._reclaim = reclaim
+        self._duplicated = duplicated
+        self._duplicates: dict[Point, tuple[Address, str]] = {}  # answered while held
+        self._claimed: set[Point] = set()  # held, and announced by another host
         self._taken: dict[Point, None] = {}  # acquired data points, in the order to probe them
         self._sweep: IDelayedCall | None = None
         self._probes: dict[Point, _Probe] = {}
@@ -136,7 +147,10 @@ class ConflictDetector:
                 self._report(point)
         if not suspected:
             for point in self._of(member):
-                self._forget(point)
+                if point in self._duplicates:  # its timer finds out whether the conflict has ended
+                    del self._owners[point]
+                else:
+                    self._forget(point)
 
     def concerns(self, system: str) -> bool:
         """Return whether a system's data points can be blocked by a conflict."""
@@ -164,6 +178,19 @@ class ConflictDetector:
         if self._taken and self._sweep is None and self.ready:
             self._sweep = self._clock.callLater(AFTERWARDS, self._probe_acquired)
 
+    def suspect(self, point: Point, *, claimed: bool) -> None:
+        """Schedule a probe of a held data point that a neighbour has asked for or claimed."""
+        if claimed:
+            self._claimed.add(point)
+        self.taken((point,))
+
+    def verify(self, points: Iterable[Point]) -> None:
+        """Probe held data points now, unless they are already waiting for a probe."""
+        for point in points:
+            scheduled = point in self._taken or point in self._announced_at
+            if self.ready and self._held(point) and not scheduled:
+                self._probe(point)
+
     def stop(self) -> None:
         """Stop probing, and cancel all timers."""
         self.ready = False
@@ -180,7 +207,10 @@ class ConflictDetector:
         for point in list(islice(self._taken, AT_ONCE)):
             del self._taken[point]
             if not self._held(point):
+                self._claimed.discard(point)
                 continue  # `obstacle` probes it if it is wanted again
+            if point in self._announced_at:
+                continue  # an open conflict has its own timer
             if point in self.answered:  # for example, the kernel of a node whose daemon died
                 self._schedule_held_check(point)
             else:
@@ -199,7 +229,7 @@ class ConflictDetector:
         except HookFailed as error:
             _log.warn("{error}", error=error)
             return
-        probe = self._probes[point] = _Probe(len(addresses))
+        probe = self._probes[point] = _Probe(len(addresses), self._held(point))
         for address in addresses:
             self._kernel.probe(address).addErrback(self._refused).addCallback(
                 self._completed, point, address, probe
@@ -217,10 +247,34 @@ class ConflictDetector:
         if mac is not None:
             probe.found = address, mac
         probe.left -= 1
-        if not probe.left:
-            del self._probes[point]
-            self._probed_at[point] = self._clock.seconds()
-            self._record(point, probe.found)
+        if probe.left:
+            return
+        del self._probes[point]
+        if probe.held and not self._held(point):  # handed over, so the next owner may have replied
+            self._released(point)
+            return
+        self._probed_at[point] = self._clock.seconds()
+        if probe.held:
+            self._set_duplicate(point, probe.found)
+        self._record(point, probe.found)
+
+    def _set_duplicate(self, point: Point, found: tuple[Address, str] | None) -> None:
+        if found == self._duplicates.get(point):
+            return
+        if found is None:
+            del self._duplicates[point]
+        else:
+            self._duplicates[point] = found
+        self._report_soon()
+
+    def _released(self, point: Point) -> None:
+        self._announced_at.pop(point, None)
+        self._claimed.discard(point)
+        self._set_duplicate(point, None)
+        self._cancel_timer(point)
+        self._recheck(point)  # this node may want it again
+        if point[0] in self._waiting_systems:
+            self._mark(*point)
 
     def _record(self, point: Point, found: tuple[Address, str] | None) -> None:
         before = self.answered.pop(point, None)
@@ -228,17 +282,26 @@ class ConflictDetector:
             self.answered[point] = found
             if before is None and self._owner_state(point) in (None, State.DOWN):
                 self._report(point)
-            if point[0] in self._waiting_systems:
+            if self._held(point):
+                self._schedule_held_check(point)
+            elif point[0] in self._waiting_systems:
                 self._cancel_timer(point)  # a second owner may have failed in the meantime
                 self._calls[point] = self._clock.callLater(AGAIN, self._recheck, point)
-            elif self._held(point):
-                self._schedule_held_check(point)
-        elif self._announced_at.pop(point, None) is not None:
+        else:
+            self._end_conflict(point)
+        if point[0] in self._waiting_systems and not self._held(point):
+            self._mark(*point)
+
+    def _end_conflict(self, point: Point) -> None:
+        """Win back the neighbours from a host that has answered or claimed, and is now silent."""
+        was_open = self._announced_at.pop(point, None) is not None
+        if was_open:
             self._cancel_timer(point)
             self._resolved.append(point)
             self._report_soon()
-        if point[0] in self._waiting_systems:
-            self._mark(*point)
+        if (was_open or point in self._claimed) and self._held(point):
+            self._reclaim(point)
+        self._claimed.discard(point)
 
     def _owner_state(self, point: Point) -> State | None:
         """Return the state of the last known owner; None if there is none, or it was removed."""
@@ -246,7 +309,7 @@ class ConflictDetector:
         return self._roster.state(owner) if owner is not None and owner in self._roster else None
 
     def _recheck(self, point: Point) -> None:
-        del self._calls[point]
+        self._calls.pop(point, None)
         suspected = self._owner_state(point) is State.PROBABLY_DOWN
         if suspected or self._pending(*point):
             self._probe(point)
@@ -262,11 +325,10 @@ class ConflictDetector:
 
     def _check_held(self, point: Point) -> None:
         """Probe a held conflict again, and periodically re-announce to win back the neighbours."""
-        if not self._held(point):
-            self._announced_at.pop(point, None)
-            self._recheck(point)  # this node may want it again
-            return
         del self._calls[point]
+        if not self._held(point):
+            self._released(point)
+            return
         now = self._clock.seconds()
         if now - self._announced_at[point] >= STILL:
             self._announced_at[point] = now
@@ -306,6 +368,10 @@ class ConflictDetector:
         for system in dict.fromkeys(system for system, _ in resolved):
             data = few([datum for name, datum in resolved if name == system])
             self._ended("address-conflict", f"{system}: no other host answers for {data} any more")
+        duplicated: dict[str, dict[str, list[str]]] = {}
+        for (system, _), (address, mac) in self._duplicates.items():
+            duplicated.setdefault(system, {}).setdefault(mac, []).append(address.ip)
+        self._duplicated(duplicated)
 
     def _forget(self, point: Point) -> None:
         self._owners.pop(point, None)
@@ -313,6 +379,8 @@ class ConflictDetector:
         self.answered.pop(point, None)
         self._probed_at.pop(point, None)
         self._announced_at.pop(point, None)
+        self._claimed.discard(point)
+        self._set_duplicate(point, None)
         self._cancel_timer(point)
 
     def _cancel_timer(self, point: Point) -> None:

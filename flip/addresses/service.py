@@ -16,6 +16,7 @@ from twisted.python.failure import Failure
 from flip.addresses.announcer import Announcer
 from flip.addresses.conflicts import ConflictDetector
 from flip.addresses.dry_run import AddressDryRun
+from flip.addresses.duplicates import DuplicateWatch
 from flip.addresses.guard import KernelGuard
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.lifetimes import Lifetimes
@@ -52,6 +53,7 @@ class _ClusterParts(NamedTuple):
     links: LinkMonitor
     lease_wait: LeaseWait
     conflicts: ConflictDetector
+    duplicates: DuplicateWatch
 
 
 class AddressService:
@@ -174,6 +176,15 @@ class AddressService:
             self._systems,
             lambda name: reconciler.systems[name].mark_all(),
         )
+        duplicates: DuplicateWatch = DuplicateWatch(
+            self._clock,
+            self._kernel,
+            config,
+            self._systems,
+            self._managed,
+            lambda: conflicts,
+            self._trouble,
+        )
         conflicts = ConflictDetector(
             self._clock,
             self._kernel,
@@ -187,8 +198,10 @@ class AddressService:
             ended=self._ended,
             held=self._managed.__contains__,
             remind=lambda point: self._announcer.remind(self._managed[point].assignment.addresses),
+            reclaim=lambda point: self._announcer.tell([self._managed[point]]),
+            duplicated=duplicates.report,
         )
-        self._cluster = _ClusterParts(reconciler, links, lease_wait, conflicts)
+        self._cluster = _ClusterParts(reconciler, links, lease_wait, conflicts, duplicates)
         roster.subscribe(lease_wait.learn)
         roster.subscribe(conflicts.learn)
         reconciler.cluster_view.hinder(lease_wait.obstacle, lease_wait.concerns)
@@ -217,6 +230,7 @@ class AddressService:
             self._cluster.links.switch(systems)
             self._cluster.lease_wait.switch(config, systems)
             self._cluster.conflicts.switch(systems)
+            self._cluster.duplicates.switch(config, systems)
         for _, loop in self._repeats:
             if loop.running:
                 loop.stop()
@@ -261,6 +275,7 @@ class AddressService:
         if self._cluster is not None:
             self._cluster.lease_wait.stop()
             self._cluster.conflicts.stop()
+            self._cluster.duplicates.stop()
         for _, loop in self._repeats:
             if loop.running:
                 loop.stop()
@@ -331,6 +346,7 @@ class AddressService:
     def _taken(self, points: Sequence[Point]) -> None:
         if self._cluster is not None:
             self._cluster.conflicts.taken(point for point in points if self._has_one_owner(point))
+            self._cluster.duplicates.sweep_soon()
 
     def _disputed(self, address: Address) -> bool:
         kept, cluster = self._managed.owner(address), self._cluster

@@ -231,6 +231,16 @@ class Kernel(Protocol):
         the link cannot be probed. Fail with `AddressError` if sending fails.
         """
 
+    def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
+        """Report when a neighbour claims one of these IPs, or broadcasts a request for it.
+
+        :param heard: called with the interface, the IP, and whether it was claimed. It replaces the
+            previous one, and may also be called for other IPs.
+        """
+
+    def neighbour_ips(self, mac: str) -> Deferred[list[str]]:
+        """Fire with the IPs that this host has resolved to a MAC, or fail with `AddressError`."""
+
     def observe(self, observer: AddressObserver) -> None:
         """Register an observer for all later changes."""
 

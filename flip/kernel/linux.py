@@ -25,6 +25,7 @@ from flip.kernel.interface import (
     RemoveAddress,
     Renewal,
 )
+from flip.kernel.neighbours import cached_ips
 from flip.kernel.packets import Packets
 from flip.kernel.plans import misplaced
 from flip.kernel.probe import AdvertisementReader, ArpReader, PendingProbes, question
@@ -149,6 +150,14 @@ class LinuxKernel:
             answered.cancel()
             raise
         return await answered
+
+    def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
+        """Report when a neighbour claims or asks for one of these IPs."""
+        self._probes.watch(ips, heard)
+
+    def neighbour_ips(self, mac: str) -> Deferred[list[str]]:
+        """Look up a MAC address in the neighbour caches."""
+        return Deferred.fromCoroutine(cached_ips(self._exchange, mac))
 
     def observe(self, observer: AddressObserver) -> None:
         """Register an observer for all later changes."""

@@ -7,9 +7,11 @@ and any host that has the address replies.
 
 from __future__ import annotations
 
+import socket
 import struct
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from itertools import pairwise
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -19,9 +21,10 @@ from flip.kernel import frames
 from flip.kernel.announcement import Frame
 from flip.kernel.interface import Address, Link
 from flip.kernel.readers import Reader
-from flip.kernel.rtnetlink import pack
+from flip.kernel.rtnetlink import pack, spelling
 from flip.kernel.sockets import Sock, listen_to_advertisements, listen_to_arp
 
+RANGES = 16  # of IPv4 addresses in the socket filter, which runs for every ARP frame
 READ = 256  # frames read per event-loop iteration
 SIZE = 256  # bytes read per frame or message; all relevant fields are in the first 100
 ARP = struct.Struct("!14x HHBBH 6s4s6s4s")  # an Ethernet header, then an ARP packet (RFC 826)
@@ -69,11 +72,24 @@ def read_advertisement(message: bytes) -> tuple[bytes, bytes] | None:
     return None  # a reply to a multicast solicitation has the option (RFC 4861, 7.2.4)
 
 
+def covering(ips: Collection[str]) -> list[tuple[int, int]]:
+    """Return at most `RANGES` inclusive ranges that cover the IPv4 addresses most tightly."""
+    numbers = sorted(int.from_bytes(pack(ip), "big") for ip in ips if ":" not in ip)
+    if not numbers:
+        return []
+    gaps = [(low, high) for low, high in pairwise(numbers) if high - low > 1]
+    widest = sorted(gaps, key=lambda gap: gap[0] - gap[1])[: RANGES - 1]
+    edges = [numbers[0], *(edge for gap in sorted(widest) for edge in gap), numbers[-1]]
+    return list(zip(edges[::2], edges[1::2], strict=True))
+
+
 class PendingProbes:
-    """The probes that are waiting for a reply.
+    """The probes that are waiting for a reply, and the addresses that are watched meanwhile.
 
     :param links: the interfaces by name.
     :param limit: the probe timeout in seconds.
+    :ivar ranges: the watched IPv4 addresses; see `covering`.
+    :ivar watches_ipv6: whether any IPv6 address is watched.
     """
 
     def __init__(self, reactor: Any, links: Mapping[str, Link], limit: float) -> None:
@@ -84,6 +100,20 @@ class PendingProbes:
         self._asked: deque[tuple[float, _Place, Deferred[str | None]]] = deque()  # by deadline
         self._timer: IDelayedCall | None = None  # for the earliest deadline
         self.listen: list[Callable[[bool], None]] = []  # called with whether any probe is pending
+        self.ranges: list[tuple[int, int]] = []
+        self.watches_ipv6 = False
+        self._heard: Callable[[str, str, bool], None] = lambda interface, ip, claimed: None
+
+    def watch(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
+        """Implement `flip.kernel.interface.Kernel.overhear`."""
+        self.ranges, self.watches_ipv6 = covering(ips), any(":" in ip for ip in ips)
+        self._heard = heard
+        self._listen(bool(self._waiting))
+
+    def overhear(self, interface: str, ip: bytes, *, claimed: bool) -> None:
+        """Report an address that a neighbour has claimed or asked for."""
+        family = socket.AF_INET if len(ip) == 4 else socket.AF_INET6
+        self._heard(interface, spelling(family, ip), claimed)
 
     def wait(self, address: Address) -> Deferred[str | None]:
         """Return a Deferred that fires with the responder's MAC, or with None on timeout."""
@@ -99,10 +129,13 @@ class PendingProbes:
 
     def hear(self, interface: str, mac: bytes, ip: bytes) -> None:
         """Complete the probes for an address that a neighbour claims; ignore this host's MACs."""
-        waiting = self._waiting.get((interface, ip))
-        if waiting is None or any(link.mac == mac for link in self._links.values()):
+        if any(link.mac == mac for link in self._links.values()):
             return
-        self._end((interface, ip), waiting, mac.hex(":"))
+        waiting = self._waiting.get((interface, ip))
+        if waiting is None:
+            self.overhear(interface, ip, claimed=True)
+        else:
+            self._end((interface, ip), waiting, mac.hex(":"))
 
     def close(self) -> None:
         """Complete all probes with None; the caller closes the readers next."""
@@ -144,11 +177,12 @@ class PendingProbes:
 
 
 class ArpReader(Reader):
-    """Reads ARP frames while a probe is pending."""
+    """Reads all ARP frames while a probe is pending, and otherwise those of watched addresses."""
 
     def __init__(self, reactor: Any, sock: Sock, asked: PendingProbes) -> None:
         self._asked = asked
-        asked.listen.append(lambda listening: listen_to_arp(sock, listening))
+        asked.listen.append(lambda listening: listen_to_arp(sock, listening, asked.ranges))
+        listen_to_arp(sock, False, asked.ranges)
         super().__init__(reactor, sock)
 
     def read(self) -> None:
@@ -161,17 +195,22 @@ class ArpReader(Reader):
             claim = read_arp(frame)
             if claim is not None:
                 self._asked.hear(sender[0], *claim)
+                if frame.startswith(frames.BROADCAST):
+                    self._asked.overhear(sender[0], ARP.unpack_from(frame)[-1], claimed=False)
 
 
 class AdvertisementReader(Reader):
-    """Reads neighbour advertisements while a probe is pending."""
+    """Reads neighbour advertisements while a probe is pending or an IPv6 address is watched."""
 
     def __init__(
         self, reactor: Any, sock: Sock, asked: PendingProbes, names: Callable[[int], str | None]
     ) -> None:
         self._asked = asked
         self._names = names
-        asked.listen.append(lambda listening: listen_to_advertisements(sock, listening))
+        asked.listen.append(
+            lambda listening: listen_to_advertisements(sock, listening or asked.watches_ipv6)
+        )
+        listen_to_advertisements(sock, asked.watches_ipv6)
         super().__init__(reactor, sock)
 
     def read(self) -> None:

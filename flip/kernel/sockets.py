@@ -31,6 +31,7 @@ LARGEST = 256 * 1024  # bytes per datagram; the kernel's own limit is smaller
 # Classic BPF opcodes, for SO_ATTACH_FILTER.
 LOAD, EQUAL, GIVE = 0x20, 0x15, 0x06  # BPF_LD|W|ABS, BPF_JMP|JEQ|K, BPF_RET|K
 LOAD_HALF, LOAD_BYTE = 0x28, 0x30  # BPF_LD|H|ABS, BPF_LD|B|ABS
+ABOVE, AT_LEAST = 0x25, 0x35  # BPF_JMP|JGT|K, BPF_JMP|JGE|K
 WHOLE = 0xFFFFFFFF  # filter result: accept the whole packet
 
 
@@ -157,18 +158,27 @@ class FrameSockets:
             self._headless.close()
 
 
-def listen_to_arp(sock: Sock, listening: bool) -> None:
-    """Filter a socket to receive ARP with a non-zero sender address, or nothing at all.
+def listen_to_arp(sock: Sock, listening: bool, ranges: Sequence[tuple[int, int]] = ()) -> None:
+    """Filter a socket to receive ARP with a non-zero sender address, or only some of it.
 
     Closing a packet socket blocks for 8 to 28 ms in the kernel, so the socket stays open.
+
+    :param ranges: while not `listening`, receive only broadcasts whose sender or target is in one
+        of these inclusive ranges of IPv4 addresses.
     """
-    sender = 14 + 14  # offset of the sender's IPv4 address, including the Ethernet header
-    _filter(
-        sock,
-        [(LOAD, 0, 0, sender), (EQUAL, 1, 0, 0), (GIVE, 0, 0, WHOLE), (GIVE, 0, 0, 0)]
-        if listening
-        else [(GIVE, 0, 0, 0)],
-    )
+    sender, target = 14 + 14, 14 + 24  # offsets of the IPv4 addresses, with the Ethernet header
+    accept, drop = (GIVE, 0, 0, WHOLE), (GIVE, 0, 0, 0)
+    not_a_probe = [(LOAD, 0, 0, sender), (EQUAL, 0, 1, 0), drop]
+    if listening or not ranges:
+        _filter(sock, [*not_a_probe, accept] if listening else [drop])
+        return
+    broadcast = [(LOAD, 0, 0, 0), (EQUAL, 1, 0, 0xFFFFFFFF), drop]
+    in_range = [
+        instruction
+        for low, high in ranges
+        for instruction in ((AT_LEAST, 0, 2, low), (ABOVE, 1, 0, high), accept)
+    ]
+    _filter(sock, [*broadcast, *not_a_probe, *in_range, (LOAD, 0, 0, target), *in_range, drop])
 
 
 def _ignore_renewals(sock: Sock) -> None:

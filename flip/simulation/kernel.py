@@ -133,6 +133,12 @@ class SimulatedKernel:
             self._machine.world.schedule(after, arrives)
         return found
 
+    def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
+        """Do nothing, because simulated hosts see each other's addresses only by probing."""
+
+    def neighbour_ips(self, mac: str) -> Deferred[list[str]]:
+        return succeed([])
+
     def observe(self, observer: AddressObserver) -> None:
         self._notifier.observe(observer)
 

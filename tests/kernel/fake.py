@@ -90,6 +90,7 @@ class FakeKernel:
         self.refused: dict[Address, int] = {}
         self.slow = 0.0
         self.neighbours: dict[str, str] = {}
+        self.cached: dict[str, list[str]] = {}  # the neighbour cache, by MAC address
         self.lacks: str | None = None
         self.started = self.stopped = False
         self.silent = False  # the start takes for ever
@@ -149,6 +150,12 @@ class FakeKernel:
         mac = self.neighbours.get(address.ip)
         self._probes.append(self._clock.callLater(0.01 if mac else 0.2, answer.callback, mac))
         return answer
+
+    def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
+        self.heard = heard
+
+    def neighbour_ips(self, mac: str) -> Deferred[list[str]]:
+        return succeed(self.cached.get(mac, []))
 
     def observe(self, observer: AddressObserver) -> None:
         self._observers.append(observer)

@@ -1,0 +1,133 @@
+"""Notices another host that starts to answer for a held VIP, and names it in an alarm.
+
+Probing thousands of addresses every few seconds would flood the network. An address is therefore
+probed when a neighbour announces it or asks for it, which is when a duplicate starts to attract
+traffic. A sweep at a constant rate finds the duplicates that stay silent.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from itertools import islice
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from flip.addresses.conflicts import AT_ONCE, ConflictDetector
+from flip.addresses.managed import ManagedAddresses
+from flip.addresses.unmanaged import data_of
+from flip.alarms import AlarmCode, ReportAlarm
+from flip.allocation.topology import TOPOLOGIES
+from flip.config import Config, System
+from flip.errors import AddressError
+from flip.guard.interface import Point
+from flip.kernel.interface import Kernel
+from flip.log import Logger, few
+
+SWEEP = 5.0  # seconds between two steps of the sweep
+NAMED = 3  # hosts that an alarm names
+
+_log = Logger()
+
+
+class DuplicateWatch:
+    """Decides when `conflicts` probes the data points that this node holds, and raises the alarm.
+
+    :param systems: the systems that use this provider, by name.
+    :param conflicts: returns the detector, which reports its findings to `report`.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        config: Config,
+        systems: Mapping[str, System],
+        managed: ManagedAddresses,
+        conflicts: Callable[[], ConflictDetector],
+        alarm: ReportAlarm,
+    ) -> None:
+        self._clock = clock
+        self._kernel = kernel
+        self._managed = managed
+        self._conflicts = conflicts
+        self._alarm = alarm
+        self._unswept: Iterator[Point] = iter(())
+        self._call: IDelayedCall | None = None
+        self._found: Mapping[str, Mapping[str, list[str]]] = {}
+        self._alarmed: set[str] = set()
+        self._own_ips: dict[str, list[str]] = {}  # of the other hosts, by MAC address
+        self.switch(config, systems)
+
+    def switch(self, config: Config, systems: Mapping[str, System]) -> None:
+        """Apply a new configuration."""
+        self._servers = {server.ip: id for id, server in config.servers.items()}
+        self._watched = {name for name, one in systems.items() if TOPOLOGIES[one.type].single_owner}
+        self._vips = {ip for system in systems.values() for ip, _ in data_of(system)}
+        self._kernel.overhear(self._vips, self._heard)
+
+    def sweep_soon(self) -> None:
+        """Start the sweep; it ends by itself when this node holds nothing."""
+        if self._call is None:
+            self._call = self._clock.callLater(SWEEP, self._sweep)
+
+    def stop(self) -> None:
+        """Stop the sweep."""
+        if self._call is not None:
+            self._call.cancel()
+            self._call = None
+
+    def report(self, found: Mapping[str, Mapping[str, list[str]]]) -> None:
+        """Raise or clear the alarms, given the duplicated IPs by system and MAC address."""
+        self._found = found
+        macs = dict.fromkeys(mac for by_mac in found.values() for mac in by_mac)
+        self._own_ips = {mac: ips for mac, ips in self._own_ips.items() if mac in macs}
+        Deferred.fromCoroutine(self._identify(list(macs))).addErrback(
+            lambda failure: _log.failure("unexpected error while reporting a conflict", failure)
+        )
+
+    def _heard(self, interface: str, ip: str, claimed: bool) -> None:
+        for address in self._kernel.places(ip):
+            kept = self._managed.owner(address) if address.interface == interface else None
+            if kept is not None and kept.point[0] in self._watched:
+                self._conflicts().suspect(kept.point, claimed=claimed)
+
+    def _sweep(self) -> None:
+        self._call = None
+        points = list(islice(self._unswept, AT_ONCE))
+        if not points:
+            self._unswept = iter([one for one in self._managed.by_point if one[0] in self._watched])
+            points = list(islice(self._unswept, AT_ONCE))
+        if points:
+            self._conflicts().verify(points)
+            self.sweep_soon()
+
+    async def _identify(self, macs: list[str]) -> None:
+        for mac in macs:
+            if mac not in self._own_ips:
+                try:
+                    ips = await self._kernel.neighbour_ips(mac)
+                except AddressError as error:
+                    _log.warn("cannot look up {mac}: {error}", mac=mac, error=error)
+                    ips = []
+                self._own_ips[mac] = [ip for ip in ips if ip not in self._vips]
+        for system in sorted(self._alarmed | self._found.keys()):
+            self._alarm(AlarmCode.ADDRESS_CONFLICT, self._message(system), system)
+        self._alarmed = set(self._found)
+
+    def _message(self, system: str) -> str | None:
+        # A count would change the message, and log it again, for each of a thousand addresses.
+        hosts = [
+            f"{self._name(mac)} also answers for {ips[0]}{' and others' if ips[1:] else ''}"
+            for mac, ips in self._found.get(system, {}).items()
+        ]
+        if not hosts:
+            return None
+        return f"{system}: {few(hosts, NAMED)}, so clients may reach that host instead of this one"
+
+    def _name(self, mac: str) -> str:
+        ips = self._own_ips.get(mac, [])
+        for ip in ips:
+            if ip in self._servers:
+                return f"{self._servers[ip]} ({ip}, {mac})"
+        return f"{ips[0]} ({mac})" if ips else mac

@@ -1,0 +1,135 @@
+"""A host that starts to answer for an address long after this node has acquired it."""
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_length, less_than
+
+from flip.addresses.conflicts import ConflictDetector
+from flip.addresses.duplicates import DuplicateWatch
+from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
+from flip.kernel.probe import RANGES, covering
+from tests.addresses.case import addresses
+from tests.addresses.test_outside import RosterCase
+from tests.kernel.fake import FakeKernel, on
+
+MAC = "02:00:00:00:00:99"
+IPS = [f"10.1.{n // 250}.{n % 250}" for n in range(500)]
+LAST = IPS[-1]
+
+
+class DuplicateTests(RosterCase):
+    system = addresses(IPS)
+
+    def setUp(self):
+        super().setUp()
+        self.kernel, self.managed = FakeKernel(self.clock), ManagedAddresses()
+        self.alarms, self.reclaimed, self.notes = {}, [], []
+        systems = {"ip": self.system}
+        self.watch = DuplicateWatch(
+            self.clock,
+            self.kernel,
+            self.config,
+            systems,
+            self.managed,
+            lambda: self.conflicts,
+            lambda code, message, subject: self.alarms.update({subject: message}),
+        )
+        self.conflicts = ConflictDetector(
+            self.clock,
+            self.kernel,
+            self.roster,
+            systems,
+            inherited=lambda name, member: (LAST,),
+            pending=lambda name, datum: False,
+            configured=lambda name, datum: ((datum,), '{"interface": "eth0"}'),
+            mark=lambda name, datum: None,
+            note=lambda kind, text: self.notes.append(text),
+            ended=lambda kind, text: None,
+            held=self.managed.__contains__,
+            remind=lambda point: None,
+            reclaim=lambda point: self.reclaimed.append(point[1]),
+            duplicated=self.watch.report,
+        )
+        self.conflicts.ready = True
+        self.roster.subscribe(self.conflicts.learn)
+
+    def hold(self, *ips):
+        for ip in ips:
+            self.kernel.add(on(ip))
+            self.managed.keep(ManagedPoint(("ip", ip), Assignment((on(ip),), None)))
+        self.watch.sweep_soon()
+
+    def alarm_after(self, seconds):
+        self.clock.pump([0.1] * round(seconds * 10))
+        return self.alarms.get("ip") or ""
+
+    def test_announced(self):
+        """A host that announces one of many addresses is named; its end is announced."""
+        self.hold(*IPS)
+        server = self.config.servers["flip1"].ip
+        self.kernel.neighbours[LAST], self.kernel.cached[MAC] = MAC, [LAST, "10.9.9.9", server]
+        for _ in range(4):
+            self.kernel.heard("eth0", LAST, True)
+            alarm = self.alarm_after(1)
+        assert_that(alarm, contains_string(f"flip1 ({server}, {MAC}) also answers for {LAST}"))
+        self.kernel.neighbours.clear()
+        assert_that([self.alarm_after(4), self.reclaimed], equal_to(["", [LAST]]))
+
+    def test_silent(self):
+        """The sweep finds a host that announces nothing."""
+        self.hold(LAST)
+        assert_that(self.alarm_after(60), empty())
+        self.kernel.neighbours[LAST], self.kernel.cached[MAC] = MAC, [LAST, "10.9.9.9"]
+        assert_that(self.alarm_after(6), contains_string(f"10.9.9.9 ({MAC}) also answers"))
+
+    def test_brief_claim(self):
+        """A host that is gone before the probe has still redirected the neighbours."""
+        self.hold(*IPS)
+        self.kernel.heard("eth0", LAST, True)
+        self.kernel.heard("eth0", IPS[-2], False)
+        assert_that([self.alarm_after(10), self.reclaimed], equal_to(["", [LAST]]))
+
+    def test_idle_cost(self):
+        """The probe rate does not depend on the number of addresses, and ends with the last."""
+        self.hold(*IPS)
+        self.alarm_after(60)
+        assert_that(self.kernel.probed, has_length(less_than(121)))
+        for ip in IPS:
+            self.managed.forget(("ip", ip))
+        self.alarm_after(300)
+        assert_that(self.clock.getDelayedCalls(), empty())
+
+    def test_handover_during_probe(self):
+        """The next owner's reply is no conflict."""
+        self.hold(LAST)
+        self.kernel.neighbours[LAST] = MAC
+        self.conflicts.verify([("ip", LAST)])
+        self.managed.forget(("ip", LAST))
+        assert_that([self.alarm_after(10), self.notes], equal_to(["", []]))
+
+    def test_failover_before_expiry(self):
+        """A reply of the previous owner from before the failover raises no alarm."""
+        self.kernel.neighbours[LAST] = MAC
+        self.others.accuse("flip1", "me", "flip2")
+        self.alarm_after(0.5)
+        self.kernel.neighbours.clear()
+        self.hold(LAST)
+        self.conflicts.taken([("ip", LAST)])
+        self.alarm_after(20)
+        assert_that(self.alarms, empty())
+
+    def test_released(self):
+        """The alarm ends when this node no longer holds the address."""
+        self.hold(LAST)
+        self.kernel.neighbours[LAST] = MAC
+        assert_that(self.alarm_after(6), contains_string(MAC))
+        self.managed.forget(("ip", LAST))
+        assert_that([self.alarm_after(4), self.reclaimed], equal_to(["", []]))
+
+    def test_filter_ranges(self):
+        """The socket filter covers every IPv4 address with few ranges."""
+        assert_that(covering(["0.0.0.9", "::1", "0.0.0.2", "0.0.0.1"]), equal_to([(1, 2), (9, 9)]))
+        ranges = covering([f"0.0.{high}.{low}" for high in range(RANGES) for low in (1, 7)])
+        assert_that(ranges, equal_to([(256 * n + 1, 256 * n + 7) for n in range(RANGES)]))
+
+
+class WaitingDuplicateTests(DuplicateTests):
+    system = addresses(IPS, on_conflict="wait")
