@@ -15,11 +15,11 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import System
-from flip.config.routes import former
+from flip.config.routes import former, no_table
 from flip.config.values import RouteOrRule
 from flip.errors import AddressError
 from flip.kernel.interface import Address, Assigned, Kernel, Link
-from flip.kernel.route_plan import installed_as, plan_changes, variants
+from flip.kernel.route_plan import identity, installed_as, plan_changes, variants
 from flip.kernel.routing import Entry, Reroute, Route, Routing, RoutingState, Rule
 from flip.log import Logger, few
 
@@ -59,9 +59,10 @@ class Routes:
         self._note = note
         self._trouble = trouble
         self._spots: dict[Entry, frozenset[Spot]] = {}  # in order of precedence
-        self._owned = {
-            form for config in configs for one in former(config) for form in variants(_entry(one))
-        }
+        self._configured: list[RouteOrRule] = []
+        self._former = [one for config in configs for one in former(config)]
+        self._tables: dict[str, int] = {}  # the last number that each name had on this host
+        self._owned: set[Entry] = set()
         self._state = RoutingState()
         self._verified: set[Entry] = set()  # kernel entries that were in effect at the last check
         self._refused: dict[Entry, Entry] = {}  # kernel entries, each with its configured entry
@@ -75,12 +76,22 @@ class Routes:
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the caller must call `look` afterwards."""
+        self._configured = [
+            one
+            for _, system in sorted(systems.items())
+            if system.addressing is not None
+            for one in system.addressing.companions
+        ]
+        self._index()
+
+    def _index(self) -> None:
+        """Translate the configured entries whose table is known into the kernel's terms."""
         spots: dict[Entry, frozenset[Spot]] = {}
-        for _, system in sorted(systems.items()):
-            for one in system.addressing.companions if system.addressing is not None else ():
-                entry = _entry(one)
-                spots[entry] = spots[entry] | one.spots if entry in spots else one.spots
+        for one in (*self._configured, *self._former):
+            if (entry := _entry(one, self._tables)) is not None:
                 self._owned.update(variants(entry))
+                if one.spots:
+                    spots[entry] = spots[entry] | one.spots if entry in spots else one.spots
         # The first rule wins, but the last route, as with `ip rule add` and `ip route prepend`.
         routes = [one for one in reversed(spots) if isinstance(one, Route)]
         routes.sort(key=lambda route: route.metric)
@@ -90,12 +101,15 @@ class Routes:
 
     def look(self) -> None:
         """Schedule a reconciliation pass; call only once the kernel is available."""
-        if self._owned:
+        if self._has_entries():
             if not self._observing:
                 self._observing = True
                 self._kernel.observe(self)
             self._due = True
             self._wait()
+
+    def _has_entries(self) -> bool:
+        return not self._stopped and bool(self._owned or self._configured or self._former)
 
     def stop(self) -> None:
         """Stop reconciling; entries whose address is still present stay installed."""
@@ -104,7 +118,7 @@ class Routes:
             installed, wanted = self._installed(), self._forms(self._wanted())
             self._routing.change(plan_changes(installed, filter(wanted.__contains__, installed)))
             self._routing.close()
-        self._stopped, self._owned = True, set()
+        self._stopped = True
         if self._call is not None and self._call.active():
             self._call.cancel()
 
@@ -121,7 +135,7 @@ class Routes:
         self._follow(name)
 
     def _follow(self, changed: Spot | str) -> None:
-        if self._owned:
+        if self._has_entries():
             self._changed.add(changed)
             self._due = True
             self._wait()
@@ -154,7 +168,7 @@ class Routes:
         self._due, self._recheck_at = False, math.inf
         try:
             self._routing = self._routing or self._kernel.routing(self._routing_changed)
-            failures = await self._reconcile(self._routing)
+            failures = self._resolve_tables(self._routing) + await self._reconcile(self._routing)
         except AddressError as error:
             failures = [f"routes and rules ({error.details})"]
         finally:
@@ -167,13 +181,28 @@ class Routes:
             self._recheck_at = min(self._recheck_at, again)
         self._wait()
 
+    def _resolve_tables(self, routing: Routing) -> list[str]:
+        """Look up the table names, and return a failure for each unknown one.
+
+        A name that is no longer defined keeps its number, so that working entries stay.
+        """
+        configured = _table_names(self._configured)
+        names = sorted(configured | _table_names(self._former))
+        found = {name: number for name in names if (number := routing.table_number(name))}
+        if not found.items() <= self._tables.items():
+            self._tables |= found
+            self._index()
+        return [f"routes and rules: {no_table(name)}" for name in sorted(configured - found.keys())]
+
     async def _reconcile(self, routing: Routing) -> list[str]:
         """Correct the kernel's state and verify it; return the failures, each with its reason."""
         wanted, links = self._wanted(), self._kernel.links()
         routes = [one for one in wanted if isinstance(one, Route)]
         # Without its interface, the kernel would select a different one.
         failed: dict[Entry, str] = {
-            one: "there is no such interface" for one in routes if one.dev not in links
+            one: "there is no such interface"
+            for one in routes
+            if one.dev is not None and one.dev not in links
         }
         await self._retry_refused(routing, wanted, failed)
         for passes_left in range(PASSES, -1, -1):
@@ -194,6 +223,10 @@ class Routes:
             failed.setdefault(forms.get(change.what, change.what), "the change does not persist")
         self._verified = forms.keys() & installed
         self._explain_links(routes, failed)
+        for rule in (one for one in wanted if isinstance(one, Rule)):
+            # Linux accepts such a rule, and applies it as soon as the interface appears.
+            for name in (one for one in (rule.iif, rule.oif) if one and one not in links):
+                failed.setdefault(rule, f"there is no interface {name}")
         released = set(wanted).difference(self._wanted()) if failed else ()  # during this pass
         return [f"the {one}: {reason}" for one, reason in failed.items() if one not in released]
 
@@ -215,7 +248,7 @@ class Routes:
         return [entry for entry, spots in self._spots.items() if not spots.isdisjoint(here)]
 
     def _installed(self) -> list[Entry]:
-        return [entry for entry in self._state.installed if entry in self._owned]
+        return [entry for entry in self._state.installed if identity(entry) in self._owned]
 
     def _forms(self, entries: Iterable[Entry]) -> dict[Entry, Entry]:
         """Map each required kernel entry to the configured entry that it implements."""
@@ -224,7 +257,7 @@ class Routes:
     def _explain_links(self, routes: Iterable[Route], failed: dict[Entry, str]) -> None:
         """Fail routes whose link is down; without a carrier they are installed but do not work."""
         for route in routes:
-            link = self._kernel.links().get(route.dev)
+            link = self._kernel.links().get(route.dev or "")
             if link is None:
                 continue
             if link.port:
@@ -238,11 +271,16 @@ class Routes:
         """Report entries that disappeared although their address and interface did not change."""
         changed, self._changed = self._changed, set()
         missing, self._verified = self._verified.difference(self._state.installed), set()
+        sources = {one[1] for one in changed if isinstance(one, tuple)}
         removed = [
             entry
             for entry in dict.fromkeys(forms[form] for form in forms if form in missing)
             if isinstance(entry, Rule)
-            or (entry.dev not in changed and changed.isdisjoint(self._spots.get(entry, ())))
+            or (
+                entry.dev not in changed
+                and entry.src not in sources
+                and changed.isdisjoint(self._spots.get(entry, ()))
+            )
         ]
         if removed:
             self._report(removed)
@@ -258,8 +296,16 @@ class Routes:
             )
 
 
-def _entry(companion: RouteOrRule) -> Entry:
+def _table_names(companions: Iterable[RouteOrRule]) -> set[str]:
+    return {table for one in companions if isinstance(table := one.words["table"], str)}
+
+
+def _entry(companion: RouteOrRule, tables: Mapping[str, int]) -> Entry | None:
+    """Return the kernel's form of a configured entry, or None if its table name is unknown."""
     words = dict(companion.words)
+    words["table"] = tables.get(words["table"], words["table"])
+    if isinstance(words["table"], str):
+        return None
     if companion.setting == "routes":
         return Route(**words).normalized()
     return Rule(words.pop("from", None), words.pop("to", None), **words).normalized()

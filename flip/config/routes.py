@@ -1,4 +1,4 @@
-"""Parsing and validation of the `routes` and `rules` settings, in `ip route`/`ip rule` syntax.
+"""The `routes` and `rules` settings of a system: their validation, and the VIPs that they follow.
 
 An entry that names a VIP of the system follows that VIP. Any other entry is installed wherever at
 least one of the system's VIPs is.
@@ -9,25 +9,15 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from itertools import chain
+from functools import cache
 from typing import Any
 
-from flip.config.address_settings import LONGEST_LABEL, PRIORITY, UNDETECTED
-from flip.config.locations import JsonPath, ValidationIssue, meant, place, shown
+from flip.config.address_settings import UNDETECTED
+from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.partial import Section
 from flip.config.points import members_at, written_points
-from flip.config.values import RouteOrRule
-
-MAIN, HIGHEST = 254, 0xFFFFFFFF  # RT_TABLE_MAIN; the maximum table, metric or priority
-FIRST_METRIC = {4: 0, 6: 1}  # the most preferred metric by IP version; in IPv6, 0 means 1024
-ON_LINK = "onlink"  # the only keyword without a value
-ROUTE = ("to", "via", "dev", "src", "table", "metric", ON_LINK)
-RULE = ("from", "to", "table", "priority")
-OTHER_WORDS = {"gw": "via", "lookup": "table", "pref": "priority", "preference": "priority"}
-
-Words = dict[str, Any]
-Network = IPv4Network | IPv6Network
+from flip.config.route_syntax import MAIN, READERS, Words, newer_syntax, normal
+from flip.config.values import Config, RouteOrRule
 
 
 def companions(system: Section, config: Mapping[str, Any]) -> tuple[RouteOrRule, ...]:
@@ -65,9 +55,58 @@ def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
         if one.setting == "rules"
         and _single(one.words.get("from", "")) not in {ip for _, ip in one.spots}
     } - {MAIN}
-    for at, (_, words, _) in enumerate(entries):
-        if "src" in words and ":" not in words["src"] and words["table"] in tables:
+    for at, one in enumerate(entries):
+        source = one.words.get("src")
+        if source and ":" not in source and not host_source(one) and one.words["table"] in tables:
             yield at
+
+
+def host_source(entry: RouteOrRule) -> str | None:
+    """Return a route's `src` if the host must provide that address, because it is not a VIP."""
+    source: str | None = entry.words.get("src")
+    return None if any(ip == source for _, ip in entry.spots) else source
+
+
+def local_entries(config: Config) -> Iterator[tuple[str, JsonPath, RouteOrRule]]:
+    """Yield the routes and rules of this node, each after its system's name and its JSON path."""
+    for name in config.me.systems:
+        addressing = config.systems[name].addressing
+        entries = addressing.companions if addressing is not None else ()
+        for setting in READERS:
+            for at, one in enumerate(one for one in entries if one.setting == setting):
+                yield name, ("cluster", "system", name, "config", setting, at), one
+
+
+def unknown_tables(config: Config, exists: Callable[[str], object]) -> Iterator[ValidationIssue]:
+    """Yield an error for each of this node's entries with a table name that the host lacks."""
+    exists = cache(exists)
+    for _, path, one in local_entries(config):
+        name = one.words["table"]
+        if isinstance(name, str) and not exists(name):
+            yield ValidationIssue(path, no_table(name))
+
+
+def no_table(name: str) -> str:
+    """Return the message for a table name that this host does not define."""
+    return (
+        f"this host has no routing table named {shown(name)}; define it in"
+        " /etc/iproute2/rt_tables, or use the table's number"
+    )
+
+
+def extensions(system: Section, config: Mapping[str, Any]) -> Iterator[tuple[str, int, str]]:
+    """Yield the entries of a validated system that nodes of protocol version 2 would reject.
+
+    Each is given as its setting, its index, and the words that those nodes do not support.
+
+    :param config: the system's merged `config`.
+    """
+    entries = iter(companions(system, config))
+    for setting in READERS:
+        for at, text in enumerate(config.get(setting, ())):
+            source = host_source(next(entries))
+            if found := newer_syntax(setting, text) or (source and f"src {source}"):
+                yield setting, at, found
 
 
 def faults(
@@ -89,10 +128,6 @@ def faults(
             except ValueError as error:
                 yield ValidationIssue(path, f"{shown(text)}: {error}")
                 continue
-            source = words.get("src")
-            if source is not None and source not in spots:
-                message = "is not an address of this system; use one that is, or omit src"
-                yield ValidationIssue(path, f"{shown(text)}: {source} {message}")
             if setting == "routes" and ":" in words["to"]:
                 before = first.setdefault((words["to"], words["table"], words["metric"]), path)
                 if before is not path:
@@ -107,7 +142,7 @@ def _spots(system: Section, config: Mapping[str, Any]) -> dict[str, str]:
         own = written.get("config", {}) if isinstance(written, Mapping) else {}
         interface = own.get("interface", config.get("interface", UNDETECTED))
         for _, member in members_at(written):
-            ip = _normal(member.partition("/")[0])
+            ip = normal(member.partition("/")[0])
             if ip is not None and isinstance(interface, str):
                 spots[ip] = interface
     return spots
@@ -129,107 +164,6 @@ def _companion(
     return RouteOrRule(setting, words, frozenset((interface, ip) for ip, interface in belongs))
 
 
-def _route(text: str) -> Words:
-    words = _pairs(text, ROUTE)
-    if "to" not in words:
-        raise ValueError("the destination is missing; begin with a network or default")
-    hosts: Words = {word: _host(word, words[word]) for word in ("via", "src") if word in words}
-    if words["to"] == "default":
-        words["to"] = "::/0" if any(":" in ip for ip in hosts.values()) else "0.0.0.0/0"
-    network = _network("to", words["to"])
-    _require_one_family(network.version, *(ip_address(ip).version for ip in hosts.values()))
-    if len(words.get("dev", "").encode()) > LONGEST_LABEL:
-        raise ValueError(f"the interface name {words['dev']} is longer than {LONGEST_LABEL} bytes")
-    first = FIRST_METRIC[network.version]
-    return {
-        **words,
-        **hosts,
-        "to": str(network),
-        "table": _table(words),
-        "metric": _number(words, "metric", first),
-        ON_LINK: ON_LINK in words,
-    }
-
-
-def _rule(text: str) -> Words:
-    words = _pairs(text, RULE)
-    if "table" not in words:
-        raise ValueError("the table is missing; add table NUMBER")
-    networks = {
-        word: _network(word, words[word])
-        for word in ("from", "to")
-        if words.get(word, "all") != "all"
-    }
-    if not networks:
-        raise ValueError("the rule matches every packet; add from or to with an address or network")
-    _require_one_family(*(network.version for network in networks.values()))
-    return {
-        **{word: str(network) for word, network in networks.items()},
-        "table": _table(words),
-        "priority": _number(words, "priority", PRIORITY),
-    }
-
-
-READERS: dict[str, Callable[[str], Words]] = {"routes": _route, "rules": _rule}
-
-
-def _pairs(text: str, known: Sequence[str]) -> dict[str, str]:
-    """Split a route or rule into a mapping from keyword to value."""
-    found: dict[str, str] = {}
-    rest = iter(text.split())
-    for one in rest:
-        word = OTHER_WORDS.get(one, one)
-        if known is ROUTE and (one == "default" or one[0].isdigit() or ":" in one):
-            word, rest = "to", chain([one], rest)  # the keyword "to" is optional in any position
-        if word not in known:
-            raise ValueError(f"unknown keyword {shown(word)}{meant(word, known)}")
-        if word in found:
-            raise ValueError(f"{word} is specified twice")
-        value = "" if word == ON_LINK else next(rest, None)
-        if value is None:
-            raise ValueError(f"{word} requires a value")
-        found[word] = value
-    return found
-
-
-def _host(word: str, text: str) -> str:
-    ip = _normal(text)
-    if ip is None:
-        raise ValueError(f"expected an address after {word}, not {shown(text)}")
-    return ip
-
-
-def _network(word: str, text: str) -> Network:
-    try:
-        network = ip_network(text, strict=False)
-    except ValueError:
-        raise ValueError(
-            f"expected an address or a network after {word}, not {shown(text)}"
-        ) from None
-    if _normal(text.partition("/")[0]) != str(network.network_address):
-        raise ValueError(f"{text} has host bits set; write {network}, or omit the prefix length")
-    return network
-
-
-def _table(words: Mapping[str, str]) -> int:
-    """Return the routing table number. Names except "main" are rejected: they vary by host."""
-    return MAIN if words.get("table", "main") == "main" else _number(words, "table", MAIN)
-
-
-def _number(words: Mapping[str, str], word: str, default: int) -> int:
-    text, least = words.get(word, str(default)), min(default, 1)
-    if not (text.isascii() and text.isdigit() and least <= int(text[:11]) <= HIGHEST):
-        raise ValueError(
-            f"expected a number from {least} to {HIGHEST} after {word}, not {shown(text)}"
-        )
-    return int(text)
-
-
-def _require_one_family(*versions: int) -> None:
-    if len({*versions}) > 1:
-        raise ValueError("IPv4 and IPv6 addresses cannot be mixed")
-
-
 def _ends(rule: Words) -> Iterator[str]:
     """Return the `from` and `to` networks of a rule, as far as it has them."""
     return (rule[word] for word in ("from", "to") if word in rule)
@@ -239,10 +173,3 @@ def _single(network: str) -> str | None:
     """Return the address of a /32 or /128 network, or None for a larger network."""
     ip, _, length = network.partition("/")
     return ip if length == ("128" if ":" in ip else "32") else None
-
-
-def _normal(text: str) -> str | None:
-    try:
-        return str(ip_address(text))
-    except ValueError:
-        return None

@@ -11,7 +11,8 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from functools import lru_cache
 from ipaddress import ip_network
-from itertools import takewhile
+from itertools import product, takewhile
+from typing import Any
 
 from flip.kernel.routing import ANYWHERE, Entry, Reroute, Route, RoutingState, Rule
 
@@ -34,8 +35,19 @@ def installed_as(entry: Entry, state: RoutingState) -> tuple[Entry, ...]:
     return (free, *halves) if halves else (entry,)
 
 
+def identity(entry: Entry) -> Entry:
+    """Return the form by which flip recognizes an installed entry as its own.
+
+    It omits a route's MTU, which Linux rewrites in IPv6 when the interface's MTU changes.
+    """
+    if isinstance(entry, Route) and entry.mtu:
+        return entry._replace(mtu=0, mtu_locked=False)
+    return entry
+
+
 def variants(entry: Entry) -> tuple[Entry, ...]:
-    """Return every kernel entry that can stem from a configured entry."""
+    """Return the `identity` of every kernel entry that can stem from a configured entry."""
+    entry = identity(entry)
     if isinstance(entry, Route) and entry.version == 6:
         return entry, entry._replace(src=None)  # Linux clears the source with its address
     if isinstance(entry, Rule) or entry.metric:
@@ -122,17 +134,17 @@ def _undisturbed(installed: Sequence[Entry], places: list[int], surplus: list[in
     def is_safe(at: int) -> bool:
         return all(last.get(one, at) <= at for one in _matched_by(installed[at]))
 
-    return list(takewhile(is_safe, places))
+    return list(takewhile(is_safe, places)) if surplus else places
 
 
 def _matched_by(entry: Entry) -> list[Entry]:
     """Return the entries whose deletion also matches this one."""
+    omitted: dict[str, Any]
     if isinstance(entry, Rule):
-        sources = entry.source, ANYWHERE[entry.version]
-        return [entry._replace(source=one, to=to) for one in sources for to in (entry.to, None)]
-    return [
-        entry._replace(via=via, src=src, onlink=onlink)
-        for via in (entry.via, None)
-        for src in (entry.src, None)
-        for onlink in (False, True)
-    ]
+        omitted = {"source": ANYWHERE[entry.version], "to": None, "iif": None, "oif": None}
+        omitted |= {"fwmark": 0, "fwmask": 0}
+    else:
+        omitted = {"via": None, "src": None, "mtu": 0, "mtu_locked": False}
+        omitted["onlink"] = not entry.onlink  # a deletion ignores it
+    choices = [{value, omitted.get(field, value)} for field, value in entry._asdict().items()]
+    return [entry._make(values) for values in product(*choices)]

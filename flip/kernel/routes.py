@@ -6,6 +6,7 @@ Each is marked with flip's `PROTOCOL`, and only entries with that mark are liste
 from __future__ import annotations
 
 import errno
+import os
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -15,11 +16,11 @@ from typing import Any, TypeVar
 from twisted.internet.defer import Deferred
 
 from flip.errors import AddressError
-from flip.kernel.connection_reset import ANY_SCOPE, DESTINATION, ROUTE_HEADER
+from flip.kernel.connection_reset import DESTINATION, ROUTE_HEADER
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import PROTOCOL, Link
 from flip.kernel.readers import NetlinkReader, TimeSlicer
-from flip.kernel.routing import ANYWHERE, Reroute, Route, RoutingState, Rule
+from flip.kernel.routing import ANYWHERE, FORWARDS, Reroute, Route, RoutingState, Rule
 from flip.kernel.rtnetlink import (
     ACK,
     CREATE,
@@ -43,6 +44,7 @@ from flip.kernel.sockets import (
     Sockets,
     listen_to_routing,
 )
+from flip.kernel.table_names import table_number
 
 GET_ROUTE, GET_RULE = 26, 34
 APPEND = 0x800  # NLM_F_APPEND
@@ -51,10 +53,13 @@ EXCLUSIVE = 0x200  # NLM_F_EXCL: fail if the entry exists
 GROUPS = 0x40 | 0x400 | 0x80 | 0x40000
 # Attributes of routes and rules; destination, table and priority have the same number in both.
 SOURCE_NETWORK, INTERFACE, GATEWAY, METRIC, SOURCE, TABLE, ORIGIN = 2, 4, 5, 6, 7, 15, 21
-UNICAST, TO_TABLE = 1, 1  # a route's type, a rule's action
-BLACKHOLE = 6  # a route type that needs no next hop
+METRICS, LOCKED, MTU = 8, 1, 2  # RTA_METRICS, which nests RTAX_LOCK and RTAX_MTU
+INPUT, OUTPUT, FWMARK, FWMASK = 3, 17, 10, 16  # attributes of rules
+UNICAST, BLACKHOLE = 1, 6
+# Route types, which are also the numbers of the corresponding rule actions.
+KINDS = {FORWARDS: UNICAST, "blackhole": BLACKHOLE, "unreachable": 7, "prohibit": 8}
+KIND_NAMES = {number: name for name, number in KINDS.items()}
 SUPPRESS_PREFIX, UNSET = 14, 0xFFFFFFFF  # FRA_SUPPRESS_PREFIXLEN, and its default
-UNIVERSE, LINK = 0, 253  # scopes of routes with and without a gateway
 ON_LINK = 4  # RTNH_F_ONLINK: use the gateway even though no route leads to it
 MARK = bytes((PROTOCOL,))
 ABSENT = {errno.ESRCH, errno.ENOENT, errno.ENODEV, errno.EAFNOSUPPORT}
@@ -133,6 +138,10 @@ class LinuxRouting:
             results += await self._exchange.carry_out(partial(tuple, some))
         return results
 
+    def table_number(self, name: str) -> int | None:
+        """Look up a table name in iproute2's files."""
+        return table_number(name)
+
     def close(self) -> None:
         """Stop receiving notifications."""
         self._reader.close()
@@ -143,8 +152,8 @@ class LinuxRouting:
             # With EXCLUSIVE, Linux would take a narrower rule for a duplicate.
             flags = ACK | CREATE if there else ACK
             return Request(NEW_RULE if there else DELETE_RULE, flags, _rule(what))
-        link = self._links.get(what.dev)
-        payload = _route(what, link.number if link is not None else 0, there)
+        link = self._links.get(what.dev or "")
+        payload = _route(what, link.number if link is not None else 0)
         if not there:
             return Request(DELETE_ROUTE, ACK, payload)
         # Without EXCLUSIVE, IPv6 would merge both routes into one multipath route.
@@ -177,30 +186,46 @@ class _Fields:
     def ip(self, kind: int) -> str | None:
         return spelling(self._family, self.found[kind]) if kind in self.found else None
 
+    def name(self, kind: int) -> str | None:
+        return os.fsdecode(self.found[kind].rstrip(b"\0")) if kind in self.found else None
+
+    def metric(self, kind: int) -> int:
+        nested = attributes(self.found.get(METRICS, b""))
+        return unpack(NUMBER, nested[kind])[0] if kind in nested else 0
+
     def network(self, kind: int, length: int) -> str:
         return f"{self.ip(kind)}/{length}" if length else self.anywhere
 
 
 def _read_route(names: Mapping[int, str], message: Message) -> Route | None:
-    family, length, _, _, table, protocol, _, _, flags = unpack(ROUTE_HEADER, message.payload)
-    if family not in FAMILIES or protocol != PROTOCOL:
+    family, length, _, _, table, protocol, scope, kind, flags = unpack(
+        ROUTE_HEADER, message.payload
+    )
+    if family not in FAMILIES or protocol != PROTOCOL or kind not in KIND_NAMES:
         return None
     fields = _Fields(family, message)
     return Route(
         to=fields.network(DESTINATION, length),
-        dev=names.get(fields.number(INTERFACE), ""),
+        # IPv6 lists the routes that discard packets on the loopback interface.
+        dev=names.get(fields.number(INTERFACE), "") if kind == UNICAST else None,
         via=fields.ip(GATEWAY),
         src=fields.ip(SOURCE),
         table=fields.number(TABLE, table),
         metric=fields.number(METRIC),
         onlink=bool(flags & ON_LINK),
-    )
+        kind=KIND_NAMES[kind],
+        scope=scope,
+        mtu=fields.metric(MTU),
+        mtu_locked=bool(fields.metric(LOCKED) & 1 << MTU),
+    ).normalized()
 
 
 def _read_rule(message: Message) -> tuple[Rule | None, bool] | None:
     """Return the rule if it is flip's, and whether it suppresses short prefixes."""
-    family, to_length, source_length, _, table, *_ = unpack(ROUTE_HEADER, message.payload)
-    if family not in FAMILIES:
+    family, to_length, source_length, _, table, _, _, action, _ = unpack(
+        ROUTE_HEADER, message.payload
+    )
+    if family not in FAMILIES or action not in KIND_NAMES:
         return None
     fields = _Fields(family, message)
     rule = Rule(
@@ -208,18 +233,24 @@ def _read_rule(message: Message) -> tuple[Rule | None, bool] | None:
         to=fields.network(DESTINATION, to_length),
         table=fields.number(TABLE, table),
         priority=fields.number(METRIC),
+        kind=KIND_NAMES[action],
+        fwmark=fields.number(FWMARK),
+        fwmask=fields.number(FWMASK),
+        iif=fields.name(INPUT),
+        oif=fields.name(OUTPUT),
     )
     ours = fields.found.get(ORIGIN, MARK) == MARK  # rules have no mark before Linux 4.17
     return rule.normalized() if ours else None, fields.number(SUPPRESS_PREFIX, UNSET) != UNSET
 
 
-def _route(route: Route, number: int, there: bool) -> bytes:
+def _route(route: Route, number: int) -> bytes:
     to = ip_network(route.to)
-    scope = UNIVERSE if route.via or to.version == 6 else LINK
+    scope = route.default_scope if route.scope is None else route.scope
     header = ROUTE_HEADER.pack(
         _family(to.version), to.prefixlen, 0, 0, 0, PROTOCOL,
-        scope if there else ANY_SCOPE, UNICAST, ON_LINK if route.onlink else 0,
+        scope, KINDS[route.kind], ON_LINK if route.onlink else 0,
     )  # fmt: skip
+    lock = attribute(LOCKED, NUMBER.pack(1 << MTU)) if route.mtu_locked else b""
     return header + b"".join(
         (
             attribute(DESTINATION, to.network_address.packed) if to.prefixlen else b"",
@@ -228,6 +259,7 @@ def _route(route: Route, number: int, there: bool) -> bytes:
             attribute(INTERFACE, NUMBER.pack(number)) if number else b"",
             attribute(GATEWAY, pack(route.via)) if route.via else b"",
             attribute(SOURCE, pack(route.src)) if route.src else b"",
+            attribute(METRICS, lock + attribute(MTU, NUMBER.pack(route.mtu))) if route.mtu else b"",
         )
     )
 
@@ -235,7 +267,7 @@ def _route(route: Route, number: int, there: bool) -> bytes:
 def _rule(rule: Rule) -> bytes:
     source, to = (None if one is None else ip_network(one) for one in (rule.source, rule.to))
     lengths = (0 if network is None else network.prefixlen for network in (to, source))
-    header = ROUTE_HEADER.pack(_family(rule.version), *lengths, 0, 0, 0, 0, TO_TABLE, 0)
+    header = ROUTE_HEADER.pack(_family(rule.version), *lengths, 0, 0, 0, 0, KINDS[rule.kind], 0)
     return header + b"".join(
         (
             attribute(DESTINATION, to.network_address.packed) if to else b"",
@@ -243,6 +275,10 @@ def _rule(rule: Rule) -> bytes:
             attribute(TABLE, NUMBER.pack(rule.table)),
             attribute(METRIC, NUMBER.pack(rule.priority)),
             attribute(ORIGIN, MARK),
+            attribute(FWMARK, NUMBER.pack(rule.fwmark)) if rule.fwmark else b"",
+            attribute(FWMASK, NUMBER.pack(rule.fwmask)) if rule.fwmask else b"",
+            attribute(INPUT, os.fsencode(rule.iif) + b"\0") if rule.iif else b"",
+            attribute(OUTPUT, os.fsencode(rule.oif) + b"\0") if rule.oif else b"",
         )
     )
 

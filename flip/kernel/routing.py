@@ -13,43 +13,76 @@ if TYPE_CHECKING:
 
 MAIN = 254  # RT_TABLE_MAIN
 ANYWHERE = {4: "0.0.0.0/0", 6: "::/0"}
+UNIVERSE, LINK = 0, 253  # the default scopes of routes with and without a gateway
+FORWARDS = "unicast"  # the kind of route or rule that does not discard packets
+WHOLE_MARK = 0xFFFFFFFF  # the mask that compares all bits of a mark
 
 
 class Route(NamedTuple):
-    """A route, with the field names of `ip route`."""
+    """A route, with the field names of `ip route`.
+
+    :ivar kind: `FORWARDS`, or "blackhole", "unreachable" or "prohibit", which have no `dev`.
+    :ivar scope: None for the default.
+    :ivar mtu: 0 for that of the interface.
+    """
 
     to: str
-    dev: str
+    dev: str | None
     via: str | None = None
     src: str | None = None
     table: int = MAIN
     metric: int = 0
     onlink: bool = False
+    kind: str = FORWARDS
+    scope: int | None = None
+    mtu: int = 0
+    mtu_locked: bool = False
 
     @property
     def version(self) -> int:
         """The IP version, 4 or 6."""
         return 6 if ":" in self.to else 4
 
+    @property
+    def default_scope(self) -> int:
+        """The scope that `ip route` would choose."""
+        return LINK if self.version == 4 and self.kind == FORWARDS and not self.via else UNIVERSE
+
     def normalized(self) -> Route:
-        """Return the route as the kernel lists it: no zone, and no gateway of all zeros."""
+        """Return the form in which routes are compared.
+
+        It has no zone, no gateway of all zeros, and no scope that is the default or, in IPv6,
+        that Linux ignores.
+        """
         via = self.via and self.via.partition("%")[0]
-        return self._replace(via=None if via and ip_address(via).is_unspecified else via)
+        route = self._replace(via=None if via and ip_address(via).is_unspecified else via)
+        if route.version == 6 or route.scope == route.default_scope:
+            return route._replace(scope=None)
+        return route
 
     def __str__(self) -> str:
-        via = f" via {self.via}" if self.via else ""
-        src = f" src {self.src}" if self.src else ""
-        table = f" table {self.table}" if self.table != MAIN else ""
-        return f"route {self.to}{via} dev {self.dev}{src}{table}"
+        kind = "" if self.kind == FORWARDS else f" {self.kind}"
+        table = None if self.table == MAIN else self.table
+        rest = _words(via=self.via, dev=self.dev, src=self.src, table=table, mtu=self.mtu)
+        return f"route{kind} {self.to}{rest}"
 
 
 class Rule(NamedTuple):
-    """A rule, with the field names of `ip rule` (`source` is "from"); `source` or `to` is set."""
+    """A rule, with the field names of `ip rule` (`source` is "from"); `source` or `to` is set.
+
+    :ivar kind: as in `Route`; a rule that discards packets has table 0.
+    :ivar fwmask: the bits of `fwmark` to compare; 0 if the rule does not select by mark.
+    """
 
     source: str | None
     to: str | None
     table: int
     priority: int
+    kind: str = FORWARDS
+    fwmark: int = 0
+    fwmask: int = 0
+    iif: str | None = None
+    oif: str | None = None
 
     @property
     def version(self) -> int:
@@ -64,8 +97,15 @@ class Rule(NamedTuple):
         )
 
     def __str__(self) -> str:
-        to = f" to {self.to}" if self.to else ""
-        return f"rule from {self.source or 'all'}{to} table {self.table}"
+        mask = "" if self.fwmask == WHOLE_MARK else f"/{self.fwmask:#x}"
+        mark = f"{self.fwmark:#x}{mask}" if self.fwmask else None
+        selectors = _words(to=self.to, fwmark=mark, iif=self.iif, oif=self.oif)
+        action = f"table {self.table}" if self.kind == FORWARDS else self.kind
+        return f"rule from {self.source or 'all'}{selectors} {action}"
+
+
+def _words(**attributes: object) -> str:
+    return "".join(f" {word} {value}" for word, value in attributes.items() if value)
 
 
 Entry = Route | Rule
@@ -108,6 +148,9 @@ class Routing(Protocol):
 
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
         """Apply changes in order; fire with whether each changed anything, or with its error."""
+
+    def table_number(self, name: str) -> int | None:
+        """Return the number that this host gives a table name at present, or None."""
 
     def close(self) -> None:
         """Stop receiving notifications; routes and rules stay in place."""

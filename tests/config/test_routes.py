@@ -118,7 +118,8 @@ class CompanionFaultTests(CompanionCase):
         for text, complaint in (
             (
                 "default gateway 10.0.0.1",
-                'unknown keyword "gateway"; available: to, via, dev, src, table, metric, onlink',
+                'unknown keyword "gateway"; available: to, via, dev, src, table, metric, onlink,'
+                " scope, mtu, blackhole, unreachable, prohibit",
             ),
             ("default 10.0.0.0/8", "to is specified twice"),
             ("default via", "via requires a value"),
@@ -134,14 +135,7 @@ class CompanionFaultTests(CompanionCase):
                 "default dev enterprise-eth01",
                 "the interface name enterprise-eth01 is longer than 15 bytes",
             ),
-            (
-                "default table mine",
-                'expected a number from 1 to 4294967295 after table, not "mine"',
-            ),
-            (
-                "default src 192.0.2.12",
-                "192.0.2.12 is not an address of this system; use one that is, or omit src",
-            ),
+            ("default table 0", 'expected a number from 1 to 4294967295 after table, not "0"'),
         ):
             assert_that(self.complaint("routes", text), equal_to(complaint))
 
@@ -156,8 +150,8 @@ class CompanionFaultTests(CompanionCase):
                 'expected an address or a network after from, not "192.168.100./24"',
             ),
             (
-                "from all table 2",
-                "the rule matches every packet; add from or to with an address or network",
+                "table 2",
+                "the rule matches every packet; add from, to, fwmark, iif or oif",
             ),
         ):
             assert_that(self.complaint("rules", text), equal_to(complaint))
