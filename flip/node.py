@@ -39,7 +39,8 @@ from flip.monitoring.parts import NodeParts
 from flip.process.lifecycle import Component, OrderedService
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
-from flip.reconciler.guard_supervisor import GuardSupervisor
+from flip.reconciler.guard_supervisor import GuardSupervisor, guards_of
+from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart import GracefulRestart
 from flip.reconciler.restart_ticket import RestartTicket
@@ -47,7 +48,7 @@ from flip.reconciler.shutdown import RELEASE_LIMIT, leave
 from flip.reconciler.state_hooks import StateHooks
 from flip.wire.seal import Cipher, Ciphers, Seal
 
-STATE_HOOK_GRACE = 1.0  # seconds for `on_release` if the `down` hooks have used up their time
+STATE_HOOK_GRACE = 1.0  # seconds for `on_release` or `notify_stop` if `down` used up the time
 
 
 class Node(OrderedService):
@@ -134,13 +135,10 @@ class Node(OrderedService):
         self._supervisor = GuardSupervisor(
             self.config, parts.reconciler.eligibility, parts.alarms.set
         )
+        reactor, membership, reconciler = self.reactor, parts.membership, parts.reconciler
+        self._scripts = scripts = NotifyScriptRunner(reactor, self._runner, reconciler, membership)
         self.restart = GracefulRestart(
-            self.reactor,
-            self._rng,
-            parts.membership,
-            parts.reconciler,
-            parts.state_hooks,
-            self.journal,
+            reactor, self._rng, membership, reconciler, parts.state_hooks, self.journal, scripts
         )
         for component in self._components():
             component.setServiceParent(self)
@@ -155,6 +153,7 @@ class Node(OrderedService):
             config.id, self.reactor, self.journal, parts.reconciler, parts.moves
         )
         eligible = self._ticket.eligible if self._ticket else ()
+        roles = self._ticket.roles if self._ticket else {}
         complete = bool(self._ticket and parts.adopted and not self._ticket.state_hooks_pending)
 
         def stop_addresses() -> None:
@@ -218,9 +217,15 @@ class Node(OrderedService):
                 else []
             ),
             Component(
+                "notify scripts",
+                start=lambda: self._scripts.start(config, self._hooks, roles),
+                stop=lambda: self._stop_programs(self._scripts),
+                switch=lambda: self._scripts.switch(self.config, self._hooks),
+            ),
+            Component(
                 "state hooks",
                 start=lambda: parts.state_hooks.start(config, self._hooks, complete=complete),
-                stop=self._stop_state_hooks,
+                stop=lambda: self._stop_programs(parts.state_hooks),
                 switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
             ),
             # Last, so that the first packet carries this node's claims (R4), and so that every
@@ -294,7 +299,7 @@ class Node(OrderedService):
         self._transport = transport = LeaseTransport(
             config.id, membership.protocol, config.max_packet - seal.overhead
         )
-        guards = self._guards(config, addresses)
+        guards = guards_of(config, self._guard, addresses.guard if addresses else None)
         leases = LeaseClient(
             config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
         )
@@ -349,16 +354,6 @@ class Node(OrderedService):
             configs=provided,
         )
 
-    def _guards(self, config: Config, addresses: AddressService | None) -> dict[str, Guard]:
-        """Return the guard of each exclusive system: the kernel for VIPs, else the process."""
-        guards: dict[str, Guard] = {}
-        for name in config.me.systems:
-            provided = config.systems[name].provider is not None
-            guard = addresses.guard if provided and addresses is not None else self._guard
-            if config.systems[name].exclusive and guard is not None:
-                guards[name] = guard
-        return guards
-
     def _start_addresses(self) -> None:
         parts = self.parts
         if parts.addresses is not None:
@@ -384,7 +379,9 @@ class Node(OrderedService):
         else:
             addresses = self._addresses(config, hooks, parts.membership_log)
             self._dispatcher.provider = addresses.provider if addresses else None
-        parts.grants.switch(config, self._guards(config, addresses))
+        parts.grants.switch(
+            config, guards_of(config, self._guard, addresses.guard if addresses else None)
+        )
         parts.reconciler.switch(config, hooks, self._switch_systems)
         if addresses is not None and addresses is parts.addresses:
             addresses.switched()
@@ -418,12 +415,12 @@ class Node(OrderedService):
             await addresses.extend(deadline)
         self.next_ticket = self.restart.ticket(deadline, addresses.anchors if addresses else {})
 
-    async def _stop_state_hooks(self) -> None:
+    async def _stop_programs(self, programs: StateHooks | NotifyScriptRunner) -> None:
         if self.next_ticket is not None:
-            self.parts.state_hooks.abort()
+            programs.abort()
             return
         remaining = self._release_deadline - self.reactor.seconds()
-        await self.parts.state_hooks.stop(max(STATE_HOOK_GRACE, remaining))
+        await programs.stop(max(STATE_HOOK_GRACE, remaining))
 
     async def _kill_hooks(self) -> None:
         """Kill unfinished hooks, which would undo the work of the next run."""

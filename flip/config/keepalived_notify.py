@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.config.declarations import HOOK, ID, REQUIRED, Setting, one_of, structure, whole
-from flip.config.locations import Suggestions, ValidationIssue, shown
+from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
 from flip.config.partial import PartialDocument, Section
 from flip.config.programs import program
-from flip.config.values import NotifyScripts
+from flip.config.values import NotifyScripts, Program, System
 
 SETTING = "keepalived_notify"
 PROGRAMS = ("notify_master", "notify_backup", "notify_fault", "notify_stop", "notify")
@@ -89,6 +89,19 @@ def scripts(system: Section) -> tuple[NotifyScripts, ...]:
         )
         for entry in system.get(SETTING, ())
     )
+
+
+def hook_key(entry: int, setting: str) -> str:
+    """Return the key of an entry's program among its system's resolved hooks."""
+    return f"{SETTING}[{entry}].{setting}"
+
+
+def programs_of(system: System, server: str) -> Iterator[tuple[str, JsonPath, Program]]:
+    """Yield the key, the path within the system and the value of each program of a server."""
+    for at, entry in enumerate(system.keepalived_notify):
+        if not entry.servers or server in entry.servers:
+            for setting, found in entry.programs.items():
+                yield hook_key(at, setting), (SETTING, at, setting), found
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from flip.config import Config, System
+from flip.config.keepalived_notify import programs_of
 from flip.config.locations import JsonPath, ValidationIssue, printable
 from flip.config.programs import executable
 from flip.config.values import Program
@@ -88,7 +89,7 @@ def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
     """Resolve the hooks or provider of each of this node's systems, by system and event.
 
     Every system has "alive" and "down". It has "verify", "check", "on_acquire" and "on_release" if
-    a program or the provider implements them.
+    a program or the provider implements them, and a key for each of its notify scripts.
 
     :param path: the value of PATH.
     :raises ConfigError: lists every hook that cannot be found or executed.
@@ -100,7 +101,7 @@ def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
         found[name] = {}
         if system.provider is not None:
             found[name] = dict.fromkeys(("alive", "down", "verify"), Hook(system.provider, ()))
-        for event, setting, hook in _wanted(system):
+        for event, setting, hook in (*_wanted(system), *programs_of(system, config.id)):
             try:
                 found[name][event] = find_hook(
                     hook, base=config.path.parent, hook_dir=config.hook_dir, path=path

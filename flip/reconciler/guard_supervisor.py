@@ -51,3 +51,14 @@ class GuardSupervisor:
         self._eligibility.admit(UNGUARDED)
         if absent and guarded:
             self._eligibility.exclude(UNGUARDED, None, guarded, EligibilityState.FAILING)
+
+
+def guards_of(config: Config, process: Guard | None, kernel: Guard | None) -> dict[str, Guard]:
+    """Return the guard of each exclusive system: the kernel for VIPs, else the process."""
+    guards: dict[str, Guard] = {}
+    for name in config.me.systems:
+        system = config.systems[name]
+        guard = kernel if system.provider is not None and kernel is not None else process
+        if system.exclusive and guard is not None:
+            guards[name] = guard
+    return guards

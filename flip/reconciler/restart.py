@@ -18,6 +18,7 @@ from flip.errors import CannotRestart
 from flip.journal.journal import Journal
 from flip.log import few
 from flip.membership.service import Membership
+from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.state_hooks import StateHooks
@@ -59,6 +60,7 @@ class GracefulRestart:
         reconciler: Reconciler,
         state_hooks: StateHooks,
         journal: Journal,
+        notify_scripts: NotifyScriptRunner,
     ) -> None:
         self.deadline: float | None = None
         self._clock = clock
@@ -67,6 +69,7 @@ class GracefulRestart:
         self._reconciler = reconciler
         self._state_hooks = state_hooks
         self._journal = journal
+        self._notify_scripts = notify_scripts
         self.begun = self._cancelled = False
         self._sleep: Deferred[None] | None = None
 
@@ -114,6 +117,7 @@ class GracefulRestart:
             dict(anchors),
             reannounce=any(one.again or one.running == "alive" for one in holdings),
             state_hooks_pending=not self._state_hooks.idle or bool(unsure),
+            roles=self._notify_scripts.reported,
         )
 
     def _peers(self) -> list[str]:
@@ -139,6 +143,8 @@ class GracefulRestart:
                 return f"{name} has not been released"
             if any(one.running not in (None, CHECK) for one in system.holdings.values()):
                 return f"a hook of {name} is running"
+        if self._notify_scripts.running:
+            return "a notify script is running"
         return "a state hook is running" if self._state_hooks.running else None
 
     def _hand_over(self, system: str) -> None:

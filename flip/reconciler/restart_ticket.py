@@ -19,6 +19,7 @@ class RestartTicket(msgspec.Struct, frozen=True):
     :ivar anchors: the anchor address of each system with `shared_lease`.
     :ivar reannounce: whether a re-announcement was still pending.
     :ivar state_hooks_pending: whether a state hook had yet to succeed.
+    :ivar roles: the role that the notify scripts of each system were last told.
     """
 
     deadline: float
@@ -27,6 +28,7 @@ class RestartTicket(msgspec.Struct, frozen=True):
     anchors: dict[str, str] = {}
     reannounce: bool = False
     state_hooks_pending: bool = False
+    roles: dict[str, str] = {}
 
     def valid(self, now: float) -> bool:
         """Return whether the peers still wait for this node, and its addresses have not expired."""

@@ -47,6 +47,8 @@ class SimulatedHooks:
 
     def tell(self, call: EventCall) -> Deferred[HookResult]:
         """Run a state hook; the resource's state is undefined until the hook succeeds."""
+        if not call.given:
+            return self._run_script(call)
         machine, world, given = self._machine, self._machine.world, json.loads(call.given)
         resources = [(given["system"], member) for member in given["members"]]
         calls = machine.state_calls  # a reboot replaces this dictionary
@@ -64,6 +66,13 @@ class SimulatedHooks:
         if world.now < world.state_hooks_flaky_until:
             duration, good = self._rng.expovariate(1 / FLAKY_TIME), self._rng.random() > FLAKY
         return self._spawn(duration, good, finished, killable=True)
+
+    def _run_script(self, call: EventCall) -> Deferred[HookResult]:
+        """Run a notify script, whose only effect is a line in the history."""
+        machine = self._machine
+        machine.world.note(f"{machine.id}: script {' '.join((call.hook.name, *call.words))}")
+        good = (call.event, call.hook.name) not in machine.failing
+        return self._spawn(machine.hook_time.draw(self._rng), good, lambda _: None, killable=True)
 
     def _spawn(
         self,

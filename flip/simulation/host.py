@@ -11,6 +11,7 @@ from typing import Any
 
 from flip.config import Config, Problem, System
 from flip.config.document import Document
+from flip.config.keepalived_notify import programs_of
 from flip.config.loading import OWNERS_ONLY, assemble
 from flip.config.values import Program
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorStore, read
@@ -88,11 +89,12 @@ def _validated(text: str) -> Config:
 
 def found_hooks(config: Config) -> dict[str, dict[str, Hook]]:
     """Return what `flip.programs.hooks.find_hooks` would find."""
-    return {name: _hooks(config.systems[name]) for name in config.me.systems}
+    return {name: _hooks(config.systems[name], config.id) for name in config.me.systems}
 
 
-def _hooks(system: System) -> dict[str, Hook]:
+def _hooks(system: System, id: str) -> dict[str, Hook]:
     programs = {"on_acquire": system.on_acquire, "on_release": system.on_release}
+    programs |= {key: program for key, _, program in programs_of(system, id)}
     found = {}
     if system.provider is None:
         programs |= {"alive": system.alive, "down": system.down, "verify": system.verify}
