@@ -1,0 +1,153 @@
+"""Parsing of vippy.conf: JSON, or a JavaScript literal as in vippy's manual, with line numbers."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from flip.importer.source import MAX_NESTING, UNDECODABLE, ImportRefused, Location, read_text
+from flip.importer.syntax_mistakes import refuse_merge_markers, template_mistakes
+
+MAX_VALUES = 50_000
+
+_TOKEN = re.compile(
+    r"""(?P<ignored>\s+|(?://|\#).*|/\*(?s:.*?)\*/)"""
+    r"""|(?P<string>"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')"""
+    r"|(?P<number>[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]+)?)"
+    r"|(?P<name>[A-Za-z_][\w-]*)"
+    r"|(?P<sign>.)"
+)
+_ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|x([0-9a-fA-F]{2})|(.))")
+_ESCAPES = dict(zip("bfnrtv0", "\b\f\n\r\t\v\0", strict=True))
+_CONSTANTS = {"true": True, "false": False, "null": None}
+
+
+@dataclass(frozen=True, slots=True)
+class Located:
+    """A value, and the line on which it or its key begins."""
+
+    location: Location
+    value: str | float | bool | list[Located] | dict[str, Located] | None
+
+
+@dataclass(frozen=True, slots=True)
+class _Token:
+    location: Location
+    kind: str
+    text: str
+
+
+def parse_literal(path: str) -> Located:
+    """Read a file that holds one value. Nothing is evaluated.
+
+    Single quotes, bare keys, comments and trailing commas are allowed.
+
+    :raises ImportRefused: the file is unreadable, malformed or unfinished, or exceeds a limit.
+    """
+    text = read_text(path)
+    refuse_merge_markers(text, path)
+    return _Parser(text, path).document()
+
+
+def _tokens(text: str, path: str) -> Iterator[_Token]:
+    line = 1
+    for match in _TOKEN.finditer(text):
+        if match.lastgroup == "ignored":
+            line += match[0].count("\n")
+            continue
+        location = Location(path, line)
+        if UNDECODABLE in match[0]:
+            raise ImportRefused.at(
+                location, "text outside a comment is not valid UTF-8; save the file as UTF-8"
+            )
+        if match[0] in ("'", '"'):
+            raise ImportRefused.at(location, f"a {match[0]} is not closed on this line; close it")
+        yield _Token(location, match.lastgroup or "", match[0])
+    yield _Token(Location(path, line - text.endswith("\n")), "end", "")
+
+
+class _Parser:
+    def __init__(self, text: str, path: str) -> None:
+        self._lines = text.split("\n")
+        self._tokens = _tokens(text, path)
+        self._next = next(self._tokens)
+        self._values = 0
+
+    def document(self) -> Located:
+        value = self._value(self._next.location, 0)
+        self._accept(";")
+        if self._next.kind != "end":
+            raise self._unexpected("the end of the file")
+        return value
+
+    def _value(self, location: Location, depth: int) -> Located:
+        self._values += 1
+        if depth > MAX_NESTING or self._values > MAX_VALUES:
+            raise ImportRefused.at(
+                location,
+                f"exceeds the limit of {MAX_NESTING} levels of nesting or {MAX_VALUES:,} values; "
+                "is this the right file?",
+            )
+        if self._accept("["):
+            items = [self._value(self._next.location, depth + 1) for _ in self._items("]")]
+            return Located(location, items)
+        if self._accept("{"):
+            return Located(location, self._members(depth + 1))
+        if self._next.kind == "string":
+            return Located(location, _string(self._take()))
+        if self._next.kind == "number":
+            return Located(location, float(self._take().text))
+        if self._next.text in _CONSTANTS:
+            return Located(location, _CONSTANTS[self._take().text])
+        raise self._unexpected("a quoted string, a number, true, false, a list or an object")
+
+    def _members(self, depth: int) -> dict[str, Located]:
+        members: dict[str, Located] = {}
+        for _ in self._items("}"):
+            if self._next.kind not in ("string", "name"):
+                raise self._unexpected("a key")
+            token = self._take()
+            key = _string(token) if token.kind == "string" else token.text
+            if key in members:
+                raise ImportRefused.at(
+                    token.location,
+                    f"{key} is already set on line {members[key].location.line}; remove one",
+                )
+            if not self._accept(":"):
+                raise self._unexpected("a colon")
+            members[key] = self._value(token.location, depth)
+        return members
+
+    def _items(self, closing: str) -> Iterator[None]:
+        """Yield before each item of a list or object, and consume the commas and the end."""
+        while not self._accept(closing):
+            yield
+            if not self._accept(",") and self._next.text != closing:
+                raise self._unexpected(f"a comma or {closing}")
+
+    def _take(self) -> _Token:
+        token, self._next = self._next, next(self._tokens)
+        return token
+
+    def _accept(self, sign: str) -> bool:
+        return self._next.text == sign and bool(self._take())
+
+    def _unexpected(self, expected: str) -> ImportRefused:
+        location = self._next.location
+        # The offending text is not shown, because it may be the secret.
+        found = "the file ends" if self._next.kind == "end" else "syntax error"
+        templates = template_mistakes(self._lines[location.line - 1])
+        return ImportRefused.at(location, next(templates, f"{found}; expected {expected}"))
+
+
+def _string(token: _Token) -> str:
+    def unescaped(match: re.Match[str]) -> str:
+        digits = match[1] or match[2]
+        return chr(int(digits, 16)) if digits else _ESCAPES.get(match[3], match[3])
+
+    for mistake in template_mistakes(token.text):
+        raise ImportRefused.at(token.location, mistake)
+    text = _ESCAPE.sub(unescaped, token.text[1:-1])
+    # Escapes are UTF-16 code units, so pairs of them must be joined.
+    return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
