@@ -15,7 +15,9 @@ from flip.cli.arguments import BAD_CONFIGURATION, add_config
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
 from flip.config import Config, Problem, load
+from flip.config.identity import is_local
 from flip.config.locations import ValidationIssue
+from flip.config.routes import unknown_sources, unknown_tables
 from flip.errors import ConfigError, TlsFileInvalid, TlsFileUnreadable
 from flip.process import preflight, realtime
 
@@ -46,6 +48,7 @@ def run(args: argparse.Namespace) -> int:
         config = load(args.config, id=args.id)
         hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
         _validate_tls(config)
+        _validate_tables(config)
     except ConfigError as error:
         if args.json:
             _print_json(args.config, config, {}, error.problems)
@@ -89,11 +92,23 @@ def _warnings(config: Config) -> list[Problem]:
         warnings.append(ValidationIssue(where, message).problem)
     else:
         warnings += _unmanaged_addresses(config)
+        warnings += (one.problem for one in unknown_sources(config, is_local))
     warnings += _not_permitted(config)
     warnings += _ip_up_problems(config)
     with suppress(ConfigError):  # `run` reports it as an error
         warnings += _validate_tls(config)
     return warnings
+
+
+def _validate_tables(config: Config) -> None:
+    """Look up the table names in routes and rules.
+
+    :raises ConfigError: this host does not define one of them.
+    """
+    from flip.kernel.table_names import table_number
+
+    if problems := tuple(one.problem for one in unknown_tables(config, table_number)):
+        raise ConfigError(str(config.path), problems)
 
 
 def _validate_tls(config: Config) -> list[Problem]:

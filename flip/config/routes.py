@@ -67,23 +67,39 @@ def host_source(entry: RouteOrRule) -> str | None:
     return None if any(ip == source for _, ip in entry.spots) else source
 
 
-def local_entries(config: Config) -> Iterator[tuple[str, JsonPath, RouteOrRule]]:
-    """Yield the routes and rules of this node, each after its system's name and its JSON path."""
+def local_entries(config: Config) -> Iterator[tuple[JsonPath, RouteOrRule]]:
+    """Yield the routes and rules of this node, each with its JSON path."""
     for name in config.me.systems:
         addressing = config.systems[name].addressing
         entries = addressing.companions if addressing is not None else ()
         for setting in READERS:
+            layer: JsonPath = ("cluster", "system", name, "config")
+            if setting in config.me.system_config.get(name, ()):
+                layer = ("servers", config.id, "system_config", name)
+            elif setting in config.me.config:
+                layer = ("servers", config.id, "config")
             for at, one in enumerate(one for one in entries if one.setting == setting):
-                yield name, ("cluster", "system", name, "config", setting, at), one
+                yield (*layer, setting, at), one
 
 
 def unknown_tables(config: Config, exists: Callable[[str], object]) -> Iterator[ValidationIssue]:
     """Yield an error for each of this node's entries with a table name that the host lacks."""
     exists = cache(exists)
-    for _, path, one in local_entries(config):
+    for path, one in local_entries(config):
         name = one.words["table"]
         if isinstance(name, str) and not exists(name):
             yield ValidationIssue(path, no_table(name))
+
+
+def unknown_sources(config: Config, is_local: Callable[[str], bool]) -> Iterator[ValidationIssue]:
+    """Yield an issue for each of this node's routes with a `src` that the host lacks."""
+    for path, one in local_entries(config):
+        if (source := host_source(one)) and not is_local(source):
+            yield ValidationIssue(
+                path,
+                f"src {source} is neither a VIP of the system nor an address of this host; if the"
+                " hosts differ, give each server its own routes in servers.ID.system_config",
+            )
 
 
 def no_table(name: str) -> str:

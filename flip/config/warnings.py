@@ -21,7 +21,7 @@ from flip.config.insecure_keys import everybody_knows
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.programs import executable
 from flip.config.redaction import redact_urls
-from flip.config.routes import outliving
+from flip.config.routes import local_entries, outliving
 from flip.config.values import Config, Problem, System
 
 MOST_TOLD = 50  # maximum warnings reported per rule
@@ -160,15 +160,11 @@ def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of routes through an interface that does not exist on this host."""
-    for name in config.me.systems:
-        addressing = config.systems[name].addressing
-        for at, one in enumerate(addressing.companions if addressing is not None else ()):
-            dev = one.words.get("dev")
-            known = (*host.interfaces, *(interface for interface, _ in one.spots))
-            if dev and dev not in known:
-                path: JsonPath = ("cluster", "system", name, "config", "routes", at)
-                yield ValidationIssue(path, _no_interface(dev, host))
+    """Warn of routes and rules that name an interface which does not exist on this host."""
+    for path, one in local_entries(config):
+        for name in filter(None, map(one.words.get, ("dev", "iif", "oif"))):
+            if name not in (*host.interfaces, *(interface for interface, _ in one.spots)):
+                yield ValidationIssue(path, _no_interface(name, host))
 
 
 def lasting_routes(config: Config, host: Host) -> Iterator[ValidationIssue]:

@@ -48,6 +48,9 @@ class HostAccess(Protocol):
     def has_address(self, ip: str) -> bool:
         """Return whether an address is assigned to this host."""
 
+    def has_table(self, name: str) -> bool:
+        """Return whether this host defines a name for a routing table."""
+
     def bind_error(self, ip: str, port: int) -> str | None:
         """Return the reason why this address cannot be bound for UDP or TCP, if any."""
 
@@ -76,6 +79,11 @@ class LocalHost:
 
     def has_address(self, ip: str) -> bool:
         return is_local(ip)
+
+    def has_table(self, name: str) -> bool:
+        from flip.kernel.table_names import table_number
+
+        return table_number(name) is not None
 
     def bind_error(self, ip: str, port: int) -> str | None:
         try:

@@ -8,6 +8,7 @@ from typing import Any
 
 from flip.config import Config, System
 from flip.config.locations import ValidationIssue, shown
+from flip.config.routes import unknown_sources, unknown_tables
 from flip.consensus.host import HostAccess
 from flip.wire.messages import Unservable
 
@@ -43,6 +44,17 @@ def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[Vali
     if error is not None:
         message = f"cannot listen on {will_be}, port {new.port} ({error})"
         yield ValidationIssue(("servers", after.id), message)
+
+
+def unusable_routes(host: HostAccess, before: Config, after: Config) -> list[str]:
+    """Return the table names and source addresses that a change needs and this host lacks."""
+
+    def issues(config: Config) -> list[ValidationIssue]:
+        return [*unknown_tables(config, host.has_table), *unknown_sources(config, host.has_address)]
+
+    # An existing problem has its alarm, and must not block unrelated changes.
+    known = {one.message for one in issues(before)}
+    return [str(one.problem) for one in issues(after) if one.message not in known]
 
 
 def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list[Unservable]:

@@ -29,7 +29,12 @@ from flip.errors import CheckFailed, ConfigError
 from flip.exclusive.lease import kept
 from flip.log import Logger
 from flip.monitoring.parts import NodeParts
-from flip.reconfiguration.inspection import connectivity, decisive_checks, unusable_interfaces
+from flip.reconfiguration.inspection import (
+    connectivity,
+    decisive_checks,
+    unusable_interfaces,
+    unusable_routes,
+)
 from flip.wire.messages import ConsensusResponse, Unservable
 
 _log = Logger()
@@ -111,7 +116,10 @@ class Reload:
             after = (await self.elsewhere(self._build, file, revision)).config
         except ConfigError as error:
             return tuple(map(str, error.problems))
-        return tuple(await self.elsewhere(connectivity, self.host, self.loaded.config, after))
+        found: list[str] = []
+        for inspect in (connectivity, unusable_routes):
+            found += await self.elsewhere(inspect, self.host, self.loaded.config, after)
+        return tuple(found)
 
     async def unservable(self, revision: Revision) -> tuple[Unservable, ...]:
         """Return the systems that would lack an interface or fail a new health check here."""

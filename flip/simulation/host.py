@@ -55,6 +55,9 @@ class SimulatedHost:
     def has_address(self, ip: str) -> bool:
         return ip == self._machine.address
 
+    def has_table(self, name: str) -> bool:
+        return True
+
     def bind_error(self, ip: str, port: int) -> str | None:
         return None
 

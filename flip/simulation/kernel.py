@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
@@ -211,6 +212,10 @@ class SimulatedRoutes:
 
     def change(self, changes: Sequence[Reroute]) -> Deferred[list[bool | AddressError]]:
         return succeed([self._change(change) for change in changes])
+
+    def table_number(self, name: str) -> int | None:
+        """Return a number for any name, because simulated hosts define all of them."""
+        return zlib.crc32(name.encode()) or 1
 
     def _change(self, change: Reroute) -> bool | AddressError:
         if change.there:
