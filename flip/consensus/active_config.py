@@ -67,6 +67,10 @@ def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Co
     settings: Values = revision.settings(id, file)
     if revision.includes(id):
         settings = renumbered(settings, id, file, host.has_address)
+    if id in revision.wanted and id not in revision.members:
+        # The members ignore this node until it has joined. With a witness it would have a quorum of
+        # its own, vote them down and take their resources.
+        settings = {name: value for name, value in settings.items() if name != "witness"}
     config = configure(host, settings, id)
     return agreed(config, revision.number, revision.homes, revision.fenced)
 
