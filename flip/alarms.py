@@ -66,6 +66,7 @@ class AlarmCode(enum.StrEnum):
     CONFIG_MISMATCH = "config-mismatch", WARNING, "Deploy the same file on all nodes and reload"
     CONFIG_UNCOMMITTED = "config-uncommitted", WARNING, "Run 'flip reload', or undo the edit"
     REVISION_UNUSABLE = "revision-unusable", WARNING, "Fix the cause on this host"
+    NODE_OUTDATED = "node-outdated", WARNING, "Upgrade flip on that node, or remove the setting"
     NODE_REMOVED = "node-removed", WARNING, "Stop this node; it no longer serves anything"
     NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a peer, then 'flip join' here"
     KEY_REVOKED = "key-revoked", CRITICAL, "Run 'flip invite' on a peer, then 'flip join' here"
@@ -92,6 +93,7 @@ class AlarmCode(enum.StrEnum):
         "Stop keepalived or whatever added the address on that host, or start flip there",
     )
     INTERFACE_IS_PORT = "interface-is-port", WARNING, "Set 'interface' to the master device"
+    INTERFACE_UNDETECTED = "interface-undetected", WARNING, "Fix the network, or set 'interface'"
     LEASE_NOT_SHARED = "lease-not-shared", WARNING, "Remove the cause, or turn 'shared_lease' off"
     ROUTE_FAILED = "route-failed", WARNING, "Correct 'routes' or 'rules', or the host's network"
 

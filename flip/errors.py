@@ -111,6 +111,10 @@ class AddressError(FlipError):
         self.errno = errno
 
 
+class InterfaceUndetected(FlipError):
+    """The interface of an address cannot be detected."""
+
+
 class CheckFailed(FlipError):
     """A health check failed."""
 

@@ -76,6 +76,7 @@ class AddressProvider:
     :param recorded: the data points that the previous run held, according to the journal.
     :param together: returns a context in which the journal writes of many results become one.
     :param taken: called with newly acquired data points.
+    :param config_of: returns the config of a call, with the detected interface if it names none.
     :ivar ready: whether the kernel is available. Calls are queued until `open`.
     """
 
@@ -90,9 +91,11 @@ class AddressProvider:
         *,
         together: Callable[[], AbstractContextManager[None]],
         taken: Callable[[Sequence[Point]], None] = lambda points: None,
+        config_of: Callable[[HookCall], str] = lambda call: call.config,
     ) -> None:
         self.ready = False
         self._taken = taken
+        self._config_of = config_of
         self._clock = clock
         self._kernel = kernel
         self._managed = keeping
@@ -129,7 +132,7 @@ class AddressProvider:
         batch, links = _Batch(len(calls), self._clock.seconds()), self._kernel.links()
         for place, call in enumerate(calls):
             try:
-                what = assignment(call.members, call.config)
+                what = self._assignment(call)
             except HookFailed as error:
                 batch.end(place, _invalid_call_result(call, error))
                 continue
@@ -155,6 +158,9 @@ class AddressProvider:
                 job.fail("address: cancelled")
                 return
 
+    def _assignment(self, call: HookCall) -> Assignment:
+        return assignment(call.members, self._config_of(call))
+
     def _waits_for_interface(self, job: _Job) -> bool:
         """Return whether a job is an `alive` for a held data point, given a missing interface.
 
@@ -166,7 +172,7 @@ class AddressProvider:
     def _check(self, call: HookCall) -> HookResult:
         """Verify against the address table that all addresses are present and usable."""
         there = self._kernel.addresses()
-        for address in assignment(call.members, call.config).addresses:
+        for address in self._assignment(call).addresses:
             found = there.get(address)
             if found is None:
                 raise HookFailed(f"address: {address} is missing")
@@ -219,10 +225,11 @@ class AddressProvider:
             return job.point not in self._ours
         there = self._kernel.addresses()
         here = [address for address in job.assignment.addresses if address in there]
-        return not any(self._is_ours(job, address, there) for address in here)
+        return not (any(self._is_ours(job, one, there) for one in here) or self._stale_copies(job))
 
     def _prepare(self, job: _Job, now: float, there: Collection[Address]) -> None:
         """Compute the address changes for a job."""
+        job.assignment = self._assignment(job.call)  # its interface may have been detected since
         addresses = job.assignment.addresses
         if job.call.event == "alive":
             valid = self._lifetimes.valid(job.point, now)

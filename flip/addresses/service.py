@@ -15,6 +15,7 @@ from twisted.python.failure import Failure
 
 from flip.addresses.announcer import Announcer
 from flip.addresses.conflicts import ConflictDetector
+from flip.addresses.detection import DetectionReport, InterfaceDetector
 from flip.addresses.dry_run import AddressDryRun
 from flip.addresses.duplicates import DuplicateWatch
 from flip.addresses.guard import KernelGuard
@@ -54,6 +55,7 @@ class _ClusterParts(NamedTuple):
     lease_wait: LeaseWait
     conflicts: ConflictDetector
     duplicates: DuplicateWatch
+    detection: DetectionReport
 
 
 class AddressService:
@@ -93,6 +95,7 @@ class AddressService:
         self._ended = ended
         self._cluster: _ClusterParts | None = None
         self._managed = ManagedAddresses()
+        self._detector = InterfaceDetector(clock, kernel, systems, self._managed, self._detected)
         self._lifetimes = Lifetimes(systems, rng)
         self._announcer = Announcer(
             clock,
@@ -110,6 +113,7 @@ class AddressService:
             recorded,
             together=together,
             taken=self._taken,
+            config_of=self._detector.config_of,
         )
         self._maintainer = AddressMaintainer(
             clock,
@@ -192,7 +196,7 @@ class AddressService:
             self._systems,
             inherited=lambda name, member: reconciler.systems[name].division.inherited(member),
             pending=lambda name, datum: reconciler.systems[name].pending(datum),
-            configured=lambda name, datum: reconciler.systems[name].configured(datum),
+            configured=partial(self._configured, reconciler),
             mark=lambda name, datum: reconciler.systems[name].mark((datum,)),
             note=self._note,
             ended=self._ended,
@@ -201,13 +205,15 @@ class AddressService:
             reclaim=lambda point: self._announcer.tell([self._managed[point]]),
             duplicated=duplicates.report,
         )
-        self._cluster = _ClusterParts(reconciler, links, lease_wait, conflicts, duplicates)
+        report = DetectionReport(reconciler.eligibility, reconciler.retry_if_here, self._trouble)
+        self._cluster = _ClusterParts(reconciler, links, lease_wait, conflicts, duplicates, report)
         roster.subscribe(lease_wait.learn)
         roster.subscribe(conflicts.learn)
         reconciler.cluster_view.hinder(lease_wait.obstacle, lease_wait.concerns)
         reconciler.cluster_view.hinder(conflicts.obstacle, conflicts.concerns)
         self._kernel.supervise_order(self._order.schedule)
         self._kernel.observe(self._repair)
+        self._kernel.observe(self._detector)
         self._kernel.observe(links)
         self._kernel.observe(self._unmanaged)
         self._open()
@@ -224,10 +230,9 @@ class AddressService:
         self._lifetimes.switch(systems)
         self._announcer.switch(systems)
         self._renewals.switch(systems)
-        self._unmanaged.switch(systems)
-        self._routes.switch(systems)
+        self._detector.switch(systems)
+        self._switch_interfaces()
         if self._cluster is not None:
-            self._cluster.links.switch(systems)
             self._cluster.lease_wait.switch(config, systems)
             self._cluster.conflicts.switch(systems)
             self._cluster.duplicates.switch(config, systems)
@@ -264,6 +269,7 @@ class AddressService:
         if self._again is not None and self._again.active():
             self._again.cancel()
         self.provider.stop()
+        self._detector.stop()
         self._renewals.stop()
         self._maintainer.stop()
         self._repair.stop()
@@ -318,16 +324,37 @@ class AddressService:
         """Enable systems and run the initial checks, once the kernel is available."""
         if self._cluster is not None:
             reconciler = self._cluster.reconciler
-            dry_run = AddressDryRun(
-                self._kernel, lambda name, datum: reconciler.systems[name].configured(datum)
-            )
+            dry_run = AddressDryRun(self._kernel, partial(self._configured, reconciler))
             for name in systems:
                 reconciler.eligibility.admit(UNREACHED, name)
                 reconciler.systems[name].quarantine.try_with(partial(dry_run.run, name))
+        self._detector.look()
+        self._shared_lease.watch(self._systems)
+
+    def _configured(
+        self, reconciler: Reconciler, name: str, datum: str
+    ) -> tuple[tuple[str, ...], str]:
+        return self._detector.completed((name, datum), *reconciler.systems[name].configured(datum))
+
+    def _switch_interfaces(self) -> None:
+        """Give the systems, with their detected interfaces, to the components that need those."""
+        systems = self._detector.systems
+        self._unmanaged.switch(systems)
+        self._routes.switch(systems)
+        if self._cluster is not None:
+            self._cluster.links.switch(systems)
+
+    def _detected(self, moved: Sequence[Point]) -> None:
+        self._switch_interfaces()
+        if self._cluster is not None:
             self._cluster.links.look()
+            self._cluster.detection.update(self._detector.problems)
         self._unmanaged.look()
         self._routes.look()
-        self._shared_lease.watch(self._systems)
+        for point in moved:
+            self._managed.forget(point)
+        if moved:
+            self._lost(moved)  # so that they are acquired again, on the new interface
 
     def _refused(self, failure: Failure) -> None:
         if self._stopped:

@@ -1,0 +1,305 @@
+"""Detects the interface of each VIP whose `config` names none, and follows the host's network.
+
+The configuration and the state database never contain a detected name, so they stay valid on every
+host and after the network has changed.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import lru_cache
+from typing import NamedTuple
+
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from flip.addresses.links import EligibilityReporter
+from flip.addresses.managed import ManagedAddresses, placed
+from flip.alarms import AlarmCode, ReportAlarm
+from flip.config import System
+from flip.config.address_settings import UNDETECTED
+from flip.config.values import Point as DataPoint
+from flip.config.values import RouteOrRule
+from flip.errors import HookFailed, InterfaceUndetected
+from flip.guard.interface import Point
+from flip.kernel.interface import Address, Assigned, Kernel, Link
+from flip.kernel.subnets import Subnets, attaches, attachments
+from flip.log import Logger, few
+from flip.programs.call import HookCall
+from flip.wire.eligibility import UnhealthyReason
+
+GRACE = 2.0  # seconds for which a subnet may be missing, as while DHCP or networkd reconfigures it
+NOWHERE = "(no interface)"  # Linux allows no such name
+
+_log = Logger()
+
+
+class Detection(NamedTuple):
+    """The result of detecting the interfaces of one system.
+
+    :ivar interfaces: the detected interface, by data point.
+    :ivar problem: why the host cannot serve the whole system, or None.
+    """
+
+    interfaces: Mapping[str, str]
+    problem: str | None
+
+
+def without_interface(system: System) -> Iterator[DataPoint]:
+    """Yield the data points whose interface each host has to detect."""
+    if system.provider is not None and "interface" not in system.config:
+        yield from (one for one in system.points.values() if "interface" not in one.config)
+
+
+def vips_of(systems: Iterable[System]) -> frozenset[str]:
+    """Return the IP addresses whose interface has to be detected, and those beside them."""
+    systems = [one for one in systems if one.provider is not None]
+    if not any(any(without_interface(system)) for system in systems):
+        return frozenset()
+    points = (point for system in systems for point in system.points.values())
+    return frozenset(_ip(member) for point in points for member in point.members)
+
+
+def detect(system: System, subnets: Subnets) -> Detection:
+    """Detect the interfaces that a system's configuration omits."""
+    interfaces, problems = {}, []
+    for point in without_interface(system):
+        try:
+            interfaces[point.id] = subnets.interface(point.members)
+        except InterfaceUndetected as error:
+            problems.append(error.details)
+    if interfaces and not problems:
+        problems = [
+            f"the route to {one.words['to']} needs dev, because the VIPs are on several interfaces"
+            for one in _companions(system, interfaces)
+            if one.words.get("dev") == UNDETECTED
+        ]
+    return Detection(interfaces, few(problems, 1) if problems else None)
+
+
+def with_interfaces(system: System, interfaces: Mapping[str, str]) -> System:
+    """Return a system as if its configuration named these interfaces, by data point."""
+    if system.addressing is None or not any(without_interface(system)):
+        return system
+    special = dict(system.special)
+    for datum, name in interfaces.items():
+        point = system.points[datum]
+        special[datum] = replace(point, config={"interface": name, **point.config})
+    usable = (one for one in _companions(system, interfaces) if one.words.get("dev") != UNDETECTED)
+    addressing = replace(system.addressing, companions=tuple(usable))
+    return replace(system, special=special, addressing=addressing)
+
+
+def _companions(system: System, interfaces: Mapping[str, str]) -> Iterator[RouteOrRule]:
+    """Yield a system's routes and rules; a route keeps `UNDETECTED` if its device is unclear."""
+    if system.addressing is None or not system.addressing.companions:
+        return
+    by_ip = {_ip(one): name for id, name in interfaces.items() for one in system.points[id].members}
+    for one in system.addressing.companions:
+        spots = frozenset((name or by_ip.get(ip, UNDETECTED), ip) for name, ip in one.spots)
+        words, names = one.words, {name for name, _ in spots}
+        if words.get("dev") == UNDETECTED and len(names) == 1:
+            words = {**words, "dev": names.pop()}
+        yield one._replace(words=words, spots=spots)
+
+
+def _ip(member: str) -> str:
+    return placed(member, NOWHERE, None).ip
+
+
+class InterfaceDetector:
+    """A `flip.kernel.interface.AddressObserver` that keeps the detected interfaces up to date.
+
+    A held data point keeps its interface until it is released, or until its subnet is on a
+    different one.
+
+    :param systems: the systems that use this provider, by name.
+    :param changed: called after `systems` or `problems` has changed because of the network, with
+        the held data points whose subnet has moved to a different interface.
+    :ivar systems: the systems with the detected interfaces filled in.
+    :ivar problems: why this node cannot serve a system, by name.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        systems: Mapping[str, System],
+        managed: ManagedAddresses,
+        changed: Callable[[Sequence[Point]], None],
+    ) -> None:
+        self.systems: Mapping[str, System] = {}
+        self.problems: Mapping[str, str] = {}
+        self._clock = clock
+        self._kernel = kernel
+        self._managed = managed
+        self._changed = changed
+        self._subnets: Subnets | None = None  # None until the kernel is available
+        self._detected: dict[Point, str] = {}
+        self._acquired_on: dict[Point, str] = {}  # the interface of the last `alive`
+        self._check: IDelayedCall | None = None
+        self._grace: IDelayedCall | None = None
+        self.switch(systems)
+
+    def switch(self, systems: Mapping[str, System]) -> None:
+        """Apply a new configuration; the caller must call `look` afterwards."""
+        self._configured = systems
+        self._vips = vips_of(systems.values())
+        self._acquired_on = {at: on for at, on in self._acquired_on.items() if at in self._managed}
+        self._adopt(None if self._subnets is None else self._current())
+
+    def look(self) -> None:
+        """Detect the interfaces now; call only once the kernel is available."""
+        self._update(patient=False)
+
+    def stop(self) -> None:
+        """Cancel the timers."""
+        for call in (self._check, self._grace):
+            if call is not None and call.active():
+                call.cancel()
+
+    def config_of(self, call: HookCall) -> str:
+        """Return the config of a provider call, with an interface.
+
+        A release needs no detection: the provider removes flip's address from any interface.
+
+        :raises HookFailed: the call is an `alive`, and the interface cannot be detected.
+        """
+        point = call.system, call.datum
+        if not _lacks_interface(call.config):
+            return call.config
+        name = self._interface(point)
+        if call.event == "alive" and self._subnets is not None:
+            try:
+                name = self._acquired_on[point] = name or self._subnets.interface(call.members)
+            except InterfaceUndetected as error:
+                raise HookFailed(f"address: {error.details}") from None
+        return _with_interface(call.config, name or NOWHERE)
+
+    def completed(
+        self, point: Point, members: tuple[str, ...], config: str
+    ) -> tuple[tuple[str, ...], str]:
+        """Return a data point's members, and its config with an interface."""
+        if _lacks_interface(config):
+            config = _with_interface(config, self._interface(point) or NOWHERE)
+        return members, config
+
+    def appeared(self, address: Address, assigned: Assigned) -> None:
+        """Schedule a detection if the address may add a subnet."""
+        if attaches(address, assigned, self._vips):
+            self._check_soon()
+
+    def vanished(self, address: Address) -> None:
+        """Schedule a detection if the address stood for a subnet."""
+        if self._subnets is not None and address in self._subnets.addresses:
+            self._check_soon()
+
+    def link_changed(self, name: str, link: Link | None) -> None:
+        """Schedule a detection, because the interface may have a new name or MAC address."""
+        self._check_soon()
+
+    def _interface(self, point: Point) -> str | None:
+        held = self._acquired_on.get(point) if point in self._managed else None
+        return held or self._detected.get(point)
+
+    def _check_soon(self) -> None:
+        if self._vips and self._subnets is not None and not (self._check and self._check.active()):
+            self._check = self._clock.callLater(0, self._update, patient=True)
+
+    def _current(self) -> Subnets:
+        if not self._vips:
+            return Subnets()
+        return Subnets(attachments(self._kernel.addresses(), self._kernel.links(), self._vips))
+
+    def _update(self, *, patient: bool) -> None:
+        """Follow the network; if `patient`, give it `GRACE` to resolve a new problem by itself."""
+        subnets = self._current()
+        same = self._subnets is not None and subnets.addresses == self._subnets.addresses
+        if patient and not same and self._has_new_problem(subnets):
+            if not (self._grace and self._grace.active()):
+                self._grace = self._clock.callLater(GRACE, self._update, patient=False)
+            return
+        self.stop()
+        if not same:
+            self._adopt(subnets)
+        if not (same and patient):
+            self._changed([at for at, on in self._detected.items() if on != self._interface(at)])
+
+    def _has_new_problem(self, subnets: Subnets) -> bool:
+        sound = (one for name, one in self._configured.items() if name not in self.problems)
+        return any(detect(system, subnets).problem for system in sound)
+
+    def _adopt(self, subnets: Subnets | None) -> None:
+        before, self._detected, self._subnets = self._detected, {}, subnets
+        systems, problems = {}, {}
+        for name, system in self._configured.items():
+            found = Detection({}, None) if subnets is None else detect(system, subnets)
+            self._detected |= {(name, id): on for id, on in found.interfaces.items()}
+            held = {
+                id: on
+                for (of, id), on in self._acquired_on.items()
+                if of == name and (of, id) in self._managed and id in system.points
+            }
+            systems[name] = with_interfaces(system, {**held, **found.interfaces})
+            if found.problem is not None:
+                problems[name] = found.problem
+        self.systems, self.problems = systems, problems
+        _log_detected({at: on for at, on in self._detected.items() if before.get(at) != on})
+
+
+class DetectionReport:
+    """Raises an alarm, and makes this node ineligible, for systems with an undetected interface.
+
+    :param recovered: called with a system whose problem has ended, so that failures caused by it
+        no longer count.
+    """
+
+    def __init__(
+        self, eligibility: EligibilityReporter, recovered: Callable[[str], None], alarm: ReportAlarm
+    ) -> None:
+        self._eligibility = eligibility
+        self._recovered = recovered
+        self._alarm = alarm
+        self._problems: Mapping[str, str] = {}
+
+    def update(self, problems: Mapping[str, str]) -> None:
+        """Report the current problems, by system, and withdraw all others."""
+        before, self._problems = self._problems, problems
+        for name, problem in problems.items():
+            if problem != before.get(name):
+                self._eligibility.exclude(problem, None, (name,), ailment=UnhealthyReason.LINK)
+                self._alarm(AlarmCode.INTERFACE_UNDETECTED, f"{name}: {problem}", name)
+        for name, problem in before.items():
+            if problem != problems.get(name):
+                self._eligibility.admit(problem, name)
+            if name not in problems:
+                self._alarm(AlarmCode.INTERFACE_UNDETECTED, None, name)
+                self._recovered(name)
+
+
+def _log_detected(interfaces: Mapping[Point, str]) -> None:
+    grouped: dict[tuple[str, str], list[str]] = {}
+    for (system, datum), name in interfaces.items():
+        grouped.setdefault((system, name), []).append(datum)
+    for (system, name), data in grouped.items():
+        _log.info(
+            "{system}: detected interface {name} for {data}",
+            system=system,
+            name=name,
+            data=few(data),
+        )
+
+
+@lru_cache(maxsize=256)
+def _lacks_interface(config: str) -> bool:
+    with suppress(ValueError):  # `assignment` reports an invalid config
+        read = json.loads(config)
+        return isinstance(read, dict) and "interface" not in read
+    return False
+
+
+@lru_cache(maxsize=256)
+def _with_interface(config: str, name: str) -> str:
+    return json.dumps(json.loads(config) | {"interface": name})
