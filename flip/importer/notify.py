@@ -13,19 +13,24 @@ DIRECTIVES = PROGRAMS  # the directives that `settings` converts
 # The differences to report for a system with notify scripts, as the topic and text of a `Note`.
 DIFFERENCES = (
     (
-        "order of notify scripts",
+        "timing of notify scripts",
         "The scripts of a transition start when those of the previous one have exited, and are"
         " terminated after 30 s. keepalived neither waits for them nor limits them. Start a"
         " daemon through systemctl, not in the foreground.",
     ),
     (
-        "notify scripts at a start",
-        "A node that starts and takes over reports BACKUP and then MASTER without a pause, even"
-        " with priority 255. 'flip restart' runs no script.",
+        "states in notify scripts",
+        "MASTER can follow BACKUP without a pause, and BACKUP comes first even with priority 255."
+        " flip restores a deleted VIP without a transition; keepalived reports BACKUP and MASTER.",
     ),
     (
         "priority in notify scripts",
         "The priority that 'notify' receives is the configured one; weights do not change it.",
+    ),
+    (
+        "files of notify scripts",
+        "The scripts inherit flip's umask instead of keepalived's 0177, so other users may be able"
+        " to read the files that they create.",
     ),
 )
 
