@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from flip.config.canonical import Values, by_name, canonical, identical, is_name_list
 from flip.config.locations import JsonPath, place, printable
-from flip.config.redaction import redact_urls
+from flip.config.redaction import redact_arguments, redact_urls
 
 ABSENT: Any = object()  # the value of a setting that is not set
 LONGEST = 200  # characters of a value in a report
@@ -24,7 +24,7 @@ class MergeConflict(NamedTuple):
     def __str__(self) -> str:
         if self.path == ("key",):
             return "key: the file and the cluster have different new keys"
-        edited, committed = _shown(self.edited), _shown(self.committed)
+        edited, committed = _shown(self.path, self.edited), _shown(self.path, self.committed)
         return f"{place(self.path)}: {edited} in the file, {committed} in the cluster"
 
 
@@ -105,8 +105,9 @@ def _same(one: Any, other: Any) -> bool:
     return one is other or identical(one, other)
 
 
-def _shown(value: Any) -> str:
+def _shown(path: JsonPath, value: Any) -> str:
     if value is ABSENT:
         return "absent"
+    value = redact_arguments(path[-1], value)
     text = printable(redact_urls(json.dumps(value, ensure_ascii=False)))
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}..."

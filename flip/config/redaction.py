@@ -1,8 +1,9 @@
-"""Redaction of URLs in messages: any part except scheme, host and port may hold a secret."""
+"""Redaction of secrets in messages: a program's arguments, and a URL after its host and port."""
 
 from __future__ import annotations
 
 import re
+from typing import Any
 
 # The part of a URL that may be shown. The URL may be malformed, so a host matches only if it
 # cannot be the start of "user:password@".
@@ -16,7 +17,25 @@ _URL_IN_TEXT = re.compile(rf"({_PUBLIC})\S+", re.VERBOSE)
 # Group 1 is the confidential rest, up to the end of the JSON string.
 URL_IN_JSON = re.compile(rf'{_PUBLIC}((?:[^"\\\n]|\\.)+)', re.VERBOSE)
 
+_PROGRAM = re.compile(r"alive|down|verify|run|on_acquire|on_release|notify(?:_\w+)?")
+_STRING = r'"(?:[^"\\\n]|\\.)*"?'
+# Group 1 is the arguments in a program's list, as far as they can be found in invalid JSON.
+ARGUMENTS_IN_JSON = re.compile(
+    rf"""\b(?:{_PROGRAM.pattern})"?\s*:\s*\[\s*{_STRING}((?:{_STRING}|[^\]"{{}}:])*)"""
+)
+
 
 def redact_urls(text: str) -> str:
     """Replace the credentials, path, query and fragment of each URL in `text` with "..."."""
     return _URL_IN_TEXT.sub(r"\1...", text)
+
+
+def redact_arguments(setting: object, value: Any) -> Any:
+    """Return a setting's JSON value with "..." in place of the arguments of every program."""
+    if isinstance(value, dict):
+        return {name: redact_arguments(name, inner) for name, inner in value.items()}
+    if not isinstance(value, list):
+        return value
+    if _PROGRAM.fullmatch(str(setting)):
+        return [value[0], "..."] if len(value) > 1 else value
+    return [redact_arguments(None, item) for item in value]

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from json import JSONDecodeError
 
 from flip.config.encoding import TEXT
-from flip.config.redaction import URL_IN_JSON
+from flip.config.redaction import ARGUMENTS_IN_JSON, URL_IN_JSON
 from flip.config.values import Problem
 
 EXCERPT = 100  # maximum characters of a line in an excerpt
@@ -274,8 +274,10 @@ def _code(sign: str) -> str:
 
 
 def _excerpt(text: str, position: int) -> str:
-    """Return the line with a caret under the error, masking the key and any secrets in URLs."""
-    shown = URL_IN_JSON.sub(_mask, _SECRET.sub(_mask, text))
+    """Return the line with a caret under the error, masking the key, URLs and arguments."""
+    shown = text
+    for secret in (ARGUMENTS_IN_JSON, _SECRET, URL_IN_JSON):
+        shown = secret.sub(_mask, shown)
     start = shown.rfind("\n", 0, position) + 1
     end = shown.find("\n", position)
     line = shown[start : len(shown) if end < 0 else end]

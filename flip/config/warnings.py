@@ -18,11 +18,12 @@ from flip.config import data_warnings
 from flip.config.address_settings import sweep
 from flip.config.declarations import ONE_OWNER
 from flip.config.insecure_keys import everybody_knows
+from flip.config.keepalived_notify import programs_of
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.programs import executable
 from flip.config.redaction import redact_urls
 from flip.config.routes import local_entries, outliving
-from flip.config.values import Config, Problem, System
+from flip.config.values import Config, Problem, Program, System
 
 MOST_TOLD = 50  # maximum warnings reported per rule
 SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
@@ -37,6 +38,7 @@ FIRST_FINAL = 200  # the lowest final (non-informational) HTTP status
 NOT_MODIFIED = 304  # returned only for conditional requests
 
 _EXPANDED = re.compile(r"/(?P<what>~[^/]*|[^/]*(\$\w|\$\{|%[a-zA-Z])[^/]*)(/|$)")
+_VARIABLE = re.compile(r"\$\{?FLIP_\w+\}?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,15 +262,7 @@ def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
     given: list[tuple[JsonPath, str]] = [
         ((name,), str(getattr(config, name) or "")) for name in own
     ]
-    given.append((("notify",), f"/{executable(config.notify or '')}"))
-    for name in config.me.systems:
-        system = config.systems[name]
-        for event in ("alive", "down", "verify", "notify", "on_acquire", "on_release"):
-            program = executable(getattr(system, event) or "")
-            given.append((("cluster", "system", name, event), f"/{program}"))
-        for check in system.checks:
-            if check.kind == "run":
-                given.append(((*system.place_of(check), "run"), f"/{check.target}"))
+    given += [(path, f"/{executable(program)}") for path, program in _programs(config)]
     for path, text in given:
         found = _EXPANDED.search(redact_urls(text))
         if found:
@@ -276,6 +270,31 @@ def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
             if path[0] in own:
                 remedy += ", or begin it with ~/"
             yield ValidationIssue(path, f"{shown(found['what'])} is not expanded; {remedy}")
+
+
+def arguments(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of arguments that are one of flip's variables, which only a shell would expand."""
+    for path, program in _programs(config):
+        for at, word in enumerate(() if isinstance(program, str) else program):
+            if _VARIABLE.fullmatch(word):
+                message = f'{shown(word)} is not expanded; use a shell: ["sh", "-c", "COMMAND"]'
+                yield ValidationIssue((*path, at), message)
+
+
+def _programs(config: Config) -> Iterator[tuple[JsonPath, Program]]:
+    """Yield the JSON path and the value of each program that this node runs."""
+    if config.notify is not None:
+        yield ("notify",), config.notify
+    for name in config.me.systems:
+        system, path = config.systems[name], ("cluster", "system", name)
+        for setting in ("alive", "down", "verify", "notify", "on_acquire", "on_release"):
+            if program := getattr(system, setting):
+                yield (*path, setting), program
+        for check in system.checks:
+            if check.kind == "run":
+                yield (*system.place_of(check), "run"), check.program
+        for _, inner, program in programs_of(system, config.id):
+            yield (*path, *inner), program
 
 
 def encoding(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -392,6 +411,7 @@ DOUBTS: tuple[Doubt, ...] = (
     lambda config, host: data_warnings.names(config),
     checks,
     paths,
+    arguments,
     encoding,
     groups,
     preferences,
