@@ -187,7 +187,7 @@ class _Fields:
         return spelling(self._family, self.found[kind]) if kind in self.found else None
 
     def name(self, kind: int) -> str | None:
-        return os.fsdecode(self.found[kind].rstrip(b"\0")) if kind in self.found else None
+        return os.fsdecode(bytes(self.found[kind]).rstrip(b"\0")) if kind in self.found else None
 
     def metric(self, kind: int) -> int:
         nested = attributes(self.found.get(METRICS, b""))
