@@ -225,7 +225,7 @@ class ConflictDetector:
         if point in self._probes:
             return
         try:
-            addresses = assignment(*self._configured(*point)).addresses
+            addresses = assignment(*self._configured(*point)).probed
         except HookFailed as error:
             _log.warn("{error}", error=error)
             return

@@ -88,8 +88,8 @@ class DuplicateWatch:
 
     def _heard(self, interface: str, ip: str, claimed: bool) -> None:
         for address in self._kernel.places(ip):
-            kept = self._managed.owner(address) if address.interface == interface else None
-            if kept is not None and kept.point[0] in self._watched:
+            kept = self._managed.owner(address)
+            if kept and kept.assignment.interface == interface and kept.point[0] in self._watched:
                 self._conflicts().suspect(kept.point, claimed=claimed)
 
     def _sweep(self) -> None:

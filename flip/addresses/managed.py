@@ -13,10 +13,19 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from itertools import chain
 from typing import NamedTuple
 
-from flip.config.address_settings import DEFAULT_LABEL
+from flip.config.address_settings import DEFAULT_LABEL, VIRTUAL_MAC
+from flip.config.schema import fits
 from flip.errors import HookFailed
 from flip.guard.interface import Point
-from flip.kernel.interface import AddAddress, Address, Assigned, Renewal, label_fits, room_for_label
+from flip.kernel.interface import (
+    AddAddress,
+    Address,
+    Assigned,
+    Macvlan,
+    Renewal,
+    label_fits,
+    room_for_label,
+)
 
 REMEMBERED = 10_000  # cached assignments; parsing one takes longer than applying it
 _BYTE = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
@@ -189,22 +198,35 @@ class Assignment(NamedTuple):
 
     :ivar label: the label of the IPv4 addresses, or None.
     :ivar resets: whether to reset TCP connections to the addresses when they are released.
+    :ivar macvlan: the interface of the addresses, if they have a virtual MAC.
     """
 
     addresses: tuple[Address, ...]
     label: str | None
     resets: bool = True
+    macvlan: Macvlan | None = None
 
     @property
     def interface(self) -> str:
-        """The interface of all the addresses."""
-        return self.addresses[0].interface
+        """The configured interface: that of all the addresses, or the parent of their macvlan."""
+        return self.addresses[0].interface if self.macvlan is None else self.macvlan.parent
+
+    @property
+    def probed(self) -> list[Address]:
+        """The addresses to probe: on the parent, because a frame from a macvlan moves its MAC."""
+        return [address._replace(interface=self.interface) for address in self.addresses]
 
     def puts(self, valid: int | None, by: float | None, anchor: str | None) -> list[AddAddress]:
         """Return the changes that add or renew all addresses, to expire no later than `by`."""
         return [
             AddAddress(
-                address, valid, self.label if address.version == 4 else None, by, True, anchor
+                address,
+                valid,
+                self.label if address.version == 4 else None,
+                by,
+                True,
+                anchor,
+                self.macvlan,
             )
             for address in self.addresses
         ]
@@ -215,6 +237,7 @@ class _Place(NamedTuple):
     prefix: int | None
     label: str | None
     resets: bool
+    macvlan: Macvlan | None
 
 
 @lru_cache(maxsize=REMEMBERED)
@@ -230,7 +253,7 @@ def assignment(members: tuple[str, ...], config: str) -> Assignment:
     """
     place = _place(config)
     addresses = tuple(placed(one, place.interface, place.prefix) for one in members)
-    return Assignment(addresses, place.label, place.resets)
+    return Assignment(addresses, place.label, place.resets, place.macvlan)
 
 
 def placed(member: str, interface: str, prefix: int | None) -> Address:
@@ -265,13 +288,28 @@ def _place(config: str) -> _Place:
         raise HookFailed(f"address: the config is not a JSON object: {config!r:.200}") from None
     if not isinstance(interface, str) or not interface:
         raise HookFailed("address: the config does not specify an interface")
+    macvlan = macvlan_of(interface, read.get("virtual_mac"))
+    interface = interface if macvlan is None else macvlan.name
     name = label if isinstance(label, str) else default_label(interface) or ""
     return _Place(
         interface,
         int(prefix) if isinstance(prefix, int | float) else None,
         name if label_fits(interface, name) else None,
         read.get("reset_connections") is not False,
+        macvlan,
     )
+
+
+def macvlan_of(parent: str, virtual_mac: object) -> Macvlan | None:
+    """Return the macvlan for a value of the `virtual_mac` setting, or None if it is off.
+
+    :raises HookFailed: the value is not a MAC address.
+    """
+    if not virtual_mac:
+        return None
+    if not fits(virtual_mac, VIRTUAL_MAC):
+        raise HookFailed(f"address: virtual_mac is not a MAC address: {virtual_mac!r:.200}")
+    return Macvlan(parent, bytes.fromhex(str(virtual_mac).replace(":", "")))
 
 
 def default_label(interface: str) -> str | None:

@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Assigned, Kernel, Link
+from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
 from flip.log import few
 
 FIRST_PAUSE, LONGEST_PAUSE = 0.1, 10.0  # backoff in seconds for an address that keeps vanishing
@@ -76,12 +76,37 @@ class Repair:
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Restore the missing addresses of a link that is up, and announce the others."""
-        if link is None or not link.up:
+        if link is None or (is_macvlan(name) and self._repair_macvlan(link)) or not link.up:
             return
-        here = [kept for kept in self._managed if kept.assignment.interface == name]
+        here = self._on(name)
         whole = [kept for kept in here if not kept.missing]
         self._maintainer.renew([kept.point for kept in here if kept.missing])
         self._restored(whole)
+
+    def _repair_macvlan(self, link: Link) -> bool:
+        """Treat the addresses of a macvlan that was set down or given another MAC as removed.
+
+        Return whether there are any.
+        """
+        broken = False
+        for kept in self._on(link.name):
+            macvlan, parent = (
+                kept.assignment.macvlan,
+                self._kernel.links().get(kept.assignment.interface),
+            )
+            if macvlan and parent and parent.up and not (link.up and link.mac == macvlan.mac):
+                broken = True
+                for address in sorted(set(kept.assignment.addresses) - kept.missing):
+                    self.vanished(address)
+        return broken
+
+    def _on(self, name: str) -> list[ManagedPoint]:
+        """Return the held data points that are on an interface, directly or through a macvlan."""
+        return [
+            kept
+            for kept in self._managed
+            if name in (kept.assignment.interface, kept.assignment.addresses[0].interface)
+        ]
 
     def _repair(self) -> None:
         vanished, self._vanished = self._vanished, []
@@ -93,7 +118,7 @@ class Repair:
             kept = self._managed.owner(address)
             if kept is None or address not in kept.missing:
                 continue
-            link = self._kernel.links().get(address.interface)
+            link = self._kernel.links().get(kept.assignment.interface)
             if self._maintainer.has_run_out(kept, now):
                 expired.append(kept.point)
             elif link is not None and link.up:

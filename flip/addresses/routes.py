@@ -18,7 +18,7 @@ from flip.config import System
 from flip.config.routes import former, no_table
 from flip.config.values import RouteOrRule
 from flip.errors import AddressError
-from flip.kernel.interface import Address, Assigned, Kernel, Link
+from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan, parent_of
 from flip.kernel.route_plan import identity, installed_as, plan_changes, variants
 from flip.kernel.routing import Entry, Reroute, Route, Routing, RoutingState, Rule
 from flip.log import Logger, few
@@ -244,7 +244,9 @@ class Routes:
 
     def _wanted(self) -> list[Entry]:
         """Return the configured entries that have one of their addresses on this host."""
-        here = {(address.interface, address.ip) for address in self._kernel.addresses()}
+        links = self._kernel.links()
+        parents = {name: parent_of(name, links) for name in filter(is_macvlan, links)}
+        here = {(parents.get(name, name), ip) for name, ip, _ in self._kernel.addresses()}
         return [entry for entry, spots in self._spots.items() if not spots.isdisjoint(here)]
 
     def _installed(self) -> list[Entry]:

@@ -31,6 +31,7 @@ from flip.addresses.repair import Repair
 from flip.addresses.routes import Routes
 from flip.addresses.shared_lease import SharedLeaseCheck
 from flip.addresses.unmanaged import UnmanagedAddressCheck
+from flip.addresses.virtual_macs import VirtualMacRefresh
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
@@ -104,6 +105,7 @@ class AddressService:
             lambda address: self._managed.lasts(address, clock.seconds()),
             self._disputed,
         )
+        self._virtual_macs = VirtualMacRefresh(clock, kernel, self._managed, self._disputed)
         self.provider = AddressProvider(
             clock,
             kernel,
@@ -275,6 +277,7 @@ class AddressService:
         self._repair.stop()
         self._order.stop()
         self._announcer.stop()
+        self._virtual_macs.stop()
         self._unmanaged.stop()
         self._routes.stop()
         self._shared_lease.stop()
@@ -297,7 +300,7 @@ class AddressService:
             return None
         ends = None if kept is None else kept.term.ends
         return {
-            "interface": None if kept is None else kept.assignment.interface,
+            "interface": None if kept is None else kept.assignment.addresses[0].interface,
             "left": None if ends is None else round(ends - self._clock.seconds(), 1),
             "missing": [] if kept is None else sorted(address.ip for address in kept.missing),
             "conflict": None if found is None else found[1],
@@ -371,6 +374,7 @@ class AddressService:
             self._cluster.reconciler.lose(points)
 
     def _taken(self, points: Sequence[Point]) -> None:
+        self._virtual_macs.taken(points)
         if self._cluster is not None:
             self._cluster.conflicts.taken(point for point in points if self._has_one_owner(point))
             self._cluster.duplicates.sweep_soon()

@@ -17,6 +17,7 @@ from flip.kernel.capabilities import refusal, too_late
 from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import AddAddress, Address, Assigned, RemoveAddress, Renewal
+from flip.kernel.macvlans import Macvlans
 from flip.kernel.plans import Plan, planner
 from flip.kernel.readers import TimeSlicer
 from flip.kernel.renewing import TOLD_WITHIN, BulkRenewer
@@ -38,6 +39,7 @@ class Changes:
     it, however many batches the addition takes.
 
     :param now: returns the time in seconds.
+    :ivar macvlans: the interfaces that changes create and delete.
     """
 
     def __init__(
@@ -49,6 +51,7 @@ class Changes:
         exchange: KernelRequests,
         farewell: ConnectionResetter,
     ) -> None:
+        self.macvlans = Macvlans(table, watch, exchange)
         self._now = now
         self._table = table
         self._watch = watch
@@ -75,19 +78,30 @@ class Changes:
         try:
             while self._waiting:
                 changes, done = self._waiting.popleft()
-                results: _Results = []
-                with suppress(AddressError):  # if netlink is down, the removal fails too
-                    await self._resetter.bid(changes)
                 if isinstance(changes, Renewal) and await self._renewer.renewed(changes):
-                    results = [None] * len(changes)
-                while len(results) < len(changes):
-                    results += await self._next(changes, len(results))
-                if any(results):
-                    await self._roll_back(changes, results)
-                await self._retire_anchors()
-                done.callback(results)
+                    await self._retire_anchors()
+                    done.callback([None] * len(changes))
+                else:
+                    done.callback(await self._apply(changes))
         finally:
             self._working = False
+
+    async def _apply(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
+        with suppress(AddressError):  # if netlink is down, the removal fails too
+            await self._resetter.bid(changes)
+        unusable = await self.macvlans.prepare(changes)
+        results: _Results = []
+        while len(results) < len(changes):
+            results += await self._next(changes, len(results))
+        if any(results):
+            await self._roll_back(changes, results)
+        await self._retire_anchors()
+        with suppress(AddressError):  # the addresses are gone, and the next start deletes the rest
+            await self.macvlans.retire({change.address.interface for change in changes})
+        for at, change in enumerate(changes if unusable else ()):
+            if isinstance(change, AddAddress):
+                results[at] = _worse(results[at], unusable.get(change.address.interface))
+        return results
 
     async def _next(self, changes: Sequence[AddAddress | RemoveAddress], at: int) -> _Results:
         """Apply the next batch of changes, starting at index `at`."""
@@ -243,6 +257,11 @@ class Changes:
             return True
         self._watch.drain()
         return self._watch.sure and not self._table.has(*place)
+
+
+def _worse(own: AddressError | None, of_macvlan: AddressError | None) -> AddressError | None:
+    """Return the error to report for an address; the caller must learn of a missed deadline."""
+    return own if own is not None and own.errno == errno.ETIME else of_macvlan or own
 
 
 def _capped(change: AddAddress | RemoveAddress, now: float) -> AddAddress | RemoveAddress:

@@ -11,12 +11,12 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 
-ETHERTYPE_ARP = 0x0806
+ETHERTYPE_ARP, ETHERTYPE_RARP = 0x0806, 0x8035
 ETHERTYPE_IPV6 = 0x86DD
 BROADCAST = b"\xff" * 6  # Ethernet; each InfiniBand interface has its own
 ETHERNET, INFINIBAND = 1, 32  # hardware types, the same in ARP and in netlink
 SIZES = {ETHERNET: 6, INFINIBAND: 20}  # hardware address lengths in bytes
-REQUEST, REPLY = 1, 2  # ARP operations
+REQUEST, REPLY, REVERSE_REQUEST = 1, 2, 3  # ARP operations
 ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
 # followed by the target's last 3 bytes
 SOLICITED_NODE = bytes.fromhex("ff0200000000000000000001ff")
@@ -56,7 +56,9 @@ def arp(
     hardware = INFINIBAND if len(mac) == SIZES[INFINIBAND] else ETHERNET
     kinds = struct.pack("!HHBBH", hardware, 0x0800, len(mac), 4, operation)
     payload = kinds + mac + sender + target_mac + target
-    return _framed(broadcast, mac, ETHERTYPE_ARP, payload)
+    return _framed(
+        broadcast, mac, ETHERTYPE_RARP if operation == REVERSE_REQUEST else ETHERTYPE_ARP, payload
+    )
 
 
 def gratuitous_request(mac: bytes, address: bytes, broadcast: bytes = BROADCAST) -> bytes:
@@ -67,6 +69,11 @@ def gratuitous_request(mac: bytes, address: bytes, broadcast: bytes = BROADCAST)
 def gratuitous_reply(mac: bytes, address: bytes, broadcast: bytes = BROADCAST) -> bytes:
     """Return a broadcast gratuitous ARP reply, for devices that only learn from replies."""
     return arp(REPLY, mac, address, mac, address, broadcast)
+
+
+def reverse_request(mac: bytes) -> bytes:
+    """Return a RARP request (RFC 903), from which switches learn and which hosts ignore."""
+    return arp(REVERSE_REQUEST, mac, bytes(4), mac, bytes(4))
 
 
 def for_each(gratuitous: bytes, mac: bytes, addresses: Iterable[bytes]) -> Iterator[bytes]:

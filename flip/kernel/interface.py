@@ -6,6 +6,8 @@
 from __future__ import annotations
 
 import os
+import re
+import zlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple, Protocol, overload
@@ -22,6 +24,8 @@ if TYPE_CHECKING:
 # reserved for the kernel; see iproute2's rt_addrprotos.
 PROTOCOL = 0xF1
 LONGEST_LABEL = 15  # bytes of "INTERFACE:LABEL" (IFNAMSIZ without the terminating NUL)
+
+_MACVLAN_NAME = re.compile("flip[0-9a-f]{6}")
 
 
 class Address(NamedTuple):
@@ -64,6 +68,24 @@ class Assigned(NamedTuple):
     serving: bool = True
 
 
+class Macvlan(NamedTuple):
+    """The interface that gives addresses a virtual MAC; it exists only on their owner.
+
+    :ivar parent: the name of the interface through which it sends and receives.
+    """
+
+    parent: str
+    mac: bytes
+
+    @property
+    def name(self) -> str:
+        """The interface name, which every run computes alike, and which leaves room for a label."""
+        return f"flip{zlib.crc32(os.fsencode(self.parent) + self.mac) & 0xFFFFFF:06x}"
+
+    def __str__(self) -> str:
+        return f"macvlan {self.name} ({self.mac.hex(':')} on {self.parent})"
+
+
 class AddAddress(NamedTuple):
     """A request to add an address, or to set the valid lifetime of an existing one.
 
@@ -80,6 +102,9 @@ class AddAddress(NamedTuple):
         addresses.
     :ivar anchor: an address in 127.0.0.0/8. Where the kernel's settings allow it, the lifetime is
         set on the anchor, and all addresses tied to it on this interface expire with it.
+    :ivar macvlan: the address's interface, if it is to be created or repaired first. A different
+        macvlan with the same parent and MAC address is taken over. The macvlan is deleted when the
+        last of flip's addresses is removed from it.
     """
 
     address: Address
@@ -88,6 +113,7 @@ class AddAddress(NamedTuple):
     by: float | None = None
     marked: bool = True
     anchor: str | None = None
+    macvlan: Macvlan | None = None
 
 
 class RemoveAddress(NamedTuple):
@@ -133,7 +159,7 @@ class Renewal(Sequence[AddAddress]):
     def _renewed(self, put: AddAddress) -> AddAddress:
         if put.valid == self.valid and put.by == self.by:
             return put
-        return AddAddress(put.address, self.valid, put.label, self.by, put.marked, put.anchor)
+        return put._replace(valid=self.valid, by=self.by)
 
 
 class Link(NamedTuple):
@@ -147,6 +173,7 @@ class Link(NamedTuple):
     :ivar broadcast: the link-layer broadcast address.
     :ivar port: the kind of its master device, such as "bridge" or "bond"; None if no master takes
         over its frames.
+    :ivar lower: the index of its parent if it is a macvlan, and otherwise None.
     """
 
     number: int
@@ -156,6 +183,7 @@ class Link(NamedTuple):
     announces: bool
     broadcast: bytes = BROADCAST
     port: str | None = None
+    lower: int | None = None
 
 
 class AnnouncementKind(Enum):
@@ -187,6 +215,8 @@ class Kernel(Protocol):
 
     def start(self) -> Deferred[None]:
         """Start, and fire once the initial state is known; observers are not notified of it.
+
+        Delete flip's macvlans that have no address.
 
         Fail with `AddressError` if netlink is unavailable or a capability is missing. `addresses`
         and `links` then hold the last snapshot, or are empty if the dump failed too.
@@ -224,11 +254,18 @@ class Kernel(Protocol):
         `AddressError` if sending fails.
         """
 
+    def refresh(self, macvlan: Macvlan) -> Deferred[None]:
+        """Send one frame from a macvlan, for the switches, and restore its parent's sysctls.
+
+        Fail with `AddressError` if either fails.
+        """
+
     def probe(self, address: Address) -> Deferred[str | None]:
         """Send one probe to find out whether another host has an address.
 
         Fire with the MAC of the first responder, or with None on timeout. Fire with None at once if
-        the link cannot be probed. Fail with `AddressError` if sending fails.
+        the link cannot be probed. Fail with `AddressError` if sending fails. For an address with a
+        virtual MAC, probe on the parent interface.
         """
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
@@ -261,6 +298,19 @@ class Kernel(Protocol):
 
         :raises AddressError: the notification socket cannot be opened.
         """
+
+
+def is_macvlan(interface: str) -> bool:
+    """Return whether a name has the form of `Macvlan.name`."""
+    return _MACVLAN_NAME.fullmatch(interface) is not None
+
+
+def parent_of(interface: str, links: Mapping[str, Link]) -> str:
+    """Return the parent of one of flip's macvlans; for any other interface, return its own name."""
+    link = links.get(interface)
+    if link is None or link.lower is None:
+        return interface
+    return next((name for name in links if Macvlan(name, link.mac).name == interface), interface)
 
 
 def room_for_label(interface: str) -> int:

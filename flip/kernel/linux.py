@@ -15,6 +15,7 @@ from flip.kernel.changes import Changes
 from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
 from flip.kernel.exchange import KernelRequests
+from flip.kernel.frames import reverse_request
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -22,6 +23,7 @@ from flip.kernel.interface import (
     AnnouncementKind,
     Assigned,
     Link,
+    Macvlan,
     RemoveAddress,
     Renewal,
 )
@@ -87,6 +89,7 @@ class LinuxKernel:
             await self._watch.open()
             if not complaint:
                 self._open_packets()
+                await self._changes.macvlans.remove_leftovers()
         except AddressError:
             self.stop()
             if not complaint:
@@ -133,6 +136,14 @@ class LinuxKernel:
         frames = announcement(addresses, self._table.links, notices, self._gateways)
         return Deferred.fromCoroutine(self._packets.send(frames))
 
+    def refresh(self, macvlan: Macvlan) -> Deferred[None]:
+        """Send one frame from a macvlan, and restore the sysctls of its parent."""
+        return Deferred.fromCoroutine(self._refresh(macvlan))
+
+    async def _refresh(self, macvlan: Macvlan) -> None:
+        await self._packets.send([(macvlan.name, reverse_request(macvlan.mac))])
+        await self._changes.macvlans.configure_parent(macvlan.parent)
+
     def probe(self, address: Address) -> Deferred[str | None]:
         """Probe once for another host that has an address."""
         return Deferred.fromCoroutine(self._probe(address))
@@ -149,7 +160,12 @@ class LinuxKernel:
             answered.addErrback(lambda failure: failure.trap(CancelledError))
             answered.cancel()
             raise
-        return await answered
+        mac = await answered
+        if mac is not None:
+            shared = Macvlan(link.name, bytes.fromhex(mac.replace(":", "")))
+            if shared.name in self._table.links:  # the reply has led switches to the other host
+                await self._refresh(shared)
+        return mac
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
         """Report when a neighbour claims or asks for one of these IPs."""

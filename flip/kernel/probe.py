@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IDelayedCall
 
 from flip.kernel import frames
 from flip.kernel.announcement import Frame
-from flip.kernel.interface import Address, Link
+from flip.kernel.interface import Address, Link, is_macvlan, parent_of
 from flip.kernel.readers import Reader
 from flip.kernel.rtnetlink import pack, spelling
 from flip.kernel.sockets import Sock, listen_to_advertisements, listen_to_arp
@@ -128,9 +128,16 @@ class PendingProbes:
         return answered
 
     def hear(self, interface: str, mac: bytes, ip: bytes) -> None:
-        """Complete the probes for an address that a neighbour claims; ignore this host's MACs."""
-        if any(link.mac == mac for link in self._links.values()):
+        """Complete the probes for an address that a neighbour claims; ignore this host's MACs.
+
+        A virtual MAC is not ignored, because a second owner has it too. Linux delivers that owner's
+        multicast frames to the macvlan instead of its parent.
+        """
+        own = [link.name for link in self._links.values() if link.mac == mac]
+        if not all(map(is_macvlan, own)):
             return
+        if interface in own:
+            interface = parent_of(interface, self._links)
         waiting = self._waiting.get((interface, ip))
         if waiting is None:
             self.overhear(interface, ip, claimed=True)

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from flip.errors import AddressError, MalformedMessage
-from flip.kernel.interface import LONGEST_LABEL, PROTOCOL, Address, label_fits
+from flip.kernel.interface import LONGEST_LABEL, PROTOCOL, Address, is_macvlan, label_fits
 
 NEW_LINK, DELETE_LINK, GET_LINK, SET_LINK = 16, 17, 18, 19
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
@@ -30,6 +30,7 @@ NUMBER = struct.Struct("=I")
 
 # Attributes of an address.
 PREFIX_ADDRESS, LOCAL_ADDRESS, LABEL, CACHE_INFO, FLAGS, ORIGIN = 1, 2, 3, 6, 8, 11
+METRIC, LAST_RESORT = 9, 65535  # IFA_RT_PRIORITY, and its value for a macvlan's prefix routes
 # Flags of an address.
 NO_DUPLICATE_DETECTION, DETECTION_FAILED, TENTATIVE, OPTIMISTIC = 0x02, 0x08, 0x40, 0x04
 SECONDARY, NO_PREFIX_ROUTE = 0x01, 0x200
@@ -39,9 +40,9 @@ UNIVERSE, HOST = 0, 254  # scopes
 TWIN_LIFE = 2  # seconds
 
 # Attributes of an interface, including nested ones.
-HARDWARE_ADDRESS, HARDWARE_BROADCAST, NAME, PER_FAMILY = 1, 2, 3, 26
+HARDWARE_ADDRESS, HARDWARE_BROADCAST, NAME, LOWER, PER_FAMILY = 1, 2, 3, 5, 26
 ALTERNATIVE_NAME = 53
-LINK_INFO, MASTER_KIND = 18, 4  # IFLA_LINKINFO, IFLA_INFO_SLAVE_KIND
+LINK_INFO, KIND, MASTER_KIND = 18, 1, 4  # IFLA_LINKINFO, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND
 DETAIL, NO_STATISTICS = 29, 0x8  # IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS
 CONFIGURATION = 1  # IFLA_INET_CONF
 PROMOTE_SECONDARIES = 20  # IPV4_DEVCONF_PROMOTE_SECONDARIES
@@ -92,7 +93,7 @@ class LinkMessage(NamedTuple):
 
     :ivar promotes: promote_secondaries: whether secondary IPv4 addresses outlive their primary.
     :ivar broadcast: the link-layer broadcast address.
-    :ivar port: see `flip.kernel.interface.Link`.
+    :ivar port: see `flip.kernel.interface.Link`, also for `lower`.
     """
 
     number: int
@@ -103,6 +104,7 @@ class LinkMessage(NamedTuple):
     promotes: bool | None
     broadcast: bytes | None = None
     port: str | None = None
+    lower: int | None = None
 
 
 def new_address(
@@ -141,6 +143,8 @@ def new_address(
                 errno.EINVAL,
             )
         payload += attribute(LABEL, os.fsencode(f"{address.interface}:{label}") + b"\0")
+    if is_macvlan(address.interface):  # the host's own traffic must prefer the parent
+        payload += attribute(METRIC, NUMBER.pack(LAST_RESORT))
     return Request(NEW_ADDRESS, ACK | CREATE | REPLACE, payload)
 
 
@@ -231,9 +235,11 @@ def read_link(payload: memoryview) -> LinkMessage | None:
     mac = bytes(found[HARDWARE_ADDRESS]) if HARDWARE_ADDRESS in found else None
     broadcast = bytes(found[HARDWARE_BROADCAST]) if HARDWARE_BROADCAST in found else None
     promotes = _promotes(found.get(PER_FAMILY))
-    master = attributes(found[LINK_INFO]).get(MASTER_KIND) if LINK_INFO in found else None
+    kinds = attributes(found[LINK_INFO]) if LINK_INFO in found else {}
+    master, macvlan = kinds.get(MASTER_KIND), KIND in kinds and text(kinds[KIND]) == "macvlan"
+    lower = unpack(NUMBER, found[LOWER])[0] if macvlan and LOWER in found else None
     port = text(master) if master and text(master) != "vrf" else None  # a VRF does not take frames
-    return LinkMessage(number, name, mac, flags, hardware, promotes, broadcast, port)
+    return LinkMessage(number, name, mac, flags, hardware, promotes, broadcast, port, lower)
 
 
 def read_new_address(message: Message) -> AddressMessage | None:

@@ -17,6 +17,19 @@ def promotes(interface: str) -> bool:
     return any(_setting(name, "promote_secondaries", 1) for name in ("all", interface))
 
 
+def lacking_for_macvlan(parent: str) -> dict[str, int]:
+    """Return the sysctls to set so that an interface leaves a macvlan's addresses out of ARP.
+
+    It would otherwise answer for them, and name them in its requests, with its own MAC address.
+    """
+    lacking = {}
+    if _arp_ignore(parent) in (0, NOT_OF_THE_HOST):
+        lacking["arp_ignore"] = 1
+    if _setting(parent, "arp_announce", 0) != 2:
+        lacking["arp_announce"] = 2
+    return lacking
+
+
 def _arp_ignore(name: str) -> int:
     return _setting(name, "arp_ignore", 0)
 

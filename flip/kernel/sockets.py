@@ -33,6 +33,7 @@ LOAD, EQUAL, GIVE = 0x20, 0x15, 0x06  # BPF_LD|W|ABS, BPF_JMP|JEQ|K, BPF_RET|K
 LOAD_HALF, LOAD_BYTE = 0x28, 0x30  # BPF_LD|H|ABS, BPF_LD|B|ABS
 ABOVE, AT_LEAST = 0x25, 0x35  # BPF_JMP|JGT|K, BPF_JMP|JGE|K
 WHOLE = 0xFFFFFFFF  # filter result: accept the whole packet
+Program = Sequence[tuple[int, int, int, int]]  # opcode, jumps if true and if false, operand
 
 
 class Sock(Protocol):
@@ -218,8 +219,13 @@ def listen_to_routing(sock: Sock) -> None:
 listen_to_removals = listen_to_routing  # alias kept for backward compatibility
 
 
-def _filter(sock: Sock, program: Sequence[tuple[int, int, int, int]]) -> None:
-    code = array("B", b"".join(struct.pack("=HBBI", *instruction) for instruction in program))
+def assembled(program: Program) -> bytes:
+    """Return a classic BPF program in the kernel's format."""
+    return b"".join(struct.pack("=HBBI", *instruction) for instruction in program)
+
+
+def _filter(sock: Sock, program: Program) -> None:
+    code = array("B", assembled(program))
     pointer = struct.pack("@HP", len(program), code.buffer_info()[0])
     sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, pointer)
 

@@ -264,4 +264,4 @@ class Table:
         size = SIZES.get(news.hardware)
         announces = size is not None and len(mac) == len(broadcast) == size and not silent
         up = bool(news.flags & UP and news.flags & RUNNING)
-        return Link(news.number, name, mac, up, announces, broadcast, news.port)
+        return Link(news.number, name, mac, up, announces, broadcast, news.port, news.lower)

@@ -16,6 +16,7 @@ from flip.kernel.interface import (
     AnnouncementKind,
     Assigned,
     Link,
+    Macvlan,
     RemoveAddress,
 )
 from flip.kernel.readers import TimeSlicer
@@ -50,6 +51,7 @@ class SimulatedKernel:
         self._running = False
 
     def start(self) -> Deferred[None]:
+        self._stack.remove_empty_macvlans()
         self._stack.watch(self)
         self._reactor.at_end.append(partial(self._stack.unwatch, self))
         self._running = True
@@ -116,6 +118,9 @@ class SimulatedKernel:
             if link is not None and link.up and link.announces:
                 self._machine.announce(address)
         return succeed(None)
+
+    def refresh(self, macvlan: Macvlan) -> Deferred[None]:
+        return succeed(None)  # the simulated network has no switches
 
     def probe(self, address: Address) -> Deferred[str | None]:
         link = self._stack.links.get(address.interface)

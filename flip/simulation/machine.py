@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 
 from flip.config import Config
 from flip.guard.takeover import OrphanedHook
-from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress
+from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress, is_macvlan
 from flip.membership.roster import Change, State
 from flip.node import Node
 from flip.programs.call import HookCall
@@ -397,6 +397,8 @@ class Machine:
             self.cease(point)
 
     def link_changed(self, name: str, link: Link | None) -> None:
+        if is_macvlan(name):
+            return  # it only follows its parent and its addresses
         up = link is not None and link.up
         if name == self.uplink:
             self.world.network.attach(self.address, up)
@@ -404,8 +406,7 @@ class Machine:
             link_changed(self, name, up)
 
     def _lapsing(self, address: Address) -> None:
-        point = self.placement.point_of(address)
-        if point is not None:
+        if (point := self.placement.point_of(address)) is not None:
             for lapsed in self.world.observers.lapsed:
                 lapsed(self, point)
 

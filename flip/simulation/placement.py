@@ -7,6 +7,7 @@ from functools import partial
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from typing import Any
 
+from flip.addresses.managed import macvlan_of
 from flip.config import Config
 from flip.config.values import System
 from flip.kernel.interface import Address
@@ -21,7 +22,10 @@ def provided(system: System) -> bool:
 
 
 def addresses_in(config: Config, node: str | None = None) -> Iterator[tuple[Point, Address]]:
-    """Yield each managed address with its data point, for all systems or those of `node`."""
+    """Yield each managed address with its data point, for all systems or those of `node`.
+
+    An address with a virtual MAC has the name of the parent interface here.
+    """
     names = config.systems if node is None else config.servers[node].systems
     for name in names:
         system = config.systems[name]
@@ -78,11 +82,14 @@ class Placement:
         """Index the addresses of a configuration."""
         self._addresses: dict[Point, list[Address]] = {}
         self._interfaces: dict[str, set[str]] = {}
-        for point, address in addresses_in(config):
+        for point, configured in addresses_in(config):
+            virtual_mac = config.systems[point[0]].points[point[1]].config.get("virtual_mac")
+            macvlan = macvlan_of(configured.interface, virtual_mac)
+            address = configured._replace(interface=macvlan.name) if macvlan else configured
             if self._points.setdefault(address, point) == point:
                 self._places.setdefault(point, set()).add(address)
                 self._addresses.setdefault(point, []).append(address)
-                self._interfaces.setdefault(point[0], set()).add(address.interface)
+                self._interfaces.setdefault(point[0], set()).add(configured.interface)
 
     def point_of(self, address: Address) -> Point | None:
         """Return the data point that an address belongs to, if any."""

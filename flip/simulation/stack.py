@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple, Protocol
 
 from flip.errors import AddressError
-from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress
+from flip.kernel.interface import AddAddress, Address, Assigned, Link, Macvlan, RemoveAddress
 from flip.simulation.clock import Agenda, Clock
 from flip.simulation.lifetimes import SimulatedLifetimes
 
@@ -110,14 +110,34 @@ class Stack:
             return AddressError(f"({address}: no buffer space available)", errno.ENOBUFS)
         if isinstance(change, RemoveAddress):
             self.remove(address)
-        elif address.interface not in self._links:
+            self.remove_empty_macvlans()
+        elif (change.macvlan.parent if change.macvlan else address.interface) not in self._links:
             return AddressError(f"({address}: no such device)", errno.ENODEV)
         else:
             valid = self._seconds(change)
             if valid is not None and valid < 1:
                 return AddressError(f"({address}: its deadline has passed)", errno.ETIME)
+            if change.macvlan is not None and address.interface not in self._links:
+                self._create(change.macvlan)
             self._add(change, valid)
         return None
+
+    def _create(self, macvlan: Macvlan) -> None:
+        self._made += 1
+        parent = self._links[macvlan.parent]
+        self._links[macvlan.name] = parent._replace(
+            number=self._made + 1, name=macvlan.name, mac=macvlan.mac, lower=parent.number
+        )
+        self._notify_link(macvlan.name)
+
+    def remove_empty_macvlans(self) -> None:
+        """Remove the macvlans that have no address."""
+        for name in [name for name, link in self._links.items() if link.lower is not None]:
+            if not any(address.interface == name for address in self._entries):
+                self.pull_out(name)
+
+    def _macvlans_on(self, parent: Link) -> list[str]:
+        return [name for name, link in self._links.items() if link.lower == parent.number]
 
     def _seconds(self, request: AddAddress) -> int | None:
         """Return the requested lifetime, shortened if necessary to end by the deadline."""
@@ -161,10 +181,14 @@ class Stack:
         if link is not None and link.up != up:
             self._links[name] = link._replace(up=up)
             self._notify_link(name)
+            for macvlan in self._macvlans_on(link):
+                self.set_link(macvlan, up=up)
 
     def pull_out(self, name: str) -> None:
-        """Remove an interface and its addresses."""
+        """Remove an interface, its addresses and its macvlans."""
         if name in self._links:
+            for macvlan in self._macvlans_on(self._links[name]):
+                self.pull_out(macvlan)
             for address in [one for one in self._entries if one.interface == name]:
                 self.remove(address)
             del self._links[name]
@@ -179,9 +203,10 @@ class Stack:
             self._notify_link(name)
 
     def lose_power(self) -> None:
-        """Remove all addresses, as a power loss does."""
+        """Remove all addresses and macvlans, as a power loss does."""
         for address in list(self._entries):
             self.remove(address)
+        self.remove_empty_macvlans()
 
     def replan(self) -> None:
         """Reschedule lifetime checks after the machine's clock rate has changed."""

@@ -49,9 +49,9 @@ class VirtualMacTests(ProviderCase):
 
     def test_two_systems(self) -> None:
         """Systems fail over independently, also if they inherit the address."""
-        self.file["cluster"]["config"] = {"virtual_mac": self.config.pop("virtual_mac")}
+        self.description["cluster"]["config"] = {"virtual_mac": self.config.pop("virtual_mac")}
         self.systems["web"] = self.system | {"data": ["192.0.2.20"]}
-        for server in self.file["servers"].values():
+        for server in self.servers.values():
             server["systems"] = ["ip", "web"]
         self.refused("cluster.config.virtual_mac", f"{PLACE} and cluster.system.web")
 

@@ -21,6 +21,7 @@ from flip.kernel.interface import (
     AnnouncementKind,
     Assigned,
     Link,
+    Macvlan,
     RemoveAddress,
 )
 from flip.kernel.routing import Reroute, Route, Rule
@@ -87,6 +88,7 @@ class FakeKernel:
         self.announced: list[tuple[float, tuple[Address, ...]]] = []
         self.notices: list[AnnouncementKind | None] = []
         self.probed: list[Address] = []
+        self.refreshed: list[Macvlan] = []
         self.refused: dict[Address, int] = {}
         self.slow = 0.0
         self.neighbours: dict[str, str] = {}
@@ -142,6 +144,10 @@ class FakeKernel:
         if notice in (None, AnnouncementKind.REQUEST):
             self.announced.append((self._clock.seconds(), tuple(addresses)))
         self.notices += [notice] * len(tuple(addresses))
+        return succeed(None)
+
+    def refresh(self, macvlan: Macvlan) -> Deferred[None]:
+        self.refreshed.append(macvlan)
         return succeed(None)
 
     def probe(self, address: Address) -> Deferred[str | None]:
@@ -222,6 +228,10 @@ class FakeKernel:
         address = change.address
         if address in self.refused:
             return AddressError(f"{address}: refused.", self.refused[address])
+        macvlan = change.macvlan if isinstance(change, AddAddress) else None
+        if macvlan is not None and (parent := self._links.get(macvlan.parent)):
+            link = parent._replace(name=macvlan.name, mac=macvlan.mac, lower=parent.number)
+            self._links[macvlan.name] = link
         if address.interface not in self._links:
             return AddressError("no such interface", ENODEV)
         if isinstance(change, RemoveAddress):

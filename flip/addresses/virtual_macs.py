@@ -1,0 +1,81 @@
+"""Keeps the virtual MACs of held data points reachable."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.python.failure import Failure
+
+from flip.addresses.managed import ManagedAddresses
+from flip.guard.interface import Point
+from flip.kernel.interface import Address, Kernel
+from flip.log import Logger
+
+INTERVAL = 1.0  # seconds between two frames from a virtual MAC, as in VRRP
+QUIET = 60.0  # minimum seconds between two logged failures
+
+_log = Logger()
+
+
+class VirtualMacRefresh:
+    """Calls `flip.kernel.interface.Kernel.refresh` for each virtual MAC that this node holds.
+
+    Replies usually leave through the parent interface, with its MAC address. Switches would thus
+    forget the virtual one, or keep a wrong port that they learned from a previous owner.
+
+    :param disputed: returns whether a peer also claims an address; see
+        `flip.addresses.announcer.Announcer`.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        managed: ManagedAddresses,
+        disputed: Callable[[Address], bool],
+    ) -> None:
+        self._clock = clock
+        self._kernel = kernel
+        self._managed = managed
+        self._disputed = disputed
+        self._points: dict[Point, None] = {}
+        self._call: IDelayedCall | None = None
+        self._reported = -QUIET
+
+    def taken(self, points: Iterable[Point]) -> None:
+        """Refresh the virtual MACs of these data points for as long as they are held."""
+        self._points.update(dict.fromkeys(filter(self._has_macvlan, points)))
+        self._schedule()
+
+    def stop(self) -> None:
+        """Stop refreshing."""
+        self._points.clear()
+        if self._call is not None:
+            self._call.cancel()
+            self._call = None
+
+    def _has_macvlan(self, point: Point) -> bool:
+        return point in self._managed and self._managed[point].assignment.macvlan is not None
+
+    def _schedule(self) -> None:
+        if self._points and self._call is None:
+            self._call = self._clock.callLater(INTERVAL, self._refresh)
+
+    def _refresh(self) -> None:
+        self._call, now = None, self._clock.seconds()
+        self._points = dict.fromkeys(filter(self._has_macvlan, self._points))
+        self._schedule()
+        assignments = (self._managed[point].assignment for point in self._points)
+        for macvlan, address in {one.macvlan: one.addresses[0] for one in assignments}.items():
+            if macvlan and self._managed.lasts(address, now) and not self._disputed(address):
+                self._kernel.refresh(macvlan).addErrback(self._failed)
+
+    def _failed(self, failure: Failure) -> None:
+        now = self._clock.seconds()
+        if now - self._reported >= QUIET:
+            self._reported = now
+            _log.error(
+                "cannot refresh a virtual MAC, so switches may forget it: {error}",
+                error=failure.getErrorMessage(),
+            )
