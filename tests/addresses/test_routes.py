@@ -224,6 +224,13 @@ class RouteRepairTests(RoutesCase):
         self.clock.advance(0)
         assert_that([self.troubles[-1], *self.host.there], equal_to([None, other]))
 
+    def test_no_interface_for_rule(self) -> None:
+        """The rule is installed, but is an alarm because it cannot match."""
+        rule = companion(RULE, ONE)
+        self.switch(rule._replace(words={**rule.words, "iif": "eth7"}))
+        assert_that(self.host.there, equal_to([RULE._replace(iif="eth7")]))
+        assert_that(self.troubles[-1], contains_string("iif eth7 table 100: there is no interface"))
+
     def test_verified(self) -> None:
         """A change that the kernel accepts but does not list afterwards is an alarm."""
         self.patch(self.host, "_change", lambda change: True)
@@ -253,6 +260,43 @@ class RouteRepairTests(RoutesCase):
         self.host.there.append(foreign)
         self.switch()
         assert_that(self.host.there, equal_to([foreign]))
+
+
+class TableNameTests(RoutesCase):
+    """A rule names the table "uplink"."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.tables = {"uplink": 100}
+        self.patch(self.host, "table_number", self.tables.get)
+        rule = companion(RULE, ONE)
+        self.named = rule._replace(words={**rule.words, "table": "uplink"})
+
+    def test_unknown(self) -> None:
+        """It is an alarm before the node needs the rule, and other entries are not affected."""
+        self.tables.clear()
+        self.build(self.named, companion(SHARED))
+        assert_that(self.troubles[-1], contains_string('no routing table named "uplink"'))
+        self.add(ONE)
+        assert_that(self.host.there, equal_to([SHARED]))
+
+    def test_redefined(self) -> None:
+        """The rule follows a new number, and stays when the definition disappears."""
+        self.build(self.named)
+        self.add(ONE)
+        self.tables["uplink"] = 7
+        self.clock.advance(AGAIN)
+        self.tables.clear()
+        self.clock.advance(AGAIN)
+        assert_that(self.host.there, equal_to([RULE._replace(table=7)]))
+        assert_that(self.troubles[-1], contains_string("uplink"))
+        self.switch()
+        assert_that([self.troubles[-1], *self.host.there], equal_to([None]))
+
+    def test_left_by_earlier_run(self) -> None:
+        self.host.there.append(RULE)
+        self.build(configs=(f'{{"rules": ["from {ONE} table uplink"]}}',))
+        assert_that([self.troubles[-1], *self.host.there], equal_to([None]))
 
 
 def eth0(up: bool) -> Link:
