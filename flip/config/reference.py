@@ -130,7 +130,7 @@ Warnings are printed by `flip check` and logged at startup. flip warns about:
 - a witness that could give quorum to both sides of a partition, with more than two servers;
 - an even number of voters in an exclusive system;
 - an interface (`config.interface`) that does not exist on this host;
-- a route through an interface that does not exist on this host;
+- a route or rule with an interface or a `src` that does not exist on this host;
 - a route with `src` outside table main, which would outlive the lease of that address;
 - a server with a loopback address, which nodes on other hosts cannot reach;
 - a single server, a cluster without systems, or a `shard` or `failover` system that only one
