@@ -239,6 +239,14 @@ class SetupFailed(FlipError):
     """The system service was not set up."""
 
 
+class CutoverFailed(FlipError):
+    """The cutover did not take place."""
+
+
+class RollbackFailed(FlipError):
+    """The cutover failed, and so did its rollback."""
+
+
 class DemoFailed(FlipError):
     """The demo failed."""
 

@@ -44,6 +44,7 @@ GROUPS = {
     "set up": {
         "init": "init",
         "setup": "setup",
+        "cutover": "cutover",
         "keygen": "keygen",
         "check": "check",
         "invite": "invite",

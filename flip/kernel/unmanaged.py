@@ -13,6 +13,7 @@ from flip.kernel.interface import Address, Assigned
 from flip.kernel.scope import answers_elsewhere
 from flip.log import few
 
+CUTOVER_INTERFACE = "flip-cutover"  # has a copy of each VIP while `flip cutover` runs
 LISTED = 3  # addresses named in a message; the rest are counted
 
 
@@ -22,6 +23,8 @@ def is_strange(address: Address, assigned: Assigned, interface: str, label: str 
     :param interface: the interface on which flip would add the address, with this `label`.
     """
     if assigned.marked or (assigned.label is not None and assigned.label == label):
+        return False
+    if address.interface == CUTOVER_INTERFACE:
         return False
     if address.interface == interface:
         return True

@@ -1,0 +1,195 @@
+"""``flip cutover``: replace keepalived or vippy with flip, or the reverse, without an outage."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shlex
+import signal
+import sys
+from contextlib import closing, suppress
+from typing import TYPE_CHECKING, Any
+
+from flip.cli.arguments import add_config, load_config, load_placed, or_exit
+from flip.cli.help_text import add_command
+from flip.config import Config
+from flip.errors import CutoverFailed, RollbackFailed
+
+if TYPE_CHECKING:
+    from flip.cutover.daemons import ManagedDaemon
+    from flip.cutover.preflight import CutoverScope
+    from flip.kernel.interface import Address
+
+OTHERS = ("keepalived", "vippy")
+TIMEOUT = 100  # seconds; more than the TimeoutStartSec of flip's unit
+NOT_ROLLED_BACK, NOT_ENABLED = 3, 4  # exit statuses
+
+
+def add(subparsers: Any) -> None:
+    parser = add_command(
+        subparsers,
+        "cutover",
+        help="switch from keepalived or vippy to flip, or back",
+        description="Stop one daemon and start the other, while the VIPs keep answering and their"
+        " connections stay open. Run the same command as root on every host that serves VIPs, in"
+        " any order: nothing changes until all of them run. If one fails or is interrupted, all"
+        " roll back. By default, systemctl also enables the new unit and disables the old one.",
+        notes=[
+            "A COMMAND is split into words and run without a shell. It must exit once it has"
+            " started or signalled the daemon.",
+            "exit status: 0 the new daemon holds the VIPs; 1 refused or rolled back; 2 invalid"
+            f" input; {NOT_ROLLED_BACK} the rollback failed too; {NOT_ENABLED} like 0, but a unit"
+            " could not be enabled or disabled",
+        ],
+        examples=["flip cutover --from keepalived", "flip cutover --to keepalived"],
+    )
+    direction = parser.add_mutually_exclusive_group(required=True)
+    direction.add_argument("--from", dest="old", choices=OTHERS, help="replace this with flip")
+    direction.add_argument("--to", dest="new", choices=OTHERS, help="replace flip with this")
+    add_config(parser)
+    option = parser.add_argument
+    option("--check", action="store_true", help="only run the checks of this host")
+    option(
+        "--without",
+        action="append",
+        default=[],
+        metavar="ID",
+        help="leave out a server on which neither daemon runs; can be repeated",
+    )
+    option(
+        "--run-scripts",
+        action="store_true",
+        help="accept notify scripts and state hooks that do not skip the cutover",
+    )
+    for role, name in (("flip", "flip"), ("other", "keepalived or vippy")):
+        for verb in ("start", "stop"):
+            help = f"how to {verb} {name} (default: systemctl {verb})"
+            option(f"--{verb}-{role}", type=_command, metavar="COMMAND", help=help)
+    option(
+        "--port",
+        type=_positive,
+        help="UDP port on which the commands meet (default: one above flip's highest)",
+    )
+    option(
+        "--timeout",
+        type=_positive,
+        default=TIMEOUT,
+        metavar="SECONDS",
+        help=f"limit for each step (default: {TIMEOUT})",
+    )
+    parser.set_defaults(run=run)
+
+
+def _command(text: str) -> list[str]:
+    with suppress(ValueError):
+        if words := shlex.split(text):
+            return words
+    raise argparse.ArgumentTypeError(f"expected a command with balanced quotes, not {text!r}")
+
+
+def _positive(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and 0 < int(text) < 65536):
+        raise argparse.ArgumentTypeError(f"expected an integer from 1 to 65535, not {text!r}")
+    return int(text)
+
+
+def run(args: argparse.Namespace) -> int:
+    from flip.cutover.daemons import FlipDaemon, ManagedDaemon
+    from flip.cutover.peers import CutoverPeers, CutoverState
+    from flip.cutover.preflight import CutoverScope
+    from flip.cutover.procedure import Cutover
+
+    if sys.platform != "linux" or os.geteuid() != 0:
+        raise CutoverFailed("It needs root on Linux. Run it with sudo.")
+    config = load_config(args)
+    args.file_only = False
+    cluster = or_exit(lambda: load_placed(args)).config
+    scope = CutoverScope(cluster, config.id, args.without)
+    node = FlipDaemon(config.control, args.start_flip, args.stop_flip)
+    other = ManagedDaemon(args.old or args.new, args.start_other, args.stop_other)
+    old, new = (other, node) if args.old else (node, other)
+    addresses = scope.present()
+    first = _check(args, config, scope, old, new, addresses)
+    plan = f"{old.name} to {new.name} on {', '.join(scope.hosts)}, digest {cluster.digest.hex()}"
+    port = args.port or min(65535, max(server.port for server in cluster.servers.values()) + 1)
+    peers = CutoverPeers(
+        CutoverState(config.id, plan, bool(addresses)),
+        (config.bind or config.me.ip, port),
+        {id: cluster.servers[id].ip for id in scope.hosts if id != config.id},
+        config.keys,
+    )
+    count = f"{len(addresses)} of {len(scope.vips)} VIPs"
+    with closing(peers.sock):
+        if args.check:
+            _say(f"{config.id} has {count}, and is ready for the cutover to {new.name}.")
+            return 0
+        cutover = Cutover(
+            scope, peers, old, new, addresses, first=first, timeout=args.timeout, say=_say
+        )
+        for number in (
+            signal.SIGINT,
+            signal.SIGTERM,
+            signal.SIGHUP,
+            signal.SIGQUIT,
+            signal.SIGTSTP,
+        ):
+            signal.signal(number, lambda *_: setattr(cutover, "interrupted", True))
+        try:
+            cutover.run()
+        except RollbackFailed as error:
+            print(f"flip cutover: {error}", file=sys.stderr)
+            return NOT_ROLLED_BACK
+    _say(f"{new.name} has replaced {old.name} on {config.id}, and holds {count} here.")
+    return _set_boot(old, new)
+
+
+def _check(
+    args: argparse.Namespace,
+    config: Config,
+    scope: CutoverScope,
+    old: ManagedDaemon,
+    new: ManagedDaemon,
+    addresses: list[Address],
+) -> bool:
+    """Check this host; return whether flip must acquire its VIPs before the standbys start."""
+    from flip.cutover.preflight import check_scripts
+    from flip.programs.hooks import find_hooks
+
+    if new.is_running():
+        raise CutoverFailed(
+            f"{new.name} already runs on this host. If {old.name} runs too, stop {new.name} first."
+        )
+    if args.old and not old.is_running():
+        raise CutoverFailed(f"{old.name} does not run on this host. Start it first.")
+    old.check_commands()
+    new.check_commands()
+    if args.old and new.uses_systemd and str(config.path) not in new.unit_property("ExecStart"):
+        raise CutoverFailed(
+            f"flip.service does not use {config.path}. Install the file where the unit expects it,"
+            " or use --start-flip and --stop-flip."
+        )
+    points = scope.points(addresses)
+    if args.old or not args.run_scripts:  # a missing program must not block the way back
+        hooks = or_exit(lambda: find_hooks(config, os.environ.get("PATH", os.defpath)))
+        check_scripts(hooks, () if args.run_scripts else {system for system, _ in points})
+    scope.check_absent_servers()
+    return bool(args.old) and scope.check_placement(points)
+
+
+def _set_boot(old: ManagedDaemon, new: ManagedDaemon) -> int:
+    """Make the cutover outlast a reboot, and return the exit status."""
+    status = 0
+    for daemon in (new, old):
+        if not daemon.uses_systemd:
+            _say(
+                f"Make sure that {daemon.name} {'starts' if daemon is new else 'does not start'} at boot."
+            )
+        elif (failure := daemon.set_enabled(daemon is new)) is not None:
+            print(f"flip cutover: {failure}", file=sys.stderr)
+            status = NOT_ENABLED
+    return status
+
+
+def _say(line: str) -> None:
+    with suppress(OSError):  # a lost terminal must not prevent the rollback
+        print(line, flush=True)

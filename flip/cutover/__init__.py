@@ -1,0 +1,1 @@
+"""Replaces keepalived or vippy with flip, or the reverse, while the VIPs keep answering."""

@@ -1,0 +1,163 @@
+"""The two daemons of a cutover: how to start and stop them, and how to tell their state."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import socket
+import struct
+import subprocess
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from flip.control.client import request
+from flip.errors import ControlUnavailable, CutoverFailed, RequestRefused
+from flip.guard.interface import Point
+from flip.log import few
+
+PROGRAMS = {"keepalived": {"keepalived"}, "vippy": {"vippy", "vippyd", "vippyd.js"}}
+INTERPRETERS = {"node", "nodejs"}
+CREDENTIALS = struct.Struct("=iII")  # SO_PEERCRED: process, user and group ID
+ALONE = 3.0  # seconds after which a node without quorum is taken to need its peers
+
+
+class ManagedDaemon:
+    """keepalived or vippy on this host. A command that is None stands for systemctl.
+
+    :ivar name: also the name of its systemd unit.
+    """
+
+    def __init__(self, name: str, start: Sequence[str] | None, stop: Sequence[str] | None) -> None:
+        self.name = name
+        self.start = start or ("systemctl", "start", name)
+        self.stop = stop or ("systemctl", "stop", name)
+        self.uses_systemd = start is None or stop is None
+
+    def check_commands(self) -> None:
+        """Check that the daemon can be started and stopped.
+
+        :raises CutoverFailed: a program or the unit is missing.
+        """
+        role = "flip" if self.name == "flip" else "other"
+        flags = f"--start-{role} and --stop-{role}"
+        for program in (self.start[0], self.stop[0]):
+            if shutil.which(program) is None:
+                raise CutoverFailed(f"{program} is not an executable program. Check {flags}.")
+        if self.uses_systemd and (state := self.unit_property("LoadState")) != "loaded":
+            raise CutoverFailed(
+                f"The unit {self.name}.service cannot be used ({state}). Install or unmask it, or"
+                f" give other commands with {flags}."
+            )
+
+    def unit_property(self, name: str) -> str:
+        """Return a property of the daemon's unit, or the error of systemctl."""
+        return _systemctl("show", "--value", f"--property={name}", self.name).stdout.strip()
+
+    def set_enabled(self, enabled: bool) -> str | None:
+        """Decide whether the unit starts at boot; return an error message or None."""
+        done = _systemctl("enable" if enabled else "disable", self.name)
+        return (
+            f"'{shlex.join(done.args)}' failed: {done.stdout.strip()}" if done.returncode else None
+        )
+
+    def is_running(self) -> bool:
+        """Return whether one of its processes is in this network namespace."""
+        here = os.readlink("/proc/self/ns/net")
+        for pid in filter(str.isdigit, os.listdir("/proc")):
+            with suppress(OSError):  # the process has exited
+                words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:2]
+                names = [os.path.basename(os.fsdecode(word)) for word in words]
+                program = names[-1] if names[0] in INTERPRETERS else names[0]
+                if program in PROGRAMS[self.name] and os.readlink(f"/proc/{pid}/ns/net") == here:
+                    return True
+        return False
+
+    def awaited(self, points: Collection[Point]) -> str | None:
+        """Return what the daemon lacks to serve these data points, apart from their addresses."""
+        return None
+
+    def needs_peers(self, points: Collection[Point]) -> bool:
+        """Return whether the daemon could serve these data points, if only its peers ran."""
+        return False
+
+
+class FlipDaemon(ManagedDaemon):
+    """flip on this host.
+
+    :param control: its control socket.
+    """
+
+    def __init__(
+        self, control: Path, start: Sequence[str] | None, stop: Sequence[str] | None
+    ) -> None:
+        super().__init__("flip", start, stop)
+        self._control = control
+        self._pid: int | None = None
+
+    def is_running(self) -> bool:
+        """Return whether the process that last listened on the control socket is alive."""
+        with suppress(OSError), socket.socket(socket.AF_UNIX) as probe:
+            probe.settimeout(1.0)
+            probe.connect(str(self._control))
+            peer = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
+            self._pid = CREDENTIALS.unpack(peer)[0]
+            return True
+        with suppress(OSError):
+            return bool(Path(f"/proc/{self._pid}/cmdline").read_bytes())  # empty for a zombie
+        return False
+
+    def awaited(self, points: Collection[Point]) -> str | None:
+        """Return why the node is not ready, or does not hold one of these data points."""
+        status = self._status()
+        if status is None:
+            return "flip does not answer on its control socket"
+        if (failing := _failing_check(status, points)) is not None:
+            return failing
+        if not status["in_touch"]:
+            return "flip has no quorum; check the witness, and the port between the nodes"
+        if status["status"] != "active":
+            return "flip is not ready"
+        for name, system in status["systems"].items():
+            missing = sorted({datum for one, datum in points if one == name} - {*system["held"]})
+            if missing:
+                why = system["failed"].get(missing[0]) or system["waiting"].get(missing[0])
+                why = why or system["ineligible"] or "it is placed on another node"
+                return f"flip does not hold {few(missing)}: {why}"
+        return None
+
+    def needs_peers(self, points: Collection[Point]) -> bool:
+        """Return whether the node is healthy, but has no quorum."""
+        status = self._status()
+        if status is None or _failing_check(status, points) is not None:
+            return False
+        return not status["in_touch"] and status["uptime"] >= ALONE
+
+    def _status(self) -> Any:
+        try:
+            return request(self._control, "status", timeout=2.0)
+        except (ControlUnavailable, RequestRefused):
+            return None
+
+
+def _failing_check(status: Any, points: Collection[Point]) -> str | None:
+    """Return why a health check would make a peer take these data points, or None."""
+    for name in sorted({name for name, _ in points} & status["systems"].keys()):
+        check = status["systems"][name]["check"]
+        if check is not None and not check["fit"]:
+            return f"the health check of {name} does not pass: {check['reason'] or 'no result yet'}"
+    return None
+
+
+def _systemctl(*words: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        ("systemctl", *words),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+        start_new_session=True,
+    )

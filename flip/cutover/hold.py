@@ -1,0 +1,174 @@
+"""Keeps this host's VIPs working while no daemon has them.
+
+Linux accepts a packet for any local address on any interface. The VIPs are therefore also added to
+a tun device that neither daemon touches, and that vanishes with this process. While an IP stays on
+the host, its TCP connections and the routes with it as their source survive, and flip resets no
+connection.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import shutil
+import socket
+import struct
+import subprocess
+from collections.abc import Collection, Iterable
+from contextlib import ExitStack
+
+from flip.cutover.responder import NeighbourResponder
+from flip.cutover.routes import add_copies, remove_copies
+from flip.errors import CutoverFailed
+from flip.kernel.blocking import BlockingRequests, listed
+from flip.kernel.interface import Address, Link
+from flip.kernel.rtnetlink import (
+    ACK,
+    HOST,
+    LINK_HEADER,
+    LINK_INFO,
+    NUMBER,
+    SET_LINK,
+    UP,
+    Message,
+    Request,
+    all_links,
+    attributes,
+    delete_address,
+    new_address,
+    pack,
+    promote_secondaries,
+    text,
+    unpack,
+)
+from flip.kernel.sockets import HostSockets
+from flip.kernel.table import Table
+from flip.kernel.unmanaged import CUTOVER_INTERFACE
+
+SET_INTERFACE, TUN = 0x400454CA, 0x0001  # TUNSETIFF, IFF_TUN
+PARENT, OTHER_NAMESPACE, KIND = 5, 37, 1  # IFLA_LINK, IFLA_LINK_NETNSID, IFLA_INFO_KIND
+# Linux deletes all IPv4 routes through an interface together with its last address.
+PLACEHOLDER = "127.127.255.254"
+TABLE = "netdev flip_cutover"  # in nftables
+
+
+def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourResponder:
+    """Keep addresses, their routes and their virtual MACs working until `cleanup` is closed.
+
+    :raises CutoverFailed: this host lacks something that is needed.
+    :raises AddressError: netlink fails.
+    """
+    kernel = cleanup.enter_context(BlockingRequests(HostSockets()))
+    table = listed()
+    parents = dict(kernel.listing(all_links(), _macvlan_parent))
+    by_number = {link.number: link for link in table.links.values()}
+    links = {table.links[address.interface] for address in addresses}
+    below = {link.name: by_number[parents.get(link.number, link.number)] for link in links}
+    _add_to_device(kernel, addresses, cleanup)
+    for link in set(below.values()):
+        _keep_ipv4(kernel, table, link, addresses, cleanup)
+    remove_copies(kernel)
+    cleanup.callback(remove_copies, kernel)
+    add_copies(kernel, addresses, {link.number: below[link.name].number for link in links})
+    macs = {
+        (below[one.interface].name, pack(one.ip)): table.links[one.interface].mac
+        for one in addresses
+        if below[one.interface].announces and len(below[one.interface].mac) == 6
+    }
+    try:
+        responder = NeighbourResponder(macs, cleanup)
+    except OSError as error:
+        raise CutoverFailed(f"Cannot listen to ARP and neighbour discovery: {error}.") from error
+    macvlans = [(link, below[link.name]) for link in links if link.number in parents]
+    if macvlans:
+        _bypass(macvlans, cleanup)
+    return responder
+
+
+def remove(addresses: Collection[Address]) -> None:
+    """Remove the addresses that a daemon has left behind.
+
+    :raises AddressError: netlink fails.
+    """
+    links = listed().links
+    with BlockingRequests(HostSockets()) as kernel:
+        for address in addresses:
+            number = links[address.interface].number
+            kernel.carry_out([promote_secondaries(number)] if address.prefix < 32 else [])
+            _change(kernel, delete_address(address, number), f"remove {address}")
+
+
+def _add_to_device(
+    kernel: BlockingRequests, addresses: Iterable[Address], cleanup: ExitStack
+) -> None:
+    try:
+        device = cleanup.enter_context(open("/dev/net/tun", "rb", buffering=0))  # noqa: SIM115
+        fcntl.ioctl(device, SET_INTERFACE, struct.pack("16sH22x", CUTOVER_INTERFACE.encode(), TUN))
+    except OSError as error:
+        raise CutoverFailed(
+            f"Cannot create the interface {CUTOVER_INTERFACE} with /dev/net/tun: {error.strerror}."
+        ) from error
+    number = socket.if_nametoindex(CUTOVER_INTERFACE)
+    up = Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, UP, UP))
+    _change(kernel, up, f"bring up {CUTOVER_INTERFACE}")
+    for ip in {address.ip for address in addresses}:
+        copy = Address(CUTOVER_INTERFACE, ip, 8 * len(pack(ip)))
+        _change(kernel, new_address(copy, number, None, None, HOST, marked=False), f"add {copy}")
+
+
+def _keep_ipv4(
+    kernel: BlockingRequests,
+    table: Table,
+    link: Link,
+    leaving: Collection[Address],
+    cleanup: ExitStack,
+) -> None:
+    """Add the placeholder to an interface whose only IPv4 addresses are VIPs."""
+    placeholder = Address(link.name, PLACEHOLDER, 32)
+    here = {one for one in table.addresses if one.interface == link.name and one.version == 4}
+    if all(one.ip.startswith("127.") for one in here.difference(leaving)):
+        cleanup.callback(kernel.carry_out, [delete_address(placeholder, link.number)])
+        request = new_address(placeholder, link.number, None, None, HOST, marked=False)
+        _change(kernel, request, f"add {placeholder}")
+
+
+def _change(kernel: BlockingRequests, request: Request, action: str) -> None:
+    (result,) = kernel.carry_out([request])
+    if result.errno:
+        raise CutoverFailed(f"Cannot {action}: {result}.")
+
+
+def _macvlan_parent(message: Message) -> tuple[int, int] | None:
+    """Return the indexes of a macvlan and its parent, unless that is outside this container."""
+    found = attributes(message.payload[LINK_HEADER.size :])
+    kind = attributes(found[LINK_INFO]).get(KIND) if LINK_INFO in found else None
+    if kind is None or text(kind) != "macvlan" or OTHER_NAMESPACE in found:
+        return None
+    return unpack(LINK_HEADER, message.payload)[2], unpack(NUMBER, found[PARENT])[0]
+
+
+def _bypass(macvlans: Iterable[tuple[Link, Link]], cleanup: ExitStack) -> None:
+    """Readdress the frames for virtual MACs to the parent, which then accepts them itself.
+
+    Two macvlans cannot have one MAC address at the same time, so there is a gap between them.
+    """
+    if shutil.which("nft") is None:
+        raise CutoverFailed("Keeping a virtual MAC needs the program nft. Install nftables.")
+    chains = "".join(
+        f"chain virtual_mac_{link.number} {{\n"
+        f"type filter hook ingress device {json.dumps(parent.name)} priority 0\n"
+        f"ether daddr {link.mac.hex(':')} ether daddr set {parent.mac.hex(':')}"
+        " meta pkttype set host\n}\n"
+        for link, parent in macvlans
+    )
+    delete = f"table {TABLE}\ndelete table {TABLE}\n"  # succeeds whether or not it exists
+    _nft(f"{delete}table {TABLE} {{\n{chains}}}\n")
+    cleanup.callback(_nft, delete)
+
+
+def _nft(script: str) -> None:
+    done = subprocess.run(
+        ("nft", "-f", "-"), input=script, capture_output=True, text=True, start_new_session=True
+    )
+    if done.returncode:
+        raise CutoverFailed(f"nft cannot change the table {TABLE}: {done.stderr.strip()}")

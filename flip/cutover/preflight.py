@@ -1,0 +1,158 @@
+"""What a cutover will move on this host, and the checks that it is safe before anything stops."""
+
+from __future__ import annotations
+
+import math
+import os
+import socket
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+
+from flip.addresses.unmanaged import data_of
+from flip.allocation.plan import plan
+from flip.config import Config
+from flip.errors import CutoverFailed
+from flip.guard.interface import Point
+from flip.kernel.blocking import listed
+from flip.kernel.interface import Address
+from flip.kernel.unmanaged import CUTOVER_INTERFACE
+from flip.log import few
+from flip.programs.hooks import Hook
+
+GUARD = f"[ -e /sys/class/net/{CUTOVER_INTERFACE} ] && exit 0"
+LONGEST_SCRIPT = 1 << 20  # bytes that are searched for the guard
+CONNECT = 2.0  # seconds to wait for a node's TCP port
+
+
+class CutoverScope:
+    """The VIPs and the hosts of a cutover.
+
+    :param cluster: the cluster's configuration, whose `id` is not used.
+    :param without: the servers that do not take part.
+    :ivar hosts: the IDs of the servers that take part, in placement order.
+    :ivar vips: the data point of each of this server's VIPs.
+    :raises CutoverFailed: this server does not take part, or `without` names an unknown one.
+    """
+
+    def __init__(self, cluster: Config, me: str, without: Collection[str]) -> None:
+        self.cluster, self.me, self._without = cluster, me, without
+        systems = [
+            system
+            for system in cluster.systems.values()
+            if system.provider == "address" or system.alive == "ip_up"
+        ]
+        serving = {id for system in systems for id in cluster.servers_of(system.name)}
+        self.hosts = [id for id in cluster.servers if id in serving and id not in without]
+        self.vips: Mapping[str, Point] = {
+            ip: (system.name, datum)
+            for system in systems
+            if me in cluster.servers_of(system.name)
+            for ip, (_, datum, _) in data_of(system)
+        }
+        if unknown := [id for id in without if id not in cluster.servers or id == me]:
+            raise CutoverFailed(f"--without {unknown[0]} does not name another server.")
+        if me not in self.hosts:
+            raise CutoverFailed(
+                f"{me} serves no VIPs, so it needs no cutover. Start flip here before the cutover"
+                " to flip, and stop it after the cutover back."
+            )
+
+    def present(self) -> list[Address]:
+        """Return the VIPs on this host, except the cutover's copies and LVS addresses on `lo`."""
+        return [
+            address
+            for address in listed().addresses
+            if address.ip in self.vips
+            and address.interface != CUTOVER_INTERFACE
+            and (address.interface != "lo" or self._interface(address.ip) == "lo")
+        ]
+
+    def points(self, addresses: Iterable[Address]) -> set[Point]:
+        """Return the data points of VIPs."""
+        return {self.vips[address.ip] for address in addresses}
+
+    def check_absent_servers(self) -> None:
+        """Check that no server outside the cutover would acquire the VIPs.
+
+        :raises CutoverFailed: flip runs on one.
+        """
+        for id in self._without:
+            if self.cluster.servers[id].systems and self._runs_flip(id):
+                raise CutoverFailed(
+                    f"flip runs on {id}, and would acquire the VIPs. Stop it, or include {id}."
+                )
+
+    def check_placement(self, points: Collection[Point]) -> bool:
+        """Check that flip will have quorum, and will leave these data points on this host.
+
+        Return whether they stay only if this node acquires them before its peers start.
+
+        :raises CutoverFailed: it will not.
+        """
+        cluster = self.cluster
+        others = [id for id in cluster.servers if id not in self.hosts]
+        stopped = [id for id in others if id in self._without or not self._runs_flip(id)]
+        voters = len(others) - len(stopped) + (cluster.witness is not None)
+        if len(self.hosts) + voters < cluster.quorum:
+            raise CutoverFailed(
+                f"flip would have {len(self.hosts) + voters} of the {cluster.quorum} votes that it"
+                f" needs for quorum. Start flip on {few(stopped)} first if that is an arbiter, or"
+                " configure a witness."
+            )
+        placement = plan(cluster, stopped)
+        elsewhere = [
+            (system, datum, id)
+            for system, division in placement.items()
+            for id, data in division.items()
+            for datum in data
+            if id != self.me and (system, datum) in points
+        ]
+        for system, datum, id in elsewhere:
+            if cluster.systems[system].failback != math.inf or 1 + voters < cluster.quorum:
+                raise CutoverFailed(
+                    f"{datum} is on {self.me}, but flip would move it to {id}, which resets its"
+                    f" connections. Move it to {id} first, or put {self.me} first in the order of"
+                    f" the system {system} on all hosts."
+                )
+        return bool(elsewhere)
+
+    def _interface(self, ip: str) -> object:
+        return self.cluster.config_on(self.me, *self.vips[ip]).get("interface")
+
+    def _runs_flip(self, id: str) -> bool:
+        server = self.cluster.servers[id]
+        with suppress(OSError), socket.create_connection((server.ip, server.port), CONNECT):
+            return True
+        return False
+
+
+def check_scripts(hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[str]) -> None:
+    """Check that the scripts which react to a change of role will ignore the cutover.
+
+    :raises CutoverFailed: one does not mention the cutover's interface.
+    """
+    scripts = dict.fromkeys(" ".join(argv) for argv in _unguarded(hooks, systems))
+    if scripts:
+        raise CutoverFailed(
+            f"The daemons run these scripts as they stop and start: {few(list(scripts))}. One that"
+            " stops or restarts a service would break its connections. Begin each with the line"
+            f" '{GUARD}', or use --run-scripts if they are harmless."
+        )
+
+
+def _unguarded(
+    hooks: Mapping[str, Mapping[str, Hook]], systems: Collection[str]
+) -> Iterator[tuple[str, ...]]:
+    for system in sorted(systems):
+        for setting, hook in hooks.get(system, {}).items():
+            reacts = setting.startswith(("on_acquire", "on_release", "keepalived_notify"))
+            if reacts and not any(map(_mentions_cutover, hook.argv)):
+                yield tuple(hook.argv)
+
+
+def _mentions_cutover(word: str) -> bool:
+    """Return whether an argument, or the file that it names, has the interface's name."""
+    if os.path.isfile(word):
+        with suppress(OSError), open(word, "rb") as file:
+            return CUTOVER_INTERFACE.encode() in file.read(LONGEST_SCRIPT)
+    return CUTOVER_INTERFACE in word

@@ -1,0 +1,98 @@
+"""Answers ARP and neighbour solicitations for VIPs that are on no Ethernet interface.
+
+The kernel answers for an address on another interface only with `arp_ignore` 0, never for IPv6, and
+never with a virtual MAC.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Mapping
+from contextlib import ExitStack, suppress
+
+from flip.kernel import frames
+from flip.kernel.announcement import forwards
+from flip.kernel.probe import ADVERTISEMENT, ARP, LINK_LOCAL_HOPS, READ, SIZE, read_arp
+from flip.kernel.sockets import HostSockets, listen_to_arp
+
+SOL_PACKET, ADD_MEMBERSHIP, UNICAST = 263, 1, 3
+MEMBERSHIP = struct.Struct("=iHH8s")  # packet_mreq: interface, type, length, MAC address
+SOLICITED = 1 << 30  # flag of an advertisement
+PLACE = struct.Struct("=16sI")  # in6_pktinfo and ipv6_mreq: an address and an interface index
+
+
+class NeighbourResponder:
+    """Replies to the neighbours whenever `answer` is called.
+
+    :param macs: the MAC address to reply with, by interface name and packed IP address.
+    :param cleanup: closes the sockets.
+    :ivar socks: the sockets that become readable when there may be a question.
+    :raises OSError: a socket cannot be opened.
+    """
+
+    def __init__(self, macs: Mapping[tuple[str, bytes], bytes], cleanup: ExitStack) -> None:
+        self._macs = macs
+        self._names = {socket.if_nametoindex(name): name for name in {name for name, _ in macs}}
+        numbers = {name: number for number, name in self._names.items()}
+        self._arp = cleanup.enter_context(HostSockets().arp())
+        listen_to_arp(self._arp, True)
+        self.socks = [self._arp]
+        # Without this, a network card would drop the frames for a virtual MAC with its macvlan.
+        for name, mac in {(name, mac) for (name, _), mac in macs.items()}:
+            membership = MEMBERSHIP.pack(numbers[name], UNICAST, len(mac), mac)
+            self._arp.setsockopt(SOL_PACKET, ADD_MEMBERSHIP, membership)
+        groups = {
+            PLACE.pack(frames.SOLICITED_NODE + ip[-3:], numbers[name])
+            for name, ip in macs
+            if len(ip) == 16
+        }
+        if groups:
+            sock = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
+            self.socks.append(cleanup.enter_context(sock))
+            sock.setblocking(False)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, LINK_LOCAL_HOPS)
+            for group in groups:
+                sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, group)
+
+    def answer(self) -> None:
+        """Reply to the queued questions."""
+        for sock in self.socks:
+            with suppress(OSError):  # nothing is queued, or a reply is lost and asked for again
+                for _ in range(READ):
+                    self._answer_arp() if sock is self._arp else self._answer_solicitation(sock)
+
+    def announce(self) -> None:
+        """Announce every address once."""
+        for (name, ip), mac in self._macs.items():
+            if len(ip) == 4:
+                frame = frames.gratuitous_request(mac, ip)
+            else:
+                frame = frames.unsolicited_advertisement(mac, ip, forwards(name))
+            with suppress(OSError):  # the next daemon announces it too
+                self._arp.sendto(frame, (name, 0))
+
+    def _answer_arp(self) -> None:
+        frame, (name, *_) = self._arp.recvfrom(SIZE)
+        if read_arp(frame) is None:
+            return
+        *_, operation, asker, asker_ip, _, ip = ARP.unpack_from(frame)
+        mac = self._macs.get((name, ip))
+        if mac is not None and operation == frames.REQUEST and asker_ip != ip:
+            self._arp.sendto(frames.arp(frames.REPLY, mac, ip, asker, asker_ip, asker), (name, 0))
+
+    def _answer_solicitation(self, sock: socket.socket) -> None:
+        message, ancillary, _, (asker, *_) = sock.recvmsg(SIZE, SIZE)
+        if len(message) < ADVERTISEMENT.size or not ancillary or asker == "::":
+            return
+        kind, _, _, _, ip = ADVERTISEMENT.unpack_from(message)  # a solicitation has the same layout
+        number = PLACE.unpack(ancillary[0][2])[1]
+        name = self._names.get(number, "")
+        mac = self._macs.get((name, ip))
+        if mac is not None and kind == frames.NEIGHBOUR_SOLICITATION:
+            flags = SOLICITED | frames.OVERRIDE | (frames.ROUTER if forwards(name) else 0)
+            reply = ADVERTISEMENT.pack(frames.NEIGHBOUR_ADVERTISEMENT, 0, 0, flags, ip)
+            place = socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, PLACE.pack(bytes(16), number)
+            option = bytes((frames.TARGET_LINK_LAYER, 1)) + mac
+            sock.sendmsg([reply + option], [place], 0, (asker, 0, 0, number))

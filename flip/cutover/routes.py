@@ -1,0 +1,118 @@
+"""Temporary copies of the routes and rules that disappear when a daemon stops.
+
+A copy has a protocol number of its own, so neither daemon deletes it. The copy of a route also has
+a slightly higher metric, so it neither blocks nor overrides the route that the next daemon adds.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+from collections.abc import Collection, Iterator, Mapping
+from ipaddress import ip_interface
+
+from flip.errors import AddressError
+from flip.kernel.blocking import BlockingRequests
+from flip.kernel.connection_reset import DESTINATION, ROUTE_HEADER
+from flip.kernel.interface import PROTOCOL, Address
+from flip.kernel.routes import GET_ROUTE, GET_RULE, INTERFACE, METRIC, ON_LINK, ORIGIN
+from flip.kernel.rtnetlink import (
+    ACK,
+    CREATE,
+    DUMP,
+    FAMILIES,
+    NUMBER,
+    Message,
+    Request,
+    attribute,
+    attributes,
+    unpack,
+)
+from flip.kernel.sockets import DELETE_ROUTE, DELETE_RULE, NEW_ROUTE, NEW_RULE
+
+COPY = PROTOCOL + 1  # the protocol number of the copies
+KERNEL = 2  # the protocol number of the route to an address's subnet
+DAEMONS = (18, 112, PROTOCOL)  # keepalived, its earlier versions, and flip
+BEHIND = 2  # added to the metric; flip itself installs a route of metric 0 with metric 1
+CACHE_INFO = 12  # an attribute that only the kernel sets
+
+_Entry = tuple[tuple[int, ...], dict[int, bytes]]  # the header fields and attributes
+
+
+def add_copies(
+    kernel: BlockingRequests, addresses: Collection[Address], parents: Mapping[int, int]
+) -> None:
+    """Copy the daemons' routes and rules, and the routes to the subnets of these addresses.
+
+    :param parents: the index of each macvlan's parent, which outlasts the macvlan.
+    :raises AddressError: the kernel refuses a copy.
+    """
+    subnets = {ip_interface((one.ip, one.prefix)).network for one in addresses}
+    prefixes = {
+        (one.network_address.packed, one.prefixlen) for one in subnets if one.num_addresses > 1
+    }
+    routes = [
+        (header, found)
+        for header, found in _routes(kernel, KERNEL)
+        if (found.get(DESTINATION), header[1]) in prefixes
+    ]
+    routes += [route for protocol in DAEMONS for route in _routes(kernel, protocol)]
+    requests = [Request(NEW_ROUTE, ACK | CREATE, _copy(*route, parents)) for route in routes]
+    requests += [
+        Request(NEW_RULE, ACK | CREATE, _payload(header, found | {ORIGIN: bytes((COPY,))}))
+        for header, found in _rules(kernel, DAEMONS)
+    ]
+    for request in requests:
+        (result,) = kernel.carry_out([request])
+        if result.errno not in (0, errno.EEXIST):
+            raise AddressError(f"Cannot copy a route or rule: {result}.", result.errno)
+
+
+def remove_copies(kernel: BlockingRequests) -> None:
+    """Remove all copies, including those of a command that was killed."""
+    requests = [Request(DELETE_RULE, ACK, _payload(*rule)) for rule in _rules(kernel, (COPY,))]
+    requests += [Request(DELETE_ROUTE, ACK, _payload(*route)) for route in _routes(kernel, COPY)]
+    for request in requests:
+        kernel.carry_out([request])  # it fails if the entry has just vanished with its interface
+
+
+def _copy(header: tuple[int, ...], found: dict[int, bytes], parents: Mapping[int, int]) -> bytes:
+    (metric,) = NUMBER.unpack(found.get(METRIC, bytes(4)))
+    changed = {METRIC: NUMBER.pack(min(metric + BEHIND, 0xFFFFFFFF))}
+    if INTERFACE in found:
+        (number,) = NUMBER.unpack(found[INTERFACE])
+        changed[INTERFACE] = NUMBER.pack(parents.get(number, number))
+    return _payload((*header[:5], COPY, *header[6:]), found | changed)
+
+
+def _routes(kernel: BlockingRequests, protocol: int) -> Iterator[_Entry]:
+    for header, found in _dump(kernel, GET_ROUTE, protocol):
+        if header[5] == protocol:
+            found.pop(CACHE_INFO, None)
+            yield (*header[:-1], header[-1] & ON_LINK), found  # other flags are the kernel's state
+
+
+def _rules(kernel: BlockingRequests, protocols: Collection[int]) -> list[_Entry]:
+    try:
+        rules = _dump(kernel, GET_RULE, 0)
+    except AddressError as error:
+        if error.errno != errno.EOPNOTSUPP:  # no policy routing
+            raise
+        return []
+    return [rule for rule in rules if rule[1].get(ORIGIN, b"\0")[0] in protocols]
+
+
+def _dump(kernel: BlockingRequests, kind: int, protocol: int) -> list[_Entry]:
+    header = ROUTE_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0, protocol, 0, 0, 0)
+    return kernel.listing(Request(kind, DUMP, header), _read)
+
+
+def _read(message: Message) -> _Entry | None:
+    header = unpack(ROUTE_HEADER, message.payload)
+    found = attributes(message.payload[ROUTE_HEADER.size :])
+    entry = header, {kind: bytes(value) for kind, value in found.items()}
+    return entry if header[0] in FAMILIES else None
+
+
+def _payload(header: tuple[int, ...], found: Mapping[int, bytes]) -> bytes:
+    return ROUTE_HEADER.pack(*header) + b"".join(attribute(*one) for one in found.items())
