@@ -33,8 +33,8 @@ TEXT = st.text(st.characters(exclude_categories=()), max_size=8)
 NUMBER = st.integers(0, 2**40)
 SECONDS = st.floats(0, 1e9)
 POINT = st.tuples(TEXT, TEXT)
-HOOK = st.builds(Hook, TEXT, st.lists(TEXT, max_size=3).map(tuple))
 MEMBERS = st.lists(TEXT, max_size=3).map(tuple)
+HOOK = st.builds(Hook, TEXT, MEMBERS, st.none() | MEMBERS)
 CALL = st.builds(HookCall, HOOK, TEXT, TEXT, TEXT, TEXT, TEXT, SECONDS, MEMBERS, st.none() | HOOK)
 
 
@@ -85,3 +85,12 @@ class MessageTests(SynchronousTestCase):
             decode_order(b'["Pong", 1]')
         with self.assertRaises(ValueError):
             decode_report(b'["Ping", 1]')
+
+
+class EarlierVersionTests(SynchronousTestCase):
+    def test_hook_without_arguments(self) -> None:
+        """It keeps its form, because daemon and guard can be of different versions."""
+        line = b'["Run", 1, [["up", ["/up"]], "alive", "ip", "a", "{}", "me", 1.0, ["a"], null]]'
+        call = HookCall(Hook("up", ("/up",)), "alive", "ip", "a", "{}", "me", 1.0, ("a",))
+        assert_that(decode_order(line), equal_to(Run(1, call)))
+        assert_that(encode(Run(1, call)), equal_to(line))

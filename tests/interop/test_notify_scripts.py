@@ -116,7 +116,7 @@ class KeepalivedTests(Scenario, SynchronousTestCase):
         for id, priority in PRIORITIES.items():
             lines = [
                 "global_defs {", "script_user root", "}",
-                "vrrp_script alive {", f'script "{self.check} {self.broken(id)}"', "timeout 20", "}",
+                "vrrp_script alive {", f'script "{self.check} {self.broken(id)}"', "}",
                 f"vrrp_sync_group {GROUP} {{",
                 "group {", *ADDRESSES, "}", "track_script {", "alive", "}",
                 *self.directives(id, GROUP),

@@ -114,6 +114,13 @@ class NotifierTests(SynchronousTestCase):
         self.programs.end()
         assert_that(self.told(), equal_to([("mail", "of none")]))
 
+    def test_different_arguments(self) -> None:
+        """They make two programs of one executable."""
+        self.start(all=MAIL._replace(arguments=("ops",)), ip=MAIL._replace(arguments=("net",)))
+        self.note("of ip", about=EventDetails("ip"))
+        self.told()
+        assert_that([call.words for call in self.programs.calls], equal_to([("ops",), ("net",)]))
+
     def test_restart(self) -> None:
         """What happened since the node started is told, and nothing of an earlier life."""
         self.note("before")

@@ -50,6 +50,39 @@ class FindHookTests(SynchronousTestCase):
             path = self.write(directory / "ip_up")
             assert_that(self.find("ip_up"), equal_to(Hook("ip_up", (str(path),))))
 
+    def test_argument_list(self) -> None:
+        """Only the first item is looked up, and a record keeps the rest."""
+        path = str(self.write(self.bin / "my up"))
+        for arguments in ((), ("",), ("address",), ("a b", "my up")):
+            hook = self.find(("my up", *arguments))
+            assert_that(hook, equal_to(Hook("my up", (path,), arguments)))
+            assert_that(Hook.of_record(hook.recorded), equal_to(hook._replace(name=path)))
+
+    def test_record_of_an_earlier_version(self) -> None:
+        """All its words are the executable, and the data point and its config follow them."""
+        words = self.find("ip_down").argv
+        assert_that(Hook.of_record(words), equal_to(Hook(words[-1], words, None)))
+
+    def test_command_line(self) -> None:
+        """The error shows the list to write."""
+        for text, written in (
+            ("pidof haproxy", '["pidof", "haproxy"]'),
+            ("/bin/tell 'a b' c", '["/bin/tell", "a b", "c"]'),
+            ("ps ax | grep x", '["sh", "-c", "ps ax | grep x"]'),
+        ):
+            assert_that(self.refusal(text), contains_string(f"write a list: {written}."))
+        assert_that(self.refusal(("pidof haproxy",)), contains_string('["pidof", "haproxy"]'))
+        assert_that(self.refusal(("pidof -x", "Zq81")), contains_string("separate item"))
+        assert_that(self.refusal(("missing", "Zq81")), not_(contains_string("Zq81")))
+        assert_that(self.refusal("it's missing"), contains_string("does not exist"))
+
+    def test_unusable_file_with_a_space(self) -> None:
+        self.write(self.base / "my up", mode=0o644)
+        assert_that(self.refusal("my up"), contains_string("chmod +x"))
+
+    def test_built_in_hook_without_arguments(self) -> None:
+        assert_that(self.refusal(("ip_up",)), contains_string('write "ip_up", not a list'))
+
     def test_absolute_path(self) -> None:
         """An absolute path is looked for nowhere else."""
         path = self.write(self.root / "elsewhere")
