@@ -86,7 +86,7 @@ def with_interfaces(system: System, interfaces: Mapping[str, str]) -> System:
     special = dict(system.special)
     for datum, name in interfaces.items():
         point = system.points[datum]
-        special[datum] = replace(point, config={"interface": name, **point.config})
+        special[datum] = replace(point, config={**point.config, "interface": name})
     usable = (one for one in _companions(system, interfaces) if one.words.get("dev") != UNDETECTED)
     addressing = replace(system.addressing, companions=tuple(usable))
     return replace(system, special=special, addressing=addressing)
@@ -138,7 +138,6 @@ class InterfaceDetector:
         self._changed = changed
         self._subnets: Subnets | None = None  # None until the kernel is available
         self._detected: dict[Point, str] = {}
-        self._acquired_on: dict[Point, str] = {}  # the interface of the last `alive`
         self._check: IDelayedCall | None = None
         self._grace: IDelayedCall | None = None
         self.switch(systems)
@@ -147,7 +146,6 @@ class InterfaceDetector:
         """Apply a new configuration; the caller must call `look` afterwards."""
         self._configured = systems
         self._vips = vips_of(systems.values())
-        self._acquired_on = {at: on for at, on in self._acquired_on.items() if at in self._managed}
         self._adopt(None if self._subnets is None else self._current())
 
     def look(self) -> None:
@@ -173,7 +171,7 @@ class InterfaceDetector:
         name = self._interface(point)
         if call.event == "alive" and self._subnets is not None:
             try:
-                name = self._acquired_on[point] = name or self._subnets.interface(call.members)
+                name = name or self._subnets.interface(call.members)
             except InterfaceUndetected as error:
                 raise HookFailed(f"address: {error.details}") from None
         return _with_interface(call.config, name or NOWHERE)
@@ -201,8 +199,8 @@ class InterfaceDetector:
         self._check_soon()
 
     def _interface(self, point: Point) -> str | None:
-        held = self._acquired_on.get(point) if point in self._managed else None
-        return held or self._detected.get(point)
+        kept = self._managed.by_point.get(point)
+        return self._detected.get(point) if kept is None else kept.assignment.interface
 
     def _check_soon(self) -> None:
         if self._vips and self._subnets is not None and not (self._check and self._check.active()):
@@ -237,11 +235,9 @@ class InterfaceDetector:
         for name, system in self._configured.items():
             found = Detection({}, None) if subnets is None else detect(system, subnets)
             self._detected |= {(name, id): on for id, on in found.interfaces.items()}
-            held = {
-                id: on
-                for (of, id), on in self._acquired_on.items()
-                if of == name and (of, id) in self._managed and id in system.points
-            }
+            # A held data point keeps its routes and its link monitoring without its subnet.
+            known = ((one.id, self._interface((name, one.id))) for one in without_interface(system))
+            held = {id: on for id, on in known if on is not None}
             systems[name] = with_interfaces(system, {**held, **found.interfaces})
             if found.problem is not None:
                 problems[name] = found.problem

@@ -162,14 +162,22 @@ def _ip_up_problems(config: Config) -> list[Problem]:
 
 
 def _unmanaged_addresses(config: Config) -> list[Problem]:
-    """Return warnings for configured VIPs that are on this host but were not added by flip."""
+    """Return warnings for configured VIPs that are on this host but were not added by flip.
+
+    A VIP whose interface cannot be detected gets a warning as well.
+    """
     from flip.addresses.unmanaged import strangers_here
+    from flip.consensus.host import LocalHost
     from flip.errors import AddressError
     from flip.kernel.unmanaged import complaint
+    from flip.reconfiguration.inspection import detected_systems
 
     found = []
-    for name in config.me.systems:
-        system = config.systems[name]
+    for name, (system, problem) in detected_systems(LocalHost(str(config.path)), config).items():
+        if problem is not None:
+            message = f"cannot be detected: {problem}. This node is ineligible until that changes"
+            path = ("cluster", "system", name, "config", "interface")
+            found.append(ValidationIssue(path, message).problem)
         if system.provider is None and system.alive != "ip_up":
             continue
         try:

@@ -151,6 +151,25 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
     )
 
 
+def seen_by(config: Config, id: str) -> Config:
+    """Return a configuration with the ID and the `config` overrides of a different server."""
+    servers = (config.me, config.servers.get(id, config.me))
+    if not any(server.config or server.system_config for server in servers):
+        return replace(config, id=id)
+    systems = {name: _overridden(one, servers[1]) for name, one in config.systems.items()}
+    return replace(config, id=id, systems=systems)
+
+
+def _overridden(system: System, server: Server) -> System:
+    overrides = server.overrides(system.name) if system.name in server.systems else {}
+    config = {**system.common_config, **overrides}
+    data = [points.as_written(system.special.get(datum, datum)) for datum in system.data]
+    addressing = address_provider.addressing({"provider": system.provider, "data": data}, config)
+    return replace(
+        system, config=config, special=points.special(data, config), addressing=addressing
+    )
+
+
 def agreed(
     config: Config,
     revision: int,

@@ -57,6 +57,14 @@ def special(data: Iterable[Written], config: Mapping[str, Any]) -> dict[str, Poi
     return found
 
 
+def as_written(point: Point | str) -> Written:
+    """Return a JSON value from which `special` builds this data point."""
+    if isinstance(point, str):
+        return point
+    members = [*point.members]
+    return {"id": point.id, "members": members, "prefer": point.prefer, "config": point.own_config}
+
+
 def ids(system: Section) -> Iterator[tuple[int, str]]:
     """Yield the index and ID of each of a system's data points."""
     for at, written in written_points(system):

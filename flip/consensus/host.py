@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import NamedTuple, Protocol
 
 from flip.config import Config
@@ -12,6 +12,7 @@ from flip.config.document import Document
 from flip.config.identity import DISCARD, is_local
 from flip.config.loading import from_document, read_document
 from flip.errors import AddressError
+from flip.kernel.subnets import Subnets, attachments
 from flip.programs.hooks import Hook, find_hooks, find_notified
 
 
@@ -59,6 +60,9 @@ class HostAccess(Protocol):
 
     def interfaces(self) -> Mapping[str, str | None] | None:
         """Return each interface with the reason why it cannot carry addresses; None if unknown."""
+
+    def subnets(self, vips: Container[str]) -> Subnets | None:
+        """Return the subnets that the host has besides those of `vips`; None if unknown."""
 
 
 class LocalHost:
@@ -114,6 +118,15 @@ class LocalHost:
             name: f"is a {link.port} port" if link.port else None if link.up else "is down"
             for name, link in links.items()
         }
+
+    def subnets(self, vips: Container[str]) -> Subnets | None:
+        from flip.kernel.blocking import listed
+
+        try:
+            table = listed()
+        except AddressError:
+            return None
+        return Subnets(attachments(table.addresses, table.links, vips))
 
 
 def _socket(ip: str, kind: int) -> socket.socket:

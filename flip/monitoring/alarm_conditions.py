@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Iterator
 
 from flip.alarms import Alarm, AlarmCode
+from flip.consensus.older_nodes import outdated
 from flip.monitoring import lease_status
 from flip.monitoring.parts import NodeParts
 from flip.wire.claims import Phase
@@ -30,6 +31,9 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
 def _configuration(node: NodeParts) -> Iterator[Alarm]:
     if node.reconciler.difference.alarm:
         yield Alarm(AlarmCode.CONFIG_MISMATCH, node.reconciler.difference.alarm)
+    if node.consensus is not None:
+        for id, message in outdated(node.membership.roster, node.consensus.shared):
+            yield Alarm(AlarmCode.NODE_OUTDATED, message, id)
     if node.consensus is not None and node.consensus.alarm is not None:
         yield node.consensus.alarm
     elif node.config.joining:

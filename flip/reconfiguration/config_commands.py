@@ -13,6 +13,7 @@ from flip.allocation import moves, plan
 from flip.config import Config
 from flip.config.canonical import equivalent
 from flip.config.change_rules import changes, obstacles, own_obstacles
+from flip.consensus import older_nodes
 from flip.consensus.active_config import configure
 from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import (
@@ -30,6 +31,7 @@ from flip.consensus.revision import (
 from flip.consensus.service import ConsensusService, complaints
 from flip.consensus.successors import with_file, with_revoked, without_old_key
 from flip.errors import BadRequest, CannotAgree, ConfigError
+from flip.log import few
 from flip.monitoring.parts import NodeParts
 from flip.reconfiguration import effects
 from flip.reconfiguration.reload import Reload
@@ -184,6 +186,9 @@ class ConfigCommands:
         if problems := tuple(one.problem for one in find_obstacles(before, after)):
             raise ConfigError(NEW_FILE, problems)
         answers = await consensus.examine(wanted)
+        roster, current = parts.membership.roster, [id for id in answers if answers[id].running]
+        if unsupported := [*older_nodes.refusals(roster, now.file, file, current)]:
+            raise ConfigError(NEW_FILE, tuple(one.problem for one in unsupported))
         present = [*filter(consensus.acceptor_set.present, wanted.members)]
         change = effects.Proposal(before, after, final, self._held(), present, answers)
         outages, moved = await self._host.elsewhere(_predict, change)
@@ -200,6 +205,10 @@ class ConfigCommands:
         ]
         warnings = [str(one) for one in final.warnings if one not in before.warnings]
         warnings += effects.degradations(change)
+        if unseen := older_nodes.unseen(roster, now.file, file):
+            warnings.append(
+                f"the flip version on {few(unseen)} is unknown; an older one cannot run this change"
+            )
         if (
             now.sealing
             and now.old_key

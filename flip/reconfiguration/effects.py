@@ -49,20 +49,21 @@ def outages(change: Proposal) -> list[str]:
 
 
 def _without_server(change: Proposal, system: System, points: list[str]) -> Iterator[str]:
-    by_interface: dict[str, list[str]] = {}
+    alike: dict[str, list[str]] = {}  # data points that share an interface on every server
     for datum in points:
-        by_interface.setdefault(interface_of(system.points[datum].config), []).append(datum)
+        alike.setdefault(interface_of(system.points[datum].own_config), []).append(datum)
     servers = change.final.servers_of(system.name)
-    for interface, data in by_interface.items():
-        reasons = {id: _obstacle(change, id, system.name, interface) for id in servers}
+    for data in alike.values():
+        reasons = {id: _obstacle(change, id, system.name, data[0]) for id in servers}
         if all(reasons.values()):
             why = few([f"{id}: {reason}" for id, reason in reasons.items()], LISTED)
             yield f"{system.name}: no node could serve {few(data, LISTED)} ({why})"
 
 
-def _obstacle(change: Proposal, id: str, system: str, interface: str) -> str | None:
+def _obstacle(change: Proposal, id: str, system: str, datum: str) -> str | None:
     if id not in change.present:
         return "not running" if id in change.before.servers else "has not joined yet"
+    interface = interface_of(change.final.config_on(id, system, datum))
     reported = change.answers[id].unservable if id in change.answers else ()
     matching = (
         one for one in reported if one.system == system and one.interface in ("", interface)

@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IDelayedCall
 
 from flip.alarms import AlarmCode
+from flip.consensus import older_nodes
 from flip.consensus.base import legacy_base
 from flip.consensus.revision import Values, fingerprint, local, shared
 from flip.consensus.service import ConsensusService
@@ -201,13 +202,22 @@ class FileWatch:
 
     async def _resolve_restart(self) -> None:
         """Apply the startup file, unless a peer that lacks it still runs the previous one."""
-        node, peers = self._node, self._running().membership.roster.others
+        node, roster = self._node, self._running().membership.roster
+        peers = roster.others
         answers = await self._consensus.poll(filter(self._consensus.acceptor_set.present, peers))
         if self._consensus.number:
             return
         others = {id: one for id, one in answers.items() if one.pending != node.pending}
         waiting = [id for id, one in others.items() if one.running == node.fingerprint]
-        if waiting:
+        unseen = older_nodes.unseen(roster, node.shared, node.loaded.file)
+        unknown = [
+            id
+            for id in unseen
+            if roster.present(id) and not (id in answers and answers[id].running)
+        ]
+        if unknown:
+            self._alarm(f"has settings that {few(unknown)} may not support")
+        elif waiting:
             self._alarm(f"has edits that {few(waiting)} did not restart with")
         elif not self._is_due():
             self._alarm("has edits that are not committed")

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from ipaddress import ip_address
 from typing import Any
 
+from flip.addresses.detection import detect, vips_of, with_interfaces
 from flip.config import Config, System
 from flip.config.locations import ValidationIssue, shown
 from flip.config.routes import unknown_sources, unknown_tables
@@ -68,20 +69,38 @@ def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list
         return reason and f"interface {shown(name)} {reason}"
 
     found = []
-    for name in after.me.systems:
-        system, former = after.systems[name], before.systems.get(name)
+    for name, (system, undetected) in detected_systems(host, after).items():
+        former = before.systems.get(name)
+        if undetected is not None:
+            found.append(Unservable(name, "", undetected))
         # For other hooks, `interface` is a device only if its present value is one.
         if sets_addresses(system) or (
             former is not None and any(one in links for one in interfaces_of(former))
         ):
+            named = interfaces_of(after.systems[name])  # peers do not know the detected ones
             found += [
-                Unservable(name, one, why) for one in interfaces_of(system) if (why := problem(one))
+                Unservable(name, one if one in named else "", why)
+                for one in interfaces_of(system)
+                if (why := problem(one))
             ]
         for route in system.addressing.companions if system.addressing is not None else ():
             device = route.words.get("dev")
             if device and device not in links:
                 found.append(Unservable(name, "", f"a route's {problem(device)}"))
     return found
+
+
+def detected_systems(host: HostAccess, config: Config) -> dict[str, tuple[System, str | None]]:
+    """Return this node's systems with their detected interfaces, each with its problem or None."""
+    systems = [config.systems[name] for name in config.me.systems]
+    subnets = host.subnets(vips) if (vips := vips_of(systems)) else None
+    if subnets is None:
+        return {system.name: (system, None) for system in systems}
+    detections = ((system, detect(system, subnets)) for system in systems)
+    return {
+        system.name: (with_interfaces(system, found.interfaces), found.problem)
+        for system, found in detections
+    }
 
 
 def sets_addresses(system: System) -> bool:

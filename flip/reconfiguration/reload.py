@@ -21,6 +21,7 @@ from flip.config.change_rules import (
 )
 from flip.config.document import Document
 from flip.config.locations import ValidationIssue
+from flip.consensus import older_nodes
 from flip.consensus.active_config import ActiveConfig, build, committed, configure, resolve
 from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.revision import Revision, Values, fingerprint, local
@@ -237,6 +238,9 @@ class Reload:
         if not after.revision and not after.joining and not restarting:
             problems = [*obstacles(before, after), *self._blockers(after)]
             problems += moved_exclusive(before, after)
+        if not after.revision and not after.joining:
+            roster = self._running().membership.roster
+            problems += older_nodes.refusals(roster, self.shared, loaded.shared)
         if problems:
             raise ConfigError(str(after.path), tuple({one.problem: None for one in problems}))
         return await self._activate(loaded)

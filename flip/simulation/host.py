@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import replace
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any
 
 from flip.config import Config, Problem, System
+from flip.config.build import seen_by
 from flip.config.document import Document
 from flip.config.keepalived_notify import programs_of
 from flip.config.loading import OWNERS_ONLY, assemble
@@ -19,9 +20,11 @@ from flip.consensus.host import Programs
 from flip.errors import ConfigError
 from flip.journal.disk import Disk
 from flip.journal.grant_store import Elsewhere
+from flip.kernel.subnets import Subnets
 from flip.programs.call import Hook
 from flip.reconfiguration.inspection import interfaces_of
 from flip.simulation.machine import Machine
+from flip.simulation.placement import DETECTED, SUBNETS
 
 PATH = "/etc/flip/flip.json"
 STATE = Path("/var/lib/flip")
@@ -46,8 +49,9 @@ class SimulatedHost:
         config = validated(document.value)
         if id is None or id not in config.servers:
             raise ConfigError(PATH, (Problem("id", f"there is no server {id}"),))
+        config = seen_by(config, id)
         self._named.update(name for one in config.systems.values() for name in interfaces_of(one))
-        return replace(config, id=id)
+        return config
 
     def programs(self, config: Config) -> Programs:
         return Programs(found_hooks(config), {})
@@ -71,6 +75,13 @@ class SimulatedHost:
         }
         planned = dict.fromkeys(self._named - machine.interfaces - machine.lacks)
         return planned | present
+
+    def subnets(self, vips: Container[str]) -> Subnets | None:
+        machine = self._machine
+        lost = (
+            DETECTED in machine.interfaces | machine.lacks and DETECTED not in machine.stack.links
+        )
+        return Subnets(() if lost else SUBNETS)
 
 
 def validated(description: Mapping[str, Any]) -> Config:

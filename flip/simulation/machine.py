@@ -116,10 +116,10 @@ class Machine:
         self.interfaces: set[str] = set()
         self.lacks: set[str] = set()
         self._create_interfaces(config)
+        self.placement = Placement(config, self.stack)
         self.stack.watch(self)
         self.stack.lapsing = self._lapsing
         self.stack.refuses = self._refuses
-        self.placement = Placement(config, self.stack)
         self._slowness = WORK
         self._eligibility: dict[str, EligibilityState] = {}
         self._starts = 0

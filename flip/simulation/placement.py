@@ -7,13 +7,17 @@ from functools import partial
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from typing import Any
 
+from flip.addresses.detection import vips_of
 from flip.addresses.managed import macvlan_of
 from flip.config import Config
+from flip.config.build import seen_by
 from flip.config.values import System
 from flip.kernel.interface import Address
 from flip.simulation.stack import Stack
 
 Point = tuple[str, str]  # a system and one of its data points
+DETECTED = "eth0"  # where every machine finds the VIPs whose config names no interface
+SUBNETS = (Address(DETECTED, "198.18.0.1", 0), Address(DETECTED, "100::1", 0))  # contain any VIP
 
 
 def provided(system: System) -> bool:
@@ -27,8 +31,9 @@ def addresses_in(config: Config, node: str | None = None) -> Iterator[tuple[Poin
     An address with a virtual MAC has the name of the parent interface here.
     """
     names = config.systems if node is None else config.servers[node].systems
+    systems = config.systems if node is None else seen_by(config, node).systems
     for name in names:
-        system = config.systems[name]
+        system = systems[name]
         if provided(system):
             for datum, point in system.points.items():
                 for member in point.members:
@@ -40,7 +45,7 @@ def _address(member: str, config: Mapping[str, Any]) -> Address:
     prefix = interface.network.prefixlen
     if "/" not in member:
         prefix = config.get("prefix", prefix)
-    return Address(config["interface"], str(interface.ip), prefix)
+    return Address(config.get("interface", DETECTED), str(interface.ip), prefix)
 
 
 def interfaces(config: Config, node: str | None = None) -> list[str]:
@@ -60,6 +65,14 @@ def uplink(config: Config) -> str | None:
         bits = max(map(partial(_common, ip), own))
         alike[address.interface] = max(bits, alike.get(address.interface, bits))
     return max(sorted(alike), key=alike.__getitem__, default=None)
+
+
+def counterpart(config: Config, node: str, name: str | None) -> str | None:
+    """Return the interface on which `node` has the addresses that `config` has on `name`."""
+    if seen_by(config, node).systems is config.systems:
+        return name
+    points = {point for point, address in addresses_in(config) if address.interface == name}
+    return next((one.interface for at, one in addresses_in(config, node) if at in points), name)
 
 
 def _common(one: IPv4Address | IPv6Address, two: IPv4Address | IPv6Address) -> int:
@@ -90,6 +103,8 @@ class Placement:
                 self._places.setdefault(point, set()).add(address)
                 self._addresses.setdefault(point, []).append(address)
                 self._interfaces.setdefault(point[0], set()).add(configured.interface)
+        if vips_of(config.systems.values()):
+            self._stack.configure(*SUBNETS)
 
     def point_of(self, address: Address) -> Point | None:
         """Return the data point that an address belongs to, if any."""

@@ -14,6 +14,7 @@ from flip.simulation.distributions import Distribution
 from flip.simulation.faults import Fault, schedule_faults
 from flip.simulation.interruption import interruptible
 from flip.simulation.invariants import Invariants
+from flip.simulation.placement import counterpart
 from flip.simulation.report.answering import answer
 from flip.simulation.report.answers import Answers
 from flip.simulation.report.recording import Recording
@@ -75,7 +76,7 @@ def rehearse(
     try:
         for machine in world.machines.values():
             machine.hook_time = hook_time or machine.hook_time
-            machine.uplink = uplink
+            machine.uplink = counterpart(world.base, machine.id, uplink)
         with interruptible(world), overheard(failures):
             _start(world, schedule.parsed)
             schedule_faults(world, schedule.parsed)

@@ -65,6 +65,7 @@ class Stack:
         self._links: dict[str, Link] = {}
         self._entries: dict[Address, _Entry] = {}
         self._watchers: list[Watcher] = []
+        self._own: set[Address] = set()  # see `configure`
         self._lifetimes = {
             version: SimulatedLifetimes(agenda, clock, rng, self._lapse) for version in (4, 6)
         }
@@ -160,6 +161,15 @@ class Stack:
         self._lifetimes[address.version].forget(address)
         self._lifetimes[address.version].begin(anchor or address, valid)
 
+    def configure(self, *addresses: Address) -> None:
+        """Give the host addresses of its own, which return with their interface."""
+        self._own.update(addresses)
+        for address in sorted(self._own - self._entries.keys()):
+            if address.interface in self._links:
+                entry = self._entries[address] = _Entry(math.inf, None, marked=False)
+                for watcher in list(self._watchers):
+                    watcher.assigned(address, self._as_assigned(entry))
+
     def remove(self, address: Address) -> None:
         """Remove an address, if it is assigned, and notify the watchers."""
         if self._entries.pop(address, None) is not None:
@@ -201,10 +211,11 @@ class Stack:
             mac = bytes((2, 0, 0, *self._number.to_bytes(2, "big"), self._made % 256))
             self._links[name] = Link(self._made + 1, name, mac, up=True, announces=name != "lo")
             self._notify_link(name)
+            self.configure()
 
     def lose_power(self) -> None:
-        """Remove all addresses and macvlans, as a power loss does."""
-        for address in list(self._entries):
+        """Remove all addresses and macvlans except the host's own, as a power loss does."""
+        for address in [one for one in self._entries if one not in self._own]:
             self.remove(address)
         self.remove_empty_macvlans()
 

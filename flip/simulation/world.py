@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import replace
 from typing import Any
 
 from msgspec import structs
 from twisted.internet.defer import Deferred
 
 from flip.config import Config
-from flip.config.build import agreed
+from flip.config.build import agreed, seen_by
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.revision import encode, first, shared
 from flip.errors import ConfigError
@@ -84,7 +83,7 @@ class World(Environment[Machine]):
 
     def configuration_of(self, id: str, base: Config | None = None) -> Config:
         """Return `base`, or the current configuration, as seen by node `id`."""
-        return replace(base or self.base, id=id)
+        return seen_by(base or self.base, id)
 
     def close(self) -> None:
         """Kill all processes and discard the disks, without notifying observers."""
