@@ -98,7 +98,8 @@ class UnmanagedAddressCheck:
             if self._managed.owner(address) is None
             and _is_unmanaged(address, there[address], place_of(self._data[address.ip]))
         ]
-        self._trouble(complaint(unmanaged) if unmanaged else None)
+        identical = {one for one in unmanaged if is_identical(one, self._data[one.ip])}
+        self._trouble(complaint(unmanaged, identical=identical) if unmanaged else None)
 
 
 def data_of(system: System) -> Iterator[tuple[str, Named]]:
@@ -126,6 +127,14 @@ def place_of(named: Named) -> AddressLocation | None:
     except HookFailed:
         return None
     return AddressLocation(address, config.get("label") or default_label(interface))
+
+
+def is_identical(address: Address, named: Named) -> bool:
+    """Return whether flip would add a configured address exactly like this, and so adopt it."""
+    system, datum, _ = named
+    place = place_of(named)
+    on_macvlan = system.points[datum].config.get("virtual_mac")
+    return place is not None and place.address == address and not on_macvlan
 
 
 def _is_unmanaged(address: Address, assigned: Assigned, place: AddressLocation | None) -> bool:

@@ -166,8 +166,9 @@ def _unmanaged_addresses(config: Config) -> list[Problem]:
 
     A VIP whose interface cannot be detected gets a warning as well.
     """
-    from flip.addresses.unmanaged import strangers_here
+    from flip.addresses.unmanaged import data_of, is_identical, strangers_here
     from flip.consensus.host import LocalHost
+    from flip.cutover.daemons import PROGRAMS, runs_here
     from flip.errors import AddressError
     from flip.kernel.unmanaged import complaint
     from flip.reconfiguration.inspection import detected_systems
@@ -185,8 +186,11 @@ def _unmanaged_addresses(config: Config) -> list[Problem]:
         except AddressError:
             continue  # the node reports this error when it starts
         if unmanaged:
-            where = ("cluster", "system", name, "data")
-            found.append(ValidationIssue(where, complaint(unmanaged)).problem)
+            named = dict(data_of(system))
+            identical = {one for one in unmanaged if is_identical(one, named[one.ip])}
+            daemon = next(filter(runs_here, PROGRAMS), None)
+            message = complaint(unmanaged, identical=identical, daemon=daemon)
+            found.append(ValidationIssue(("cluster", "system", name, "data"), message).problem)
     return found
 
 

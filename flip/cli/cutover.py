@@ -181,9 +181,8 @@ def _set_boot(old: ManagedDaemon, new: ManagedDaemon) -> int:
     status = 0
     for daemon in (new, old):
         if not daemon.uses_systemd:
-            _say(
-                f"Make sure that {daemon.name} {'starts' if daemon is new else 'does not start'} at boot."
-            )
+            verb = "starts" if daemon is new else "does not start"
+            _say(f"Make sure that {daemon.name} {verb} at boot.")
         elif (failure := daemon.set_enabled(daemon is new)) is not None:
             print(f"flip cutover: {failure}", file=sys.stderr)
             status = NOT_ENABLED

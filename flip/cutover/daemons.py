@@ -65,15 +65,7 @@ class ManagedDaemon:
 
     def is_running(self) -> bool:
         """Return whether one of its processes is in this network namespace."""
-        here = os.readlink("/proc/self/ns/net")
-        for pid in filter(str.isdigit, os.listdir("/proc")):
-            with suppress(OSError):  # the process has exited
-                words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:2]
-                names = [os.path.basename(os.fsdecode(word)) for word in words]
-                program = names[-1] if names[0] in INTERPRETERS else names[0]
-                if program in PROGRAMS[self.name] and os.readlink(f"/proc/{pid}/ns/net") == here:
-                    return True
-        return False
+        return runs_here(self.name)
 
     def awaited(self, points: Collection[Point]) -> str | None:
         """Return what the daemon lacks to serve these data points, apart from their addresses."""
@@ -140,6 +132,23 @@ class FlipDaemon(ManagedDaemon):
             return request(self._control, "status", timeout=2.0)
         except (ControlUnavailable, RequestRefused):
             return None
+
+
+def runs_here(name: str) -> bool:
+    """Return whether a daemon of `PROGRAMS` has a process in this network namespace."""
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with suppress(OSError):  # the process has exited
+            words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:2]
+            names = [os.path.basename(os.fsdecode(word)) for word in words]
+            program = names[-1] if names[0] in INTERPRETERS else names[0]
+            if program in PROGRAMS[name] and _shares_network(pid):
+                return True
+    return False
+
+
+def _shares_network(pid: str) -> bool:
+    # Unlike /proc/PID/ns/net, this file is accessible to every user. Each namespace has its own.
+    return os.stat(f"/proc/{pid}/net/dev").st_ino == os.stat("/proc/self/net/dev").st_ino
 
 
 def _failing_check(status: Any, points: Collection[Point]) -> str | None:

@@ -26,27 +26,19 @@ from flip.kernel.rtnetlink import (
     ACK,
     HOST,
     LINK_HEADER,
-    LINK_INFO,
-    NUMBER,
     SET_LINK,
     UP,
-    Message,
     Request,
-    all_links,
-    attributes,
     delete_address,
     new_address,
     pack,
     promote_secondaries,
-    text,
-    unpack,
 )
 from flip.kernel.sockets import HostSockets
 from flip.kernel.table import Table
 from flip.kernel.unmanaged import CUTOVER_INTERFACE
 
 SET_INTERFACE, TUN = 0x400454CA, 0x0001  # TUNSETIFF, IFF_TUN
-PARENT, OTHER_NAMESPACE, KIND = 5, 37, 1  # IFLA_LINK, IFLA_LINK_NETNSID, IFLA_INFO_KIND
 # Linux deletes all IPv4 routes through an interface together with its last address.
 PLACEHOLDER = "127.127.255.254"
 TABLE = "netdev flip_cutover"  # in nftables
@@ -60,10 +52,9 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourRespond
     """
     kernel = cleanup.enter_context(BlockingRequests(HostSockets()))
     table = listed()
-    parents = dict(kernel.listing(all_links(), _macvlan_parent))
     by_number = {link.number: link for link in table.links.values()}
     links = {table.links[address.interface] for address in addresses}
-    below = {link.name: by_number[parents.get(link.number, link.number)] for link in links}
+    below = {link.name: by_number.get(link.lower or 0, link) for link in links}
     _add_to_device(kernel, addresses, cleanup)
     for link in set(below.values()):
         _keep_ipv4(kernel, table, link, addresses, cleanup)
@@ -79,7 +70,7 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourRespond
         responder = NeighbourResponder(macs, cleanup)
     except OSError as error:
         raise CutoverFailed(f"Cannot listen to ARP and neighbour discovery: {error}.") from error
-    macvlans = [(link, below[link.name]) for link in links if link.number in parents]
+    macvlans = [(link, below[link.name]) for link in links if below[link.name] != link]
     if macvlans:
         _bypass(macvlans, cleanup)
     return responder
@@ -136,15 +127,6 @@ def _change(kernel: BlockingRequests, request: Request, action: str) -> None:
     (result,) = kernel.carry_out([request])
     if result.errno:
         raise CutoverFailed(f"Cannot {action}: {result}.")
-
-
-def _macvlan_parent(message: Message) -> tuple[int, int] | None:
-    """Return the indexes of a macvlan and its parent, unless that is outside this container."""
-    found = attributes(message.payload[LINK_HEADER.size :])
-    kind = attributes(found[LINK_INFO]).get(KIND) if LINK_INFO in found else None
-    if kind is None or text(kind) != "macvlan" or OTHER_NAMESPACE in found:
-        return None
-    return unpack(LINK_HEADER, message.payload)[2], unpack(NUMBER, found[PARENT])[0]
 
 
 def _bypass(macvlans: Iterable[tuple[Link, Link]], cleanup: ExitStack) -> None:

@@ -7,7 +7,7 @@ owns it.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 from flip.kernel.interface import Address, Assigned
 from flip.kernel.scope import answers_elsewhere
@@ -33,11 +33,40 @@ def is_strange(address: Address, assigned: Assigned, interface: str, label: str 
     return answers_elsewhere(interface)
 
 
-def complaint(strangers: Sequence[Address]) -> str:
-    """Return the warning about unmanaged addresses, with a command that removes the first."""
-    first = strangers[0]
-    return (
-        f"{few(strangers, LISTED)}: not added by flip and left in place, so this host answers for"
-        " it even when another node owns it. Delete it from the host's network configuration, then"
-        f" run: ip addr del {first.ip}/{first.prefix} dev {first.interface}"
-    )
+def complaint(
+    strangers: Sequence[Address],
+    *,
+    identical: Container[Address] = (),
+    daemon: str | None = None,
+) -> str:
+    """Return the warning about unmanaged addresses: what flip does with them, and the remedy.
+
+    :param identical: those of them that are exactly as flip would add them.
+    :param daemon: a program on this host that probably serves them, such as keepalived.
+    """
+    adopted = [one for one in strangers if one in identical]
+    others = [one for one in strangers if one not in identical]
+    parts = []
+    if adopted:
+        parts.append(
+            f"{few(adopted, LISTED)}: not added by flip. If this node acquires it, flip adopts it"
+            " and removes it at the next handover; until then, this host answers for it even when"
+            " another node owns it."
+        )
+    if others:
+        parts.append(
+            f"{few(others, LISTED)}: not added by flip and left in place, so this host answers for"
+            " it even when another node owns it."
+        )
+    if daemon is not None:
+        parts.append(
+            f"{daemon} runs here and probably serves it: do not delete it, and do not start flip"
+            f" yourself. Switch with: flip cutover --from {daemon}"
+        )
+    else:
+        first = strangers[0]
+        parts.append(
+            "Unless another daemon serves it, delete it from the host's network configuration, then"
+            f" run: ip addr del {first.ip}/{first.prefix} dev {first.interface}"
+        )
+    return " ".join(parts)

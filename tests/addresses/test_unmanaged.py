@@ -55,12 +55,21 @@ class StrangersTests(SynchronousTestCase):
         self.kernel.take(on("10.0.0.1", 24))
         assert_that(self.told(), none())
 
+    def test_identical(self) -> None:
+        """An address that flip would adopt is not said to be left in place."""
+        self.kernel.add(on("10.0.0.1"))
+        told = self.told() or ""
+        assert_that(told, contains_string("If this node acquires it, flip adopts it"))
+        assert_that("left in place" in told, equal_to(False))
+
     def test_there_already(self) -> None:
         """So is what was there before the node; of many a few, and how many there are."""
         for address in (on("10.0.0.1", 24), on("10.0.0.1", 16), on("10.0.0.2"), on("fd00::1", 64)):
             self.kernel._there[address] = Assigned()
         self.strangers.look()
-        assert_that(self.told(), contains_string("on eth0 and 1 more: not added"))
+        assert_that(
+            self.told(), contains_string("10.0.0.1/24 on eth0, fd00::1/64 on eth0: not added")
+        )
 
     def test_own(self) -> None:
         """What flip marked or labelled, or keeps, is no stranger, whatever its prefix length."""
