@@ -57,7 +57,7 @@ HOOK = {
             "description": "a program and its arguments, as a non-empty list of strings",
         },
     ],
-    "description": f"{_PROGRAM}, or a list of a program and its arguments",
+    "description": "a program name, path or argument list",
 }
 PATH = {"type": "string", "minLength": 1, "pattern": _WITHOUT_NUL, "description": "a path"}
 DATUM = {

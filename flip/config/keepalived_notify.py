@@ -107,9 +107,10 @@ def programs_of(system: System, server: str) -> Iterator[tuple[str, JsonPath, Pr
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield an error for each entry that has no program or names an unknown server."""
     guesses = Suggestions(parts.servers)
+    invalid = {path[:4] for path in parts.lost}
     for name, system in parts.systems.items():
         path = ("cluster", "system", name, SETTING)
-        if any(lost[: len(path)] == path for lost in parts.lost):
+        if path in invalid:
             continue
         for at, entry in enumerate(system.get(SETTING, ())):
             if entry.keys().isdisjoint(PROGRAMS):

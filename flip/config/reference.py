@@ -142,6 +142,7 @@ Warnings are printed by `flip check` and logged at startup. flip warns about:
 - server IDs or system names that look identical;
 - a health check that always fails or cannot detect a hung service;
 - a path with a variable (`$HOME`), which flip does not expand;
+- an argument such as `$FLIP_DATUM`, which only a shell would expand;
 - a locale in which hooks receive data points in a different encoding than on other nodes;
 - a `hook_timeout` that leaves less than 100 ms per hook, or per member of a group;
 - more data points that prefer a server than its fair share;

@@ -150,7 +150,8 @@ class NotifyScriptRunner:
         for name in hooks:
             scripts = scripts_of(config, name, hooks[name])
             if not scripts:
-                self._systems.pop(name, None)
+                if name in self._systems:
+                    self._systems.pop(name).waiting.clear()
             elif name in self._systems:
                 self._systems[name].scripts = scripts
             else:

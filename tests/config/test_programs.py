@@ -38,7 +38,7 @@ class ArgumentListTests(ConfigurationCase):
             (["sleep", 1], "[1]: expected a string without NUL, not 1"),
             (["a", "\0"], "[1]: expected a string without NUL"),
             ([["a"]], "[0]: expected a string without NUL, not a list"),
-            ({}, ": expected a program name or path, or a list"),
+            ({}, ": expected a program name, path or argument list"),
         ):
             self.systems["ip"]["down"] = value
             assert_that(self.problems(), contains_exactly(contains_string(f"down{problem}")))

@@ -227,8 +227,8 @@ class NameTests(ConfigurationCase):
         assert_that(
             self.problems(),
             contains_inanyorder(
-                f"{place}.alive: missing; expected a program name or path, or {provider}",
-                f"{place}.down: missing; expected a program name or path, or {provider}",
+                f"{place}.alive: missing; expected a program name, path or argument list, or {provider}",
+                f"{place}.down: missing; expected a program name, path or argument list, or {provider}",
                 f"{place}.type: missing; expected one of {', '.join(TYPES)}",
                 f"{place}.data: missing; expected a list of unique data points",
                 "servers.flip1.ip: missing; expected an IPv4 or IPv6 address",
