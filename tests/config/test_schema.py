@@ -224,11 +224,12 @@ class NameTests(ConfigurationCase):
         self.systems["ip"] = {}
         self.servers["flip1"] = {"systems": ["ip"]}
         place, provider = "cluster.system.ip", '"provider": "address"'
+        program = "a program name, path or argument list"
         assert_that(
             self.problems(),
             contains_inanyorder(
-                f"{place}.alive: missing; expected a program name, path or argument list, or {provider}",
-                f"{place}.down: missing; expected a program name, path or argument list, or {provider}",
+                f"{place}.alive: missing; expected {program}, or {provider}",
+                f"{place}.down: missing; expected {program}, or {provider}",
                 f"{place}.type: missing; expected one of {', '.join(TYPES)}",
                 f"{place}.data: missing; expected a list of unique data points",
                 "servers.flip1.ip: missing; expected an IPv4 or IPv6 address",
