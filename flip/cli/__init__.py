@@ -43,6 +43,7 @@ GROUPS = {
     },
     "set up": {
         "init": "init",
+        "import": "import_command",
         "setup": "setup",
         "cutover": "cutover",
         "keygen": "keygen",

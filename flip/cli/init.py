@@ -10,7 +10,7 @@ import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from flip.cli import invitation, private_files
 from flip.cli.arguments import BAD_CONFIGURATION
@@ -22,9 +22,16 @@ from flip.config.loading import assemble
 from flip.config.settings import PORT
 from flip.errors import ConfigError, NotWritten, UnusableOption
 
+if TYPE_CHECKING:
+    from flip.cli.init_settings import Comments
+
 Settings = Mapping[str, Any]  # the JSON value of a configuration file
 
 CLUSTER_OPTIONS = ("node", "vip", "interface", "witness", "port")
+CUTOVER_ADVICE = (
+    "Do not start flip beside the daemon that it replaces. Run 'flip check' on each node, then\n"
+    "follow docs/guides/migration.md."
+)
 
 
 def add(subparsers: Any) -> None:
@@ -51,7 +58,7 @@ def add(subparsers: Any) -> None:
         metavar="IP",
         help="tiebreaker for two nodes; can be repeated (default: the default gateway)",
     )
-    option("--port", type=int, help=f"UDP and TCP port of the nodes (default: {PORT})")
+    add_port(parser)
     option(
         "--from",
         dest="invitation",
@@ -59,30 +66,43 @@ def add(subparsers: Any) -> None:
         help="write the files of the host that printed this; '-' reads it from standard input,"
         " which keeps the key out of the process list and the shell history",
     )
-    option(
+    add_directory(parser)
+    parser.set_defaults(run=run)
+
+
+def add_port(parser: argparse.ArgumentParser) -> None:
+    """Add the option ``--port``."""
+    parser.add_argument("--port", type=int, help=f"UDP and TCP port of the nodes (default: {PORT})")
+
+
+def add_directory(parser: argparse.ArgumentParser) -> None:
+    """Add the option ``--directory``."""
+    parser.add_argument(
         "--directory",
         type=Path,
         default=paths.SYSTEM_FILE.parent,
         metavar="DIR",
         help=f"directory to write to (default: {paths.SYSTEM_FILE.parent})",
     )
-    parser.set_defaults(run=run)
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cli.init_settings import KEY_FILE, commented, from_options
+    from flip.cli.init_settings import COMMENTS, KEY_FILE, commented, from_options
+    from flip.programs.hooks import find_hooks
 
     file = args.directory / paths.SYSTEM_FILE.name
     key_file = args.directory / KEY_FILE
     settings: Settings
+    imported = None  # the comments of a configuration from `flip import`
     try:
         if args.invitation is None:
             settings = from_options(args)
-            key = _earlier_key(key_file, file, commented(settings)) or new_key()
+            key = earlier_key(key_file, file, commented(settings)) or new_key()
         else:
-            settings, key = _received(args)
+            settings, key, imported = _received(args)
         config = _validated(file, settings, key)
-        _check_interfaces(config)
+        _check_interfaces(config, imported is not None)
+        find_hooks(config, os.environ.get("PATH", os.defpath))
     except UnusableOption as error:
         print(f"flip init: {error.details}", file=sys.stderr)
         return BAD_CONFIGURATION
@@ -90,13 +110,13 @@ def run(args: argparse.Namespace) -> int:
         for problem in error.problems:
             print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
-    _write(config, {file: commented(settings), key_file: f"{key}\n"})
+    write(config, {file: commented(settings, imported or COMMENTS), key_file: f"{key}\n"})
     _report(config, key_file)
     others = [id for id in config.servers if id != config.id]
     if others and args.invitation is None:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
-        print(_command(args.directory, settings, key), flush=True)
-    print(f"\n{start_advice(file)}", file=sys.stderr)
+        print(command(args.directory, settings, key), flush=True)
+    print(f"\n{CUTOVER_ADVICE if imported else start_advice(file)}", file=sys.stderr)
     return 0
 
 
@@ -108,25 +128,31 @@ def start_advice(file: Path) -> str:
     return f"Start the node:\n  {setup}systemctl enable --now flip"
 
 
-def _earlier_key(key_file: Path, file: Path, text: str) -> str | None:
+def earlier_key(key_file: Path, file: Path, text: str) -> str | None:
     """Return the key of an earlier run with the same options, whose line is then printed again."""
-    with suppress(OSError, ValueError):  # `_write` reports files that are in the way
+    with suppress(OSError, ValueError):  # `write` reports files that are in the way
         if private_files.has_content(file, text) and key_file.is_file():
             (key,) = key_file.read_text(encoding="utf-8").splitlines()
             return key
     return None
 
 
-def _command(directory: Path, settings: Settings, key: str) -> str:
-    """Return the command line for the other hosts."""
-    words = ["flip", "init", "--from", invitation.write({"settings": settings, "key": key})]
+def command(directory: Path, settings: Settings, key: str, comments: Comments | None = None) -> str:
+    """Return the command line for the other hosts.
+
+    :param comments: those of an imported configuration.
+    """
+    content: dict[str, Any] = {"settings": settings, "key": key}
+    if comments:
+        content["comments"] = [*comments.items()]
+    words = ["flip", "init", "--from", invitation.write(content)]
     if directory.absolute() != paths.SYSTEM_FILE.parent:
         words += ["--directory", str(directory)]
     return shlex.join(words)
 
 
-def _received(args: argparse.Namespace) -> tuple[Settings, str]:
-    """Return the settings and key in the invitation of ``--from``."""
+def _received(args: argparse.Namespace) -> tuple[Settings, str, Comments | None]:
+    """Return the settings, key and comments in the invitation of ``--from``."""
     for name in CLUSTER_OPTIONS:
         if getattr(args, name) is not None:
             raise UnusableOption(f"--{name} cannot be used with --from: all hosts share one file")
@@ -137,7 +163,8 @@ def _received(args: argparse.Namespace) -> tuple[Settings, str]:
         raise UnusableOption(str(error)) from None
     match content:
         case {"settings": {"servers": dict(), "cluster": dict()} as settings, "key": str(key)}:
-            return settings, key
+            comments = {tuple(path): text for path, text in content.get("comments", ())}
+            return settings, key, comments or None
     raise UnusableOption("this invitation is for a running cluster; pass it to 'flip join'")
 
 
@@ -159,29 +186,34 @@ def _validated(file: Path, settings: Settings, key: str) -> Config:
 
 
 def _interfaces(config: Config) -> dict[str, str]:
-    """Return the interface of each VIP."""
-    return {
-        vip: (system.special[vip].config if vip in system.special else system.config)["interface"]
-        for system in config.systems.values()
+    """Return the interface of each of this node's VIPs, unless it is left to detection."""
+    configs = {
+        vip: system.special[vip].config if vip in system.special else system.config
+        for system in map(config.systems.__getitem__, config.me.systems)
         for vip in system.data
     }
+    return {vip: one["interface"] for vip, one in configs.items() if "interface" in one}
 
 
-def _check_interfaces(config: Config) -> None:
+def _check_interfaces(config: Config, imported: bool) -> None:
     """Refuse a configuration that names an interface that this host lacks."""
     named = {*_interfaces(config).values()}
     if config.witness is not None:
         named |= {ip.partition("%")[2] for ip in config.witness.addresses if "%" in ip}
     present = [name for _, name in socket.if_nameindex()]
     if missing := sorted(named.difference(present)):
-        raise UnusableOption(
-            f"this host has no interface {', '.join(missing)}, only {', '.join(present)}. The name"
-            " must be the same on all hosts: rename the interface, or start over with"
+        remedy = (
+            "Import again, with the files of all nodes in the order of --node"
+            if imported
+            else "The name must be the same on all hosts: rename the interface, or start over with"
             " --interface NAME"
+        )
+        raise UnusableOption(
+            f"this host has no interface {', '.join(missing)}, only {', '.join(present)}. {remedy}"
         )
 
 
-def _write(config: Config, files: Mapping[Path, str]) -> None:
+def write(config: Config, files: Mapping[Path, str]) -> None:
     """Create the files.
 
     :raises NotWritten: they cannot be written, or the node would not use them.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface
 from typing import Any
 
@@ -12,6 +12,7 @@ from flip.cli.host_network import default_gateways, interfaces_for
 from flip.config.locations import JsonPath, shown
 from flip.config.settings import PORT
 from flip.errors import UnusableOption
+from flip.escaping import escape_line
 
 KEY_FILE = "flip.key"
 SYSTEM = "ip"
@@ -22,17 +23,26 @@ HEADER = """\
 // own entry by host name or address. After an edit, run 'flip check' and 'flip reload'.
 // All settings: flip.json(5), or docs/reference/configuration.md.
 """
-_SYSTEM = ("cluster", "system", SYSTEM)
-COMMENTS: Mapping[JsonPath, str] = {
+WIDTH = 100  # columns beyond which a list or object is written on several lines
+
+Comments = Mapping[JsonPath, str]
+
+TOP_COMMENTS: Comments = {
     ("key_file",): "The cluster key, which encrypts the traffic between nodes. Keep it secret.",
     ("servers",): "The nodes, by ID. Open each port for UDP and TCP between the hosts.",
     ("witness",): "The tiebreaker: a node without its peer takes over only if this answers pings.",
-    (*_SYSTEM, "type"): '"shard" spreads the VIPs over the nodes; "failover" keeps them together.',
-    (*_SYSTEM, "config", "interface"): "The interface must have this name on every host.",
-    (*_SYSTEM, "config", "kernel_lease"): (
+}
+SYSTEM_COMMENTS: Comments = {
+    ("type",): '"shard" spreads the VIPs over the nodes; "failover" keeps them together.',
+    ("config", "interface"): "The interface must have this name on every host.",
+    ("config", "kernel_lease"): (
         "If flip is killed or stalls, the kernel removes the VIPs after this many milliseconds."
     ),
-    (*_SYSTEM, "data"): "The VIPs.",
+    ("data",): "The VIPs.",
+}
+COMMENTS: Comments = {
+    **TOP_COMMENTS,
+    **{("cluster", "system", SYSTEM, *path): text for path, text in SYSTEM_COMMENTS.items()},
 }
 
 
@@ -44,7 +54,7 @@ def from_options(args: argparse.Namespace) -> dict[str, Any]:
     """
     if not args.node or not args.vip:
         raise UnusableOption("specify each node with --node ID=IP, and each VIP with --vip IP")
-    nodes = _nodes(args.node)
+    nodes = read_nodes(args.node)
     vips = [_vip(text) for text in args.vip]
     for vip in vips:
         if vip in (*nodes.values(), *(args.witness or ())):
@@ -68,16 +78,19 @@ def from_options(args: argparse.Namespace) -> dict[str, Any]:
     return settings | {"cluster": {"system": {SYSTEM: system}}}
 
 
-def _nodes(options: list[str]) -> dict[str, str]:
-    """Return the address of each node, by ID."""
+def read_nodes(options: Iterable[str], flag: str = "--node") -> dict[str, str]:
+    """Return the address of each node, by ID.
+
+    :raises UnusableOption: an option is malformed or repeated.
+    """
     nodes: dict[str, str] = {}
     for option in options:
         id, _, ip = option.rpartition("=")
-        problem = f"--node {shown(option)}: expected ID=IP, such as web1=192.0.2.1"
+        problem = f"{flag} {shown(option)}: expected ID=IP, such as web1=192.0.2.1"
         if not id:
             raise UnusableOption(problem)
         if id in nodes:
-            raise UnusableOption(f"--node {shown(id)} is given twice; each node needs its own ID")
+            raise UnusableOption(f"{flag} {shown(id)} is given twice; each node needs its own ID")
         try:
             nodes[id] = str(ip_address(ip))
         except ValueError:
@@ -117,22 +130,23 @@ def _gateway(own: Collection[str]) -> str:
     )
 
 
-def commented(settings: Mapping[str, Any]) -> str:
-    """Return the text of a configuration file, with comments on the main settings."""
-    return HEADER + "\n".join(("{", *_members(settings, ()), "}\n"))
+def commented(settings: Mapping[str, Any], comments: Comments = COMMENTS) -> str:
+    """Return the text of a configuration file, with a comment above each setting that has one."""
+    opened = {("servers",), *(path[:length] for path in comments for length in range(len(path)))}
 
+    def lines(path: JsonPath, start: str, value: Any, comma: str) -> Iterator[str]:
+        indent = "  " * len(path)
+        if path in comments:
+            yield f"{indent}// {escape_line(comments[path])}"
+        line = f"{indent}{start}{json.dumps(value, ensure_ascii=False)}{comma}"
+        if not isinstance(value, dict | list) or (path not in opened and len(line) <= WIDTH):
+            yield line
+            return
+        is_object = isinstance(value, dict)
+        yield indent + start + ("{" if is_object else "[")
+        for number, step in enumerate(value if is_object else range(len(value)), 1):
+            name = f"{json.dumps(step, ensure_ascii=False)}: " if is_object else ""
+            yield from lines((*path, step), name, value[step], "," if number < len(value) else "")
+        yield indent + ("}" if is_object else "]") + comma
 
-def _members(section: Mapping[str, Any], path: JsonPath) -> Iterator[str]:
-    """Yield the lines of an object's members. Only objects with comments span several lines."""
-    indent = "  " * (len(path) + 1)
-    for number, (name, value) in enumerate(section.items(), 1):
-        inner, comma = (*path, name), "," if number < len(section) else ""
-        start = f"{indent}{json.dumps(name, ensure_ascii=False)}: "
-        if inner in COMMENTS:
-            yield f"{indent}// {COMMENTS[inner]}"
-        if inner == ("servers",) or any(one[:-1][: len(inner)] == inner for one in COMMENTS):
-            yield start + "{"
-            yield from _members(value, inner)
-            yield f"{indent}}}{comma}"
-        else:
-            yield start + json.dumps(value, ensure_ascii=False) + comma
+    return HEADER + "\n".join(lines((), "", dict(settings), "")) + "\n"

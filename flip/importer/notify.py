@@ -10,7 +10,7 @@ from flip.config.keepalived_notify import PROGRAMS, SETTING
 
 DIRECTIVES = PROGRAMS  # the directives that `settings` converts
 
-# The differences to report for a system with notify scripts, as the topic and text of a `Note`.
+# The differences to report for a system with notify scripts, as the topic and text of a note.
 DIFFERENCES = (
     (
         "timing of notify scripts",

@@ -6,8 +6,15 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 from typing import Any
 
-from flip.importer.model import Conversion, Entry, Note, Options, Outcome, System
-from flip.importer.source import ImportRefused
+from flip.importer.model import (
+    Conversion,
+    Disposition,
+    ImportedSystem,
+    ImportOptions,
+    ReportEntry,
+    ReportNote,
+)
+from flip.importer.source import ImportRefused, Obstacle
 from flip.importer.vippy_file import VippyFile, VippyGroup, read_vippy
 from flip.importer.vippy_syntax import Located
 
@@ -42,7 +49,7 @@ _PLUGINS = (
 )
 
 
-def convert(paths: Sequence[str], options: Options) -> Conversion:
+def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
     """Convert the files of one or more nodes. As in vippy, the highest `version` is in effect.
 
     :raises ImportRefused: a file is invalid, the files disagree, or an address is missing.
@@ -68,7 +75,7 @@ def convert(paths: Sequence[str], options: Options) -> Conversion:
         result.entries += _entries(file, newest)
     result.differences += _differences(newest)
     result.actions.append(
-        Note("plugins", f"If vippyd is started with -p, it loads plugins. {_PLUGINS}.")
+        ReportNote("plugins", f"If vippyd is started with -p, it loads plugins. {_PLUGINS}.")
     )
     return result
 
@@ -90,14 +97,15 @@ def _require_agreement(files: Sequence[VippyFile], newest: VippyFile) -> None:
             )
 
 
-def _nodes(file: VippyFile, options: Options) -> dict[str, str]:
+def _nodes(file: VippyFile, options: ImportOptions) -> dict[str, str]:
     nodes = {name: options.nodes.get(name) or _as_address(name) for name in file.nodes}
     if missing := [name for name, address in nodes.items() if not address]:
         flags = " ".join(f"--node {name}=ADDRESS" for name in missing)
-        raise ImportRefused.at(
-            file.keys["nodes"].location,
-            f"vippy finds its nodes by multicast, but flip needs their addresses; add {flags}",
-        )
+        problem = f"vippy finds its nodes by multicast, but flip needs their addresses; add {flags}"
+        obstacles = [Obstacle(file.keys["nodes"].location, problem)]
+        if tiebreaker := options.witness_problem(len({*nodes, *options.nodes})):
+            obstacles.append(Obstacle(None, tiebreaker))
+        raise ImportRefused(obstacles)
     return nodes | dict(options.nodes)
 
 
@@ -108,7 +116,7 @@ def _as_address(name: str) -> str:
         return ""
 
 
-def _system(files: Sequence[VippyFile], newest: VippyFile, result: Conversion) -> System:
+def _system(files: Sequence[VippyFile], newest: VippyFile, result: Conversion) -> ImportedSystem:
     # Each node may use its own interface for an address, and no file says which node it is for.
     named: dict[object, set[str | None]] = {}
     for file in files:
@@ -121,7 +129,7 @@ def _system(files: Sequence[VippyFile], newest: VippyFile, result: Conversion) -
         interfaces.append(names.pop() if len(names) == 1 else None)
     if detected := [one for one, name in zip(newest.groups, interfaces, strict=True) if not name]:
         result.actions.append(
-            Note(
+            ReportNote(
                 "interface",
                 "These addresses have no single interface, so each host will use the one that is "
                 "in their subnet. Run 'flip check' on every host to confirm that it has one.",
@@ -137,7 +145,7 @@ def _system(files: Sequence[VippyFile], newest: VippyFile, result: Conversion) -
         for group, interface in zip(newest.groups, interfaces, strict=True)
     ]
     comment = "Each group of vips is a data point. They are spread evenly over the nodes."
-    return System(settings, newest.nodes, {(): comment})
+    return ImportedSystem(settings, newest.nodes, {(): comment})
 
 
 def _data_point(group: VippyGroup, interface: str | None, nodes: Sequence[str]) -> object:
@@ -169,74 +177,78 @@ def _members(found: Located | None) -> dict[str, Located]:
     return found.value if found and isinstance(found.value, dict) else {}
 
 
-def _entries(file: VippyFile, newest: VippyFile) -> Iterator[Entry]:
+def _entries(file: VippyFile, newest: VippyFile) -> Iterator[ReportEntry]:
     superseded = f"the value at {newest.keys['vips'].location.file} is used"
     for key, found in file.keys.items():
         if key in ("vips", "nodes") and file.version < newest.version:
-            yield Entry(found.location, key, Outcome.NOT_NEEDED, f"{superseded}: higher version")
+            yield ReportEntry(
+                found.location, key, Disposition.NOT_NEEDED, f"{superseded}: higher version"
+            )
         elif key == "vips":
-            yield Entry(found.location, key, Outcome.CONVERTED, f"system {SYSTEM}")
+            yield ReportEntry(found.location, key, Disposition.CONVERTED, f"system {SYSTEM}")
             for group in file.groups:
                 yield from _group_entries(group, file.nodes)
         elif key == "nodes":
-            yield Entry(found.location, key, Outcome.CONVERTED, "servers")
+            yield ReportEntry(found.location, key, Disposition.CONVERTED, "servers")
         elif key in _DURATIONS and key not in file.numbers:
-            yield Entry(found.location, key, Outcome.NOT_NEEDED, "0 selects the default")
+            yield ReportEntry(found.location, key, Disposition.NOT_NEEDED, "0 selects the default")
         elif key in _DURATIONS and file.numbers[key] != newest.numbers.get(key):
-            yield Entry(found.location, key, Outcome.NOT_NEEDED, superseded)
+            yield ReportEntry(found.location, key, Disposition.NOT_NEEDED, superseded)
         elif key in _DURATIONS:
             detail = f"{_DURATIONS[key]}: {_milliseconds(file, key)} ms"
-            yield Entry(found.location, key, Outcome.CONVERTED, detail)
+            yield ReportEntry(found.location, key, Disposition.CONVERTED, detail)
         elif key == "logging" and _members(found):
             for name, member in _members(found).items():
                 if name == "mask" and (level := _log_level(newest)):
                     detail = f"log_level: {level}"
-                    yield Entry(member.location, "logging.mask", Outcome.CONVERTED, detail)
+                    yield ReportEntry(
+                        member.location, "logging.mask", Disposition.CONVERTED, detail
+                    )
                 else:
                     yield _unconverted(f"logging.{name}", member)
         elif key == "plugins" and found.value:
-            yield Entry(found.location, key, Outcome.UNSUPPORTED, _PLUGINS)
+            yield ReportEntry(found.location, key, Disposition.UNSUPPORTED, _PLUGINS)
         else:
             yield _unconverted(key, found)
 
 
-def _group_entries(group: VippyGroup, nodes: Sequence[str]) -> Iterator[Entry]:
+def _group_entries(group: VippyGroup, nodes: Sequence[str]) -> Iterator[ReportEntry]:
     if group.preferred is not None:
         directive = f"preferred node {group.preferred}"
         if group.preferred in nodes:
-            yield Entry(group.location, directive, Outcome.CONVERTED, "prefer")
+            yield ReportEntry(group.location, directive, Disposition.CONVERTED, "prefer")
         else:
             detail = "not in nodes, so vippy ignores it; set prefer to a server if it was meant"
-            yield Entry(group.location, directive, Outcome.UNSUPPORTED, detail)
+            yield ReportEntry(group.location, directive, Disposition.UNSUPPORTED, detail)
     for vip in group.addresses:
         directive = f"{vip.address} on {vip.interface}" if vip.interface else str(vip.address)
         detail = "a member of a group in data" if len(group.addresses) > 1 else "data"
-        yield Entry(vip.keys["ip"].location, directive, Outcome.CONVERTED, detail)
+        yield ReportEntry(vip.keys["ip"].location, directive, Disposition.CONVERTED, detail)
         for key, found in vip.keys.items():
             if key not in ("ip", "interface"):
                 yield _unconverted(f"vips.{key}", found)
 
 
-def _unconverted(key: str, found: Located) -> Entry:
+def _unconverted(key: str, found: Located) -> ReportEntry:
     detail = _NOT_NEEDED.get(key, "has no effect in vippy itself")
-    return Entry(found.location, key, Outcome.NOT_NEEDED, detail)
+    return ReportEntry(found.location, key, Disposition.NOT_NEEDED, detail)
 
 
-def _differences(file: VippyFile) -> Iterator[Note]:
+def _differences(file: VippyFile) -> Iterator[ReportNote]:
     if any(group.preferred not in file.nodes for group in file.groups):
-        yield Note(
+        yield ReportNote(
             "placement",
             "vippy places a group without a preferred node by a hash of its address, and flip "
             "gives each node an equal share, so owners may change. 'flip plan' shows them.",
             (file.keys["vips"].location,),
         )
-    yield Note(
+    yield ReportNote(
         "in a network partition",
         "Every vippy node that hears no other takes all addresses. A flip node acquires addresses "
         "only while it has quorum, which includes the first start.",
     )
     if "notify" in file.keys:
-        yield Note(
+        yield ReportNote(
             "announcements",
             f"vippy sends an ARP reply to each host in notify, and {_BROADCAST}. A client that "
             "ignores broadcasts needs virtual_mac.",

@@ -1,0 +1,129 @@
+"""The `data` and `config` of a system, with per-server settings where the nodes differ."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from ipaddress import ip_address, ip_network
+from typing import Any
+
+from flip.importer.keepalived.ledger import Ledger
+from flip.importer.keepalived.plan import SystemPlan
+from flip.importer.keepalived.reading import Instance
+from flip.importer.keepalived.resources import VirtualAddress
+from flip.importer.model import ImportedSystem
+
+ByNode = dict[str, Any]
+
+
+def add_addresses(ledger: Ledger, plan: SystemPlan, system: ImportedSystem) -> None:
+    """Add the addresses, routes, rules and announcements of a plan to its system."""
+    vips: dict[str, dict[str, VirtualAddress]] = {}
+    for node, instances in plan.everywhere.items():
+        for instance in instances:
+            for ip, address in instance.addresses.items():
+                vips.setdefault(ip, {})[node] = address
+    points: dict[str, dict[str, Any]] = {ip: {} for ip in vips}
+    for setting in ("interface", "label", "virtual_mac", "prefix"):
+        _place(ledger, system, setting, vips, points)
+    data: list[Any] = []
+    for ip, config in points.items():
+        id = f"{ip}/{config.pop('prefix')}" if "prefix" in config else ip
+        data.append({"id": id, "config": config} if config else id)
+    system.settings["data"] = data
+    nodes = plan.everywhere
+    _set(system, "announce", {node: _announce(own) for node, own in nodes.items()})
+    for setting in ("routes", "rules"):
+        _set(system, setting, {node: _routes(own, setting) for node, own in nodes.items()})
+    for instances in plan.instances.values():
+        _warn_of_routes(ledger, instances)
+
+
+def _place(
+    ledger: Ledger,
+    system: ImportedSystem,
+    setting: str,
+    vips: Mapping[str, Mapping[str, VirtualAddress]],
+    points: Mapping[str, dict[str, Any]],
+) -> None:
+    """Write a setting of the addresses into the system, its servers and its data points.
+
+    A data point's setting applies on all servers, and a server's to all data points without one.
+    The addresses on which the nodes differ must therefore all differ in the same way.
+    """
+    values = {
+        ip: {node: getattr(address, setting) for node, address in by_node.items()}
+        for ip, by_node in vips.items()
+    }
+    varying = [ip for ip, by_node in values.items() if len({*by_node.values()}) > 1]
+    shared = values[varying[0] if varying else next(iter(values))]
+    # No setting of a data point restores the default.
+    unset = any(by_node != shared and None in by_node.values() for by_node in values.values())
+    conflict = any(values[ip] != shared for ip in varying) or (varying and unset)
+    if conflict and setting == "interface":
+        shared = {}
+        ledger.action(
+            "confirm the interfaces",
+            "The nodes have different names for several interfaces, so each node uses the"
+            " interface in the subnet of the address. 'flip check' reports it if there is none.",
+            *(address.directive for ip in varying for address in vips[ip].values()),
+        )
+    elif conflict or (varying and setting == "virtual_mac"):
+        one, *others = vips[varying[-1]].values()
+        other = next(it for it in others if getattr(it, setting) != getattr(one, setting))
+        ledger.disagree(one.directive, other.directive, f"the {setting} of {one.ip}")
+    elif not varying and (unset or setting == "prefix"):
+        shared = {}
+    _set(system, setting, shared)
+    for ip, by_node in values.items():
+        value = next(iter(by_node.values()))
+        if by_node != shared and ip not in varying and value is not None:
+            points[ip][setting] = value
+
+
+def _set(system: ImportedSystem, setting: str, values: ByNode) -> None:
+    """Set a value in the system's `config` if all nodes have it, and otherwise per server."""
+    first = next(iter(values.values()), None)
+    if any(value != first for value in values.values()):
+        for node, value in values.items():
+            if value:
+                system.overrides.setdefault(node, {})[setting] = value
+    elif first:
+        system.settings["config"][setting] = first
+
+
+def _announce(instances: Sequence[Instance]) -> dict[str, int]:
+    return {name: value for one in reversed(instances) for name, value in one.announce.items()}
+
+
+def _routes(instances: Sequence[Instance], setting: str) -> list[str]:
+    return [*dict.fromkeys(route.text for one in instances for route in one.routes[setting])]
+
+
+def _warn_of_routes(ledger: Ledger, instances: Sequence[Instance]) -> None:
+    addresses = [address for one in instances for address in one.addresses.values()]
+    interface = addresses[0].interface
+    subnets = [
+        ip_network((one.ip, one.prefix), strict=False)
+        for one in addresses
+        if one.prefix and one.interface == interface
+    ]
+    for instance in instances:
+        for route in instance.routes["routes"]:
+            if "via" in route.words and "dev" not in route.words:
+                gateway = ip_address(str(route.words["via"]))
+                if not any(gateway in subnet for subnet in subnets):
+                    ledger.action(
+                        "confirm the route",
+                        "Without dev, flip installs a route on the interface of the addresses. If"
+                        " the gateway is on a different interface, add dev NAME to the route.",
+                        route.directive,
+                    )
+        for rule in instance.routes["rules"]:
+            if not {"priority", "preference", "pref"}.intersection(rule.directive.words):
+                ledger.difference(
+                    "priority of rules",
+                    "A rule without a priority comes just before the main table; keepalived"
+                    " numbers such rules downwards from 16383. If the order matters, add priority"
+                    " NUMBER.",
+                    rule.directive,
+                )

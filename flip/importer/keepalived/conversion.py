@@ -1,0 +1,269 @@
+"""Conversion of the keepalived files of one node or of all nodes to a flip cluster."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from flip.importer import notify, syntax
+from flip.importer.keepalived import health, matching, reading, scripts
+from flip.importer.keepalived.addressing import add_addresses
+from flip.importer.keepalived.election import AFTER_CHECK, Ranking
+from flip.importer.keepalived.ledger import Ledger
+from flip.importer.keepalived.matching import Router
+from flip.importer.keepalived.nodes import Nodes
+from flip.importer.keepalived.plan import SystemPlan
+from flip.importer.keepalived.reading import Election, Instance, NodeFile
+from flip.importer.model import Conversion, ImportedSystem, ImportOptions, Program, unique_name
+from flip.importer.source import ImportRefused, Location, Obstacle
+
+MAX_NODES = 16
+DEFAULT_TIMING = {"gossip_interval": 1000, "ping_timeout": 1500}  # flip's, and advert_int 1
+FASTEST_TIMING = {"gossip_interval": 100, "ping_timeout": 300}  # reliable on a quiet LAN
+SHORTEST_LEASE = 3  # seconds
+
+
+def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
+    """Convert keepalived files: one for each node, one for all nodes, or that of a single node.
+
+    :raises ImportRefused: with every mistake in the files and every missing flag.
+    """
+    ledger = Ledger()
+    files = [reading.read(ledger, *parsed) for parsed in _parse(paths)]
+    if not any(instance.addresses for file in files for instance in file.instances):
+        ledger.stop_if_refused()
+        raise ImportRefused(map(_nothing_to_import, files))
+    routers = matching.routers(ledger, files)
+    groups = matching.systems(ledger, routers)
+    nodes = Nodes(ledger, files, routers, options)
+    ledger.stop_if_refused()
+    conversion = Conversion("keepalived", nodes.addresses)
+    elections = [instance.election for file in files for instance in file.instances]
+    lease = _add_timing(ledger, conversion, elections)
+    if realtime := max(file.realtime for file in files):
+        conversion.settings["realtime"] = realtime
+    for group in groups:
+        plan = _plan(group, nodes, conversion)
+        if any(instance.addresses for instance in plan.model):
+            conversion.systems[plan.name] = _system(ledger, plan, lease, conversion)
+        else:
+            _leave_out(ledger, plan)
+    ledger.stop_if_refused()
+    _describe_cluster(ledger, len(nodes.addresses) + len(options.arbiters))
+    conversion.entries = ledger.entries
+    conversion.actions, conversion.differences = ledger.actions, ledger.differences
+    return conversion
+
+
+def _parse(paths: Sequence[str]) -> list[tuple[str, str | None, syntax.KeepalivedFile]]:
+    """Parse each file, once for each host that its `@ID` lines distinguish."""
+    found: list[tuple[str, str | None, syntax.KeepalivedFile]] = []
+    obstacles: list[Obstacle] = []
+    for path in paths:
+        try:
+            hosts: list[str | None] = [*syntax.host_ids(path)]
+            if hosts and len(paths) > 1:
+                problem = "has @ lines, so it describes all nodes; import it alone"
+                raise ImportRefused.at(Location(path), problem)
+            if max(len(hosts), len(paths)) > MAX_NODES:
+                raise ImportRefused.at(None, f"the files describe more than {MAX_NODES} nodes")
+            if len(hosts) < 2:  # None is a host that no line names
+                hosts.append(None)
+            found += ((path, host, syntax.parse(path, host)) for host in hosts)
+        except ImportRefused as error:
+            obstacles += error.obstacles
+    if obstacles:
+        raise ImportRefused(obstacles)
+    return found
+
+
+_WITHOUT_ADDRESS = (
+    'If scripts move the resource, write a system with them as its "alive" and "down" hooks; see'
+    " docs/guides/hooks.md"
+)
+
+
+def _nothing_to_import(file: NodeFile) -> Obstacle:
+    if not file.instances:
+        problem = "has no vrrp_instance, so there is nothing to import; flip does not manage LVS"
+        return Obstacle(Location(file.path), problem)
+    problem = "no instance has a virtual_ipaddress, so there is nothing to import"
+    return Obstacle(file.instances[0].directive.location, f"{problem}. {_WITHOUT_ADDRESS}")
+
+
+def _leave_out(ledger: Ledger, plan: SystemPlan) -> None:
+    """Account for instances without an address."""
+    for node in plan.instances:
+        for owner in plan.owners(node):
+            ledger.unsupported(owner.directive, f"This has no address. {_WITHOUT_ADDRESS}.")
+            for one in (*owner.trackers, *owner.commands.values()):
+                ledger.unsupported(one.directive, "")
+
+
+def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Election]) -> int:
+    """Match the failure detector to the fastest instance, and return the kernel lease in ms."""
+    fastest = min(elections, key=lambda one: one.interval * one.missed)
+    silence = fastest.interval * fastest.missed
+    wanted = {"gossip_interval": fastest.interval, "ping_timeout": silence / 2}
+    timing = {name: max(round(wanted[name] * 1000), FASTEST_TIMING[name]) for name in wanted}
+    if timing != DEFAULT_TIMING:
+        conversion.settings |= timing
+        conversion.comments["gossip_interval"] = f"From advert_int {fastest.interval:g}."
+    interval, timeout = (value / 1000 for value in timing.values())
+    slowest = max(one.interval * (one.missed + 1) for one in elections)
+    lease = max(SHORTEST_LEASE, math.ceil(2 * timeout))
+    ledger.difference(
+        "failover time",
+        f"flip detects a crash in {timeout:g} to {timeout + interval:g} s for all systems;"
+        f" keepalived took {silence - fastest.interval:g} to {slowest:g} s. If flip is killed or"
+        f" stalls, the kernel removes its addresses within {lease} s.",
+    )
+    return lease * 1000
+
+
+def _plan(routers: Sequence[Router], nodes: Nodes, conversion: Conversion) -> SystemPlan:
+    leader = matching.first(routers[0])
+    return SystemPlan(
+        unique_name((leader.group or leader).name, conversion.systems),
+        {nodes.ids[file]: tuple(router[file] for router in routers) for file in routers[0]},
+        tuple(id for id in nodes.addresses if id not in nodes.ids.values()),
+        nodes.addresses,
+    )
+
+
+def _system(ledger: Ledger, plan: SystemPlan, lease: int, conversion: Conversion) -> ImportedSystem:
+    tracked = health.tracked(ledger, plan)
+    weights = {name: one for name, one in tracked.items() if any(it.weight for it in one.values())}
+    ranking = Ranking(ledger, plan, weights)
+    settings: dict[str, Any] = {
+        "provider": "address",
+        "type": "failover",
+        "order": ranking.order,
+        "config": {},
+    }
+    system = ImportedSystem(settings, tuple(plan.everywhere), origin=plan.causes[0].location)
+    system.comments[()] = "From " + " and ".join(
+        dict.fromkeys(f"{' '.join(one.words[:2])} ({one.location})" for one in plan.causes)
+    )
+    system.comments["order",] = _order_comment(plan, ranking)
+    add_addresses(ledger, plan, system)
+    settings["config"]["kernel_lease"] = lease
+    if (failback := ranking.failback()) != "auto":
+        settings["failback"] = failback
+        system.comments["failback",] = (
+            "A node that returns stays a standby until 'flip undrain', or until the owner fails."
+            if failback == "manual"
+            else "From preempt_delay, in milliseconds."
+        )
+    checks = health.checks(ledger, plan, tracked, ranking)
+    if checks:
+        settings["check"] = [*checks.values()]
+    penalized = [check for check in checks.values() if "penalty" in check]
+    if penalized:
+        system.comments["check",] = 'A failed check with a "penalty" only demotes the node.'
+    if len(penalized) < len(checks):
+        settings["all_unfit"] = "release"
+        system.comments["all_unfit",] = (
+            'As in keepalived, no node serves while all are unhealthy; "stay" keeps serving.'
+        )
+    if penalized and failback != "auto":
+        _predict_penalties_with_failback(ledger, plan)
+    if hooks := notify.settings(_notify_scripts(plan), system.servers):
+        settings |= hooks
+        for topic, text in notify.DIFFERENCES:
+            ledger.difference(topic, text)
+    trackers = [tracker for name in checks for tracker in tracked[name].values()]
+    owners = [(node, owner) for node in plan.everywhere for owner in plan.owners(node)]
+    scripts.advise(ledger, trackers, (it for _, one in owners for it in one.commands.values()))
+    for node, owner in owners:
+        ledger.converted(owner.directive, f"system {plan.name}")
+        for one in owner.commands.values():
+            conversion.programs.append(Program(node, one.argv[0], one.directive.location))
+    conversion.programs += (
+        Program(node, tracker.check["run"][0], (tracker.command or tracker).directive.location)
+        for name in checks
+        for node, tracker in tracked[name].items()
+        if "run" in tracker.check
+    )
+    _ask_for_confirmation(ledger, plan, ranking)
+    return system
+
+
+def _order_comment(plan: SystemPlan, ranking: Ranking) -> str:
+    priorities = (
+        f"{node} {ranking.priority(node) if node in plan.instances else 'unknown'}"
+        for node in ranking.order
+    )
+    return f"The first healthy node serves. Priorities in keepalived: {', '.join(priorities)}."
+
+
+def _predict_penalties_with_failback(ledger: Ledger, plan: SystemPlan) -> None:
+    ledger.difference(
+        AFTER_CHECK,
+        "A node that waits for failback does not take over from one that only has a penalty."
+        " keepalived decides that by the preemption settings of the waiting node.",
+        *plan.causes,
+    )
+
+
+def _notify_scripts(plan: SystemPlan) -> Iterator[notify.Scripts]:
+    """Yield the scripts of each instance and group, under the name that each node gave it."""
+    parts: dict[tuple[int, str], dict[str, Instance | reading.Group]] = {}
+    for node in plan.everywhere:
+        for position, owner in enumerate(plan.owners(node)):
+            parts.setdefault((position, owner.name), {})[node] = owner
+    for (position, name), owners in parts.items():
+        commands = {
+            node: {keyword: command.argv for keyword, command in owner.commands.items()}
+            for node, owner in owners.items()
+        }
+        priorities = {
+            node: owner.election.priority
+            for node, owner in owners.items()
+            if isinstance(owner, Instance) and node in plan.instances
+        }
+        yield notify.Scripts(name, commands, priorities, group=position == len(plan.model))
+
+
+def _ask_for_confirmation(ledger: Ledger, plan: SystemPlan, ranking: Ranking) -> None:
+    if plan.assumed:
+        ledger.action(
+            "confirm the order",
+            f"No file gives the priority of {', '.join(plan.assumed)}. The order"
+            f" {', '.join(ranking.order)} is a guess from the state and priority here, and all"
+            " nodes get these interfaces, checks and scripts. To be sure, import the files of all"
+            " nodes.",
+            *plan.causes,
+        )
+    elif absent := [node for node in plan.addresses if node not in plan.instances]:
+        ledger.action(
+            "confirm the servers",
+            f"The file of {', '.join(absent)} lacks this instance, so only"
+            f" {', '.join(ranking.order)} can hold its addresses.",
+            *plan.causes,
+        )
+
+
+def _describe_cluster(ledger: Ledger, count: int) -> None:
+    """Add the notes that apply to every cluster of `count` nodes."""
+    needed = "its peer or the witness" if count == 2 else f"{count // 2} of the other nodes"
+    ledger.difference(
+        "quorum",
+        f"A node acquires addresses only while it reaches {needed}. keepalived becomes master"
+        " whenever it hears no other.",
+    )
+    ledger.difference(
+        "repeated failures",
+        "A node that goes down again within ten minutes waits 1 to 60 s before it serves.",
+    )
+    ledger.difference(
+        "addresses",
+        "IPv4 addresses without a label get the label INTERFACE:flip. A handover resets their TCP"
+        " connections, so that clients reconnect at once.",
+    )
+    ledger.action(
+        "firewall",
+        "flip does not use VRRP, and cannot form a cluster with keepalived or a router. Allow its"
+        " port, for UDP and TCP, between the nodes.",
+    )

@@ -1,0 +1,150 @@
+"""The `check` list of a system, from what its instances track on each node."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from flip.importer.keepalived.election import Ranking
+from flip.importer.keepalived.ledger import Ledger
+from flip.importer.keepalived.plan import SystemPlan
+from flip.importer.keepalived.trackers import SHELL, Tracker
+from flip.importer.model import unique_name
+
+Tracked = dict[str, Tracker]  # what the nodes track for one check, by node ID
+
+_KINDS = ("run", "tcp", "link")
+_LINK_TIMING = {"rise": 1, "fall": 1}
+
+
+def tracked(ledger: Ledger, plan: SystemPlan) -> dict[str, Tracked]:
+    """Match the trackers of the nodes to each other, and name the check that each match becomes."""
+    checks: dict[str, Tracked] = {}
+    for node in plan.everywhere:
+        own = _own_trackers(ledger, plan, node)
+        for tracker in own:
+            candidates = [
+                one for one in checks.values() if node not in one and _is_alike(one, tracker)
+            ]
+            same = (one for one in candidates if _first(one).check == tracker.check)
+            similar = (one for one in candidates if _is_counterpart(_first(one), tracker, own))
+            match = next(same, None) or next(similar, None)
+            if match is None:
+                match = checks[unique_name(tracker.name, checks)] = {}
+            match[node] = tracker
+    return checks
+
+
+def _own_trackers(ledger: Ledger, plan: SystemPlan, node: str) -> list[Tracker]:
+    """Return a node's trackers, without repetitions and those that flip makes pointless."""
+    watched = {it.interface for one in plan.everywhere[node] for it in one.addresses.values()}
+    kept: list[Tracker] = []
+    for tracker in plan.trackers(node):
+        run = tracker.check.get("run", ())
+        if tracker.check.get("link") in watched and not tracker.reverse:
+            ledger.converted(tracker.directive, "flip watches the interfaces of the addresses")
+        elif len(run) <= 3 and run[-1:] == ["keepalived"] and run[0].endswith(("pgrep", "pidof")):
+            ledger.not_needed(tracker.directive, "it tests only that keepalived runs")
+        elif any(_without_lines(one) == _without_lines(tracker) for one in kept):
+            ledger.converted(tracker.directive, "the system already has this check")
+        else:
+            kept.append(tracker)
+    return kept
+
+
+def _without_lines(tracker: Tracker) -> tuple[object, ...]:
+    return tracker.name, tracker.check, tracker.weight, tracker.reverse
+
+
+def _first(trackers: Tracked) -> Tracker:
+    return next(iter(trackers.values()))
+
+
+def _is_alike(trackers: Tracked, new: Tracker) -> bool:
+    """Return whether one check can stand for both, apart from what it probes."""
+    one, other = (
+        (_timing(it.check), bool(it.weight), it.reverse) for it in (_first(trackers), new)
+    )
+    return one == other
+
+
+def _is_counterpart(other: Tracker, new: Tracker, own: Iterable[Tracker]) -> bool:
+    """Return whether another node's tracker serves the same purpose with a different probe."""
+    if any(tracker.check == other.check for tracker in own):
+        return False
+    return other.name == new.name or ("link" in other.check and "link" in new.check)
+
+
+def _timing(check: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in check.items() if name not in _KINDS}
+
+
+def checks(
+    ledger: Ledger, plan: SystemPlan, found: Mapping[str, Tracked], ranking: Ranking
+) -> dict[str, dict[str, Any]]:
+    """Return the checks of a system by name, without those that never moved an address."""
+    effective = ranking.effective()
+    result = {}
+    for name, trackers in found.items():
+        check = {"name": name, **_probe(ledger, plan, trackers)}
+        if _first(trackers).weight:
+            check["penalty"] = ranking.penalty(name)
+        if "penalty" in check and name not in effective:
+            for tracker in trackers.values():
+                ledger.unsupported(
+                    tracker.directive,
+                    "This weight never moves the addresses, because of the difference between the"
+                    " priorities or nopreempt, so flip does not run the check. If a failure should"
+                    ' move them, or the script also repairs the service, add to "check":'
+                    f" {json.dumps(check, ensure_ascii=False)}",
+                )
+            continue
+        result[name] = check
+        for tracker in trackers.values():
+            penalty = f" with penalty {check['penalty']}" if "penalty" in check else ""
+            ledger.converted(tracker.directive, f'"check"{penalty}')
+            for line in tracker.lines:
+                ledger.converted(line, '"check"')
+    return result
+
+
+def _probe(ledger: Ledger, plan: SystemPlan, trackers: Tracked) -> dict[str, Any]:
+    """Return the settings of a check. A shell bridges what a check cannot express."""
+    trackers = {node: _reversed(it) if it.reverse else it for node, it in trackers.items()}
+    check = _first(trackers).check
+    complete = trackers.keys() == plan.everywhere.keys()
+    if complete and all(tracker.check == check for tracker in trackers.values()):
+        return dict(check)
+    ledger.action(
+        "checks that differ between the nodes",
+        "All nodes share one check, so a shell selects each node's command by $FLIP_NODE, and"
+        " 'flip check' cannot verify that the programs exist. If the difference is unintended,"
+        " make the files agree and import again.",
+        *(tracker.directive for tracker in trackers.values()),
+        *(plan.instances[node][0].directive for node in plan.instances if node not in trackers),
+    )
+    cases = "".join(
+        f"{shlex.quote(node)}) exec {shlex.join(_argv(tracker.check))};; "
+        for node, tracker in trackers.items()
+    )
+    timing = _timing(check) or _LINK_TIMING
+    return {"run": [SHELL, "-c", f'case "$FLIP_NODE" in {cases}esac'], **timing}
+
+
+def _reversed(tracker: Tracker) -> Tracker:
+    timing = _timing(tracker.check) or _LINK_TIMING
+    run = [SHELL, "-c", '! "$@"', "not", *_argv(tracker.check)]
+    swapped = {"rise": timing["fall"], "fall": timing["rise"]}
+    return replace(tracker, check={"run": run, **timing, **swapped})
+
+
+def _argv(check: Mapping[str, Any]) -> list[str]:
+    """Return a command that tests the same as a check."""
+    if "link" in check:
+        return ["grep", "-qsx", "1", f"/sys/class/net/{check['link']}/carrier"]
+    if "tcp" in check:
+        return ["bash", "-c", f"</dev/tcp/{check['tcp'].replace(':', '/')}"]
+    return [*check["run"]]

@@ -1,0 +1,190 @@
+"""The account of every directive, and the reading of blocks so that none is overlooked."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+
+from flip.config.locations import closest, shown
+from flip.importer.keepalived.vocabulary import KEYWORDS, Vocabulary
+from flip.importer.model import Disposition, ReportEntry, ReportNote
+from flip.importer.source import ImportRefused, Location, Obstacle
+from flip.importer.syntax import Directive
+
+MAX_OBSTACLES = 50  # after which reading stops
+
+_PASSWORD = re.compile(r"(auth[_-]?pass).+", re.IGNORECASE | re.DOTALL)
+_NUMBER = re.compile(r"[-+]?[0-9]{1,10}(\.[0-9]{0,9})?")
+_PRECEDENCE = (Disposition.NOT_NEEDED, Disposition.CONVERTED, Disposition.UNSUPPORTED)
+
+
+def quoted(word: str) -> str:
+    """Return a word of the file as a message shows it."""
+    return shown(_PASSWORD.sub(r"\1 ...", word))
+
+
+class Ledger:
+    """The entries, notes and obstacles of one import.
+
+    A directive that several hosts or instances share keeps its most significant outcome.
+    """
+
+    def __init__(self) -> None:
+        self.actions: list[ReportNote] = []
+        self.differences: list[ReportNote] = []
+        self._entries: dict[tuple[Location, str], ReportEntry] = {}
+        self._obstacles: dict[Obstacle, None] = {}
+
+    @property
+    def entries(self) -> list[ReportEntry]:
+        """One entry for each directive."""
+        return [*self._entries.values()]
+
+    def enter(self, location: Location, text: str, outcome: Disposition, detail: str = "") -> None:
+        """Account for a line."""
+        text = _PASSWORD.sub(r"\1 ...", text)
+        earlier = self._entries.get((location, text))
+        if earlier is None or _PRECEDENCE.index(outcome) > _PRECEDENCE.index(earlier.outcome):
+            self._entries[location, text] = ReportEntry(location, text, outcome, detail)
+
+    def converted(self, directive: Directive, detail: str = "") -> None:
+        """Record what a directive became."""
+        self.enter(directive.location, directive.text, Disposition.CONVERTED, detail)
+
+    def not_needed(self, directive: Directive, reason: str = "") -> None:
+        """Record why a directive has no counterpart and needs none."""
+        self.enter(directive.location, directive.text, Disposition.NOT_NEEDED, reason)
+
+    def unsupported(self, directive: Directive, advice: str) -> None:
+        """Record what to do instead of a directive."""
+        self.enter(directive.location, directive.text, Disposition.UNSUPPORTED, advice)
+
+    def skip(self, directive: Directive, outcome: Disposition, detail: str) -> None:
+        """Account for a directive and its whole block, without values, which may be secret."""
+        self.enter(directive.location, directive.keyword, outcome, detail)
+        for inner in directive.block or ():
+            self.skip(inner, outcome, "")
+
+    def action(self, topic: str, text: str, *causes: Directive) -> None:
+        """Add something that the user must do or confirm."""
+        self.actions.append(ReportNote(topic, text, tuple(cause.location for cause in causes)))
+
+    def difference(self, topic: str, text: str, *causes: Directive) -> None:
+        """Add a way in which flip will behave differently."""
+        self.differences.append(ReportNote(topic, text, tuple(cause.location for cause in causes)))
+
+    def refuse(self, location: Location | None, message: str) -> None:
+        """Record an obstacle. Reading continues, so that the user sees them all at once.
+
+        :raises ImportRefused: there are `MAX_OBSTACLES`.
+        """
+        self._obstacles[Obstacle(location, message)] = None
+        if len(self._obstacles) >= MAX_OBSTACLES:
+            self.stop_if_refused()
+
+    def disagree(self, one: Directive, other: Directive, what: str) -> None:
+        """Refuse two directives that flip cannot reconcile."""
+        self.refuse(one.location, f"disagrees with {other.location} on {what}; make them agree")
+
+    def stop_if_refused(self) -> None:
+        """End the import if it has met an obstacle.
+
+        :raises ImportRefused: with all obstacles.
+        """
+        if self._obstacles:
+            raise ImportRefused(self._obstacles)
+
+    def number(
+        self, directive: Directive, word: str, least: float, most: float, *, whole: bool = True
+    ) -> float | None:
+        """Return the value of a word of a directive, or refuse it and return None."""
+        if _NUMBER.fullmatch(word) and least <= float(word) <= most and not (whole and "." in word):
+            return float(word)
+        kind = "an integer" if whole else "a number"
+        self.refuse(
+            directive.location, f"expected {kind} from {least} to {most}, not {quoted(word)}"
+        )
+        return None
+
+
+class Block:
+    """The directives of a block. A reader takes those that it knows, and then calls `finish`."""
+
+    def __init__(self, ledger: Ledger, directives: Iterable[Directive] | None) -> None:
+        self._ledger = ledger
+        self._left = [*(directives or ())]
+        self._asked: list[str] = []
+
+    def take(self, *keywords: str) -> list[Directive]:
+        """Remove and return the directives with these keywords, in file order."""
+        self._asked += keywords
+        taken = [one for one in self._left if one.keyword in keywords]
+        self._left = [one for one in self._left if one.keyword not in keywords]
+        return taken
+
+    def last(self, *keywords: str, values: int = 1, first: bool = False) -> Directive | None:
+        """Take a setting. If it is repeated, the last one counts, as in keepalived.
+
+        :param values: the number of values that it needs.
+        :param first: whether the first one counts instead.
+        """
+        found = [one for one in self.take(*keywords) if self._is_setting(one, values)]
+        if not found:
+            return None
+        valid = found.pop(0 if first else -1)
+        for other in found:
+            self._ledger.not_needed(other, f"overridden by {valid.location}")
+        return valid
+
+    def number(
+        self, keyword: str, least: float, most: float, *, whole: bool = True
+    ) -> tuple[float | None, Directive | None]:
+        """Take a numeric setting, and return its value and its directive."""
+        found = self.last(keyword)
+        if found is None:
+            return None, None
+        return self._ledger.number(found, found.words[1], least, most, whole=whole), found
+
+    def items(self, *keywords: str) -> Iterator[Directive]:
+        """Take lists such as `track_script`, and yield their entries."""
+        for owner in self.take(*keywords):
+            if owner.block is None:
+                self._ledger.refuse(
+                    owner.location, f"{owner.keyword} needs a block; put its entries between {{ }}"
+                )
+            elif not owner.block:
+                self._ledger.not_needed(owner, "empty")
+            else:
+                self._ledger.converted(owner, "see its entries")
+            for item in owner.block or ():
+                if self._is_setting(item, 0):
+                    yield item
+
+    def finish(self, vocabulary: Vocabulary) -> None:
+        """Account for the directives that nobody took."""
+        for directive in self._left:
+            if directive.keyword in vocabulary:
+                if directive.block is not None or self._is_setting(directive, 0):
+                    self._ledger.skip(directive, *vocabulary[directive.keyword])
+                continue
+            advice = "keepalived 2.2 does not know this keyword here and ignores it, as flip does."
+            meant = closest(directive.keyword, [*self._asked, *vocabulary])
+            if directive.keyword in KEYWORDS:
+                advice += " If it should apply, move it to the right block and import again."
+            elif meant:
+                advice += f" If you meant {meant}, correct it and import again."
+            self._ledger.skip(directive, Disposition.UNSUPPORTED, advice)
+
+    def _is_setting(self, directive: Directive, values: int) -> bool:
+        """Return whether a directive has the form of one setting; refuse it if not."""
+        keyword, *words = directive.words
+        if directive.block is not None:
+            problem = f"{quoted(keyword)} takes no block; check the braces around it"
+        elif len(words) < values:
+            problem = f"{keyword} needs a value"
+        elif surplus := [word for word in words[values:] if word in KEYWORDS]:
+            problem = f"keepalived ignores {surplus[0]} here; move it to a line of its own"
+        else:
+            return True
+        self._ledger.refuse(directive.location, problem)
+        return False

@@ -1,0 +1,92 @@
+"""Matching of the instances in the nodes' files to each other, and their grouping into systems."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flip.importer.keepalived.ledger import Ledger, quoted
+from flip.importer.keepalived.reading import Instance, NodeFile
+
+Router = dict[NodeFile, Instance]  # a virtual router: the instances that elect one master
+
+
+def routers(ledger: Ledger, files: Sequence[NodeFile]) -> list[Router]:
+    """Match instances by their addresses and `virtual_router_id`; their names mean nothing."""
+    found: list[Router] = []
+    by_address: dict[str, Router] = {}
+    for file in files:
+        unmatched = []
+        for instance in file.instances:
+            shared = next((ip for ip in instance.addresses if ip in by_address), None)
+            if shared is None:
+                unmatched.append({file: instance})
+                by_address |= dict.fromkeys(instance.addresses, unmatched[-1])
+            elif twin := by_address[shared].get(file):
+                ledger.refuse(
+                    instance.addresses[shared].directive.location,
+                    f"{shared} is also in the instance at {twin.directive.location}; remove one",
+                )
+            else:
+                _add(ledger, by_address[shared], file, instance)
+        for router in unmatched:
+            instance = router[file]
+            same = (one for one in found if file not in one and _is_same(first(one), instance))
+            if other := next(same, None):
+                _add(ledger, other, file, instance)
+            else:
+                found.append(router)
+    return found
+
+
+def first(router: Router) -> Instance:
+    """Return the instance of a router in the first file that has it."""
+    return next(iter(router.values()))
+
+
+def _is_same(one: Instance, other: Instance) -> bool:
+    """Return whether two instances receive each other's advertisements."""
+    segments = [
+        (it.link.router, it.link.interface, ":" in next(iter(it.addresses), ""))
+        for it in (one, other)
+    ]
+    return segments[0] == segments[1]
+
+
+def _add(ledger: Ledger, router: Router, file: NodeFile, instance: Instance) -> None:
+    other = first(router)
+    router[file] = instance
+    if instance.link.router != other.link.router:
+        ledger.disagree(
+            instance.directive,
+            other.directive,
+            f"the virtual_router_id of their addresses ({instance.link.router} and"
+            f" {other.link.router}), so both nodes are master",
+        )
+    for having, lacking in ((instance, other), (other, instance)):
+        for ip, address in having.addresses.items():
+            if ip not in lacking.addresses:
+                what = f"{ip}, which that instance lacks"
+                ledger.disagree(address.directive, lacking.directive, what)
+
+
+def systems(ledger: Ledger, found: Sequence[Router]) -> list[list[Router]]:
+    """Group the routers that move together: those of a sync group, and each other one alone."""
+    together: dict[object, list[Router]] = {}
+    for router in found:
+        together.setdefault(first(router).group or first(router), []).append(router)
+    seen: dict[object, Instance] = {}
+    for members in together.values():
+        leader = members[0]
+        for router in members:
+            for file, instance in router.items():
+                reference = first(leader)
+                elsewhere = seen.setdefault(instance.group or instance, reference) is not reference
+                apart = router.keys() != leader.keys() or (
+                    len(members) > 1
+                    and not (instance.group and instance.group is leader[file].group)
+                )
+                if elsewhere or apart:
+                    other = first(router) if instance is not first(router) else reference
+                    what = f"the sync group of {quoted(instance.name)}"
+                    ledger.disagree(instance.directive, other.directive, what)
+    return [*together.values()]

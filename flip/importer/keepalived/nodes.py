@@ -1,0 +1,163 @@
+"""The nodes of the new cluster, from the files and the flags, and the node of each file."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from ipaddress import ip_address
+
+from flip.importer.keepalived.ledger import Ledger
+from flip.importer.keepalived.matching import Router
+from flip.importer.keepalived.reading import Instance, NodeFile
+from flip.importer.model import ImportOptions
+from flip.importer.syntax import Directive
+
+_PLAIN_NAME = re.compile(r"\w[\w.-]{0,62}", re.ASCII)
+
+
+class Nodes:
+    """The nodes that ran keepalived. They are usable only if the ledger has no obstacle.
+
+    :ivar addresses: the address of each node, by ID.
+    :ivar ids: the node of each file.
+    """
+
+    def __init__(
+        self,
+        ledger: Ledger,
+        files: Sequence[NodeFile],
+        routers: Sequence[Router],
+        options: ImportOptions,
+    ) -> None:
+        self.addresses = dict(options.nodes)
+        self.ids: dict[NodeFile, str] = {}
+        self._ledger, self._files, self._options = ledger, files, options
+        self._vips = {ip for file in files for one in file.instances for ip in one.addresses}
+        # Instances on other networks name the same nodes by other addresses. One is enough.
+        router = min(routers, key=self._rank, default={})
+        self._known = [*dict.fromkeys(ip for one in router.values() for ip, _ in self._named(one))]
+        self._own = self._own_addresses(router)
+        count = self._count()
+        if len(self.addresses) < count:
+            self._add_from_files()
+        missing = count - len(self.addresses)
+        if missing > 0:
+            self._ask_for_nodes(missing)
+        else:
+            self._assign()
+            self._account()
+        if problem := options.witness_problem(max(count, len(self.addresses))):
+            ledger.refuse(None, problem)
+
+    def _named(self, instance: Instance) -> Iterator[tuple[str, Directive]]:
+        """Yield the addresses in an instance that a node of flip can have."""
+        for ip, line in (*filter(None, [instance.source]), *instance.peers.items()):
+            if ip not in self._vips and not ip_address(ip).is_link_local:
+                yield ip, line
+
+    def _rank(self, router: Router) -> tuple[int, int, bool]:
+        """Prefer the router that matches the flags, then the most complete one, then IPv4."""
+        named = {ip for instance in router.values() for ip, _ in self._named(instance)}
+        given = named.intersection(self.addresses.values())
+        return -len(given), -len(named), any(":" in ip for ip in named)
+
+    def _own_addresses(self, router: Router) -> dict[NodeFile, str]:
+        """Return the address of each file's node, as far as the files reveal it."""
+        own: dict[NodeFile, str] = {}
+        for file, instance in router.items():
+            others = [ip for ip in self._known if ip not in instance.peers]
+            if instance.source and instance.source[0] in self._known:
+                own[file] = instance.source[0]
+            elif instance.peers and len(others) == 1:
+                own[file] = others[0]
+        first: dict[str, NodeFile] = {}
+        for file, ip in own.items():
+            if (other := first.setdefault(ip, file)) is not file:
+                one, two = (router[it].source or (ip, router[it].directive) for it in (file, other))
+                self._ledger.refuse(
+                    one[1].location,
+                    f"describes the node {ip}, and so does {two[1].location}; give each node's"
+                    " file once",
+                )
+        return own
+
+    def _count(self) -> int:
+        """Return the least number of nodes that the files imply."""
+        count = max(2, len(self._files), len(self._known))
+        if len(self._files) == 1 and self._known and not self._own:
+            # Its own address may or may not be among the peers; only the user knows.
+            return max(count, len(self._known) + (not self.addresses))
+        return count
+
+    def _add_from_files(self) -> None:
+        """Add the nodes that no flag names. Their ID is a name in their file, or their address."""
+        names = [file.host or file.router_id for file in self._files]
+        ids = {
+            self._own[file]: name
+            for file, name in zip(self._files, names, strict=True)
+            if file in self._own and name and names.count(name) == 1 and len(names) > 1
+        }
+        for ip in self._known:
+            if ip not in self.addresses.values():
+                name = ids.get(ip, ip)
+                taken = name in self.addresses or name in self._options.arbiters
+                self.addresses[name if _PLAIN_NAME.fullmatch(name) and not taken else ip] = ip
+
+    def _ask_for_nodes(self, missing: int) -> None:
+        known = f"only {', '.join(self.addresses.values())}" if self.addresses else "no node"
+        order = ", in the order of the files" if len(self._files) > 1 else ""
+        if self._files[0].host:
+            order = f", with the IDs of the @ lines, such as {self._files[0].host}"
+        self._ledger.refuse(
+            None,
+            f"--node ID=IP is missing for {missing} node{'s' * (missing > 1)}: the files and flags"
+            f" give the address of {known}. Add it once for each host that runs keepalived{order}",
+        )
+
+    def _assign(self) -> None:
+        """Find the node of each file: by address, by name, or else by position."""
+        by_address = {ip: id for id, ip in self.addresses.items()}
+        free = [*self.addresses]
+        for file in self._files:
+            sources = (one.source[0] for one in file.instances if one.source)
+            candidates = [by_address.get(ip) for ip in (self._own.get(file, ""), *sources)]
+            if [one.router_id for one in self._files].count(file.router_id) == 1:
+                candidates.append(file.router_id)
+            id = next((one for one in (file.host, *candidates) if one in free), None)
+            if id is not None:
+                self.ids[file] = id
+                free.remove(id)
+        guessed, reason = False, "the order of --node"
+        for file in self._files:
+            if file in self.ids:
+                continue
+            peers = {ip for one in file.instances for ip in one.peers}
+            possible = [id for id in free if self.addresses[id] not in peers] or free
+            id = possible[0]
+            if len(self._files) == 1 and self._options.here in possible:
+                id, reason = self._options.here, "this host"
+            guessed = guessed or len(possible) > 1
+            self.ids[file] = id
+            free.remove(id)
+        if guessed:
+            pairs = ", and ".join(f"{file} is for {self.ids[file]}" for file in self._files)
+            self._ledger.action(
+                "confirm the nodes",
+                f"The files do not say which node they are for. Going by {reason}, {pairs}. If not,"
+                " import again with the files of all nodes in the order of --node.",
+            )
+
+    def _account(self) -> None:
+        ids = {ip: id for id, ip in self.addresses.items()}
+        for instance in (one for file in self._files for one in file.instances):
+            for ip, line in (*filter(None, [instance.source]), *instance.peers.items()):
+                if ip in ids:
+                    self._ledger.converted(line, f"server {ids[ip]}")
+                elif ip in self._vips:
+                    self._ledger.unsupported(line, "This is a VIP, so it cannot be a node.")
+                elif ip in self._known:
+                    self._ledger.unsupported(
+                        line,
+                        "No --node has this address. If its host is missing from the cluster,"
+                        " add it and import again.",
+                    )

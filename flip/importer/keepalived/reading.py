@@ -1,0 +1,440 @@
+"""Reading of one node's configuration: its instances and sync groups, as keepalived runs them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from ipaddress import ip_address
+
+from flip.importer import notify
+from flip.importer.keepalived import resources, trackers, vocabulary
+from flip.importer.keepalived.ledger import Block, Ledger, quoted
+from flip.importer.keepalived.resources import InstanceLink, VirtualAddress, VirtualRoute
+from flip.importer.keepalived.trackers import Command, Tracker
+from flip.importer.model import Disposition
+from flip.importer.syntax import Directive, KeepalivedFile
+
+OWNER = 255  # the priority of the owner of an address, which nothing lowers
+DEFAULT_PRIORITY = 100
+MISSED_ADVERTS = 3  # after which a backup takes over
+MAX_INSTANCES = 512  # of one node
+
+_MAC = re.compile(r"(?:[0-9a-fA-F]{1,2}:){4}[0-9a-fA-F]{1,2}(?::[0-9a-fA-F]{1,2})?:?")
+_OFF = ("off", "false", "no")
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Group:
+    """A `vrrp_sync_group`.
+
+    :ivar member_weights: whether the weights of its instances count.
+    """
+
+    directive: Directive
+    name: str
+    members: Mapping[str, Directive]
+    trackers: tuple[Tracker, ...]
+    commands: Mapping[str, Command]
+    member_weights: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Election:
+    """How an instance becomes master.
+
+    :ivar master: whether its initial state is MASTER.
+    :ivar delay: the seconds before it preempts; None if it never does.
+    :ivar interval: the seconds between its advertisements.
+    :ivar missed: the number of missed advertisements after which it takes over.
+    """
+
+    priority: int
+    master: bool
+    delay: float | None
+    interval: float
+    missed: int
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Instance:
+    """A `vrrp_instance` on one node.
+
+    :ivar source: the node's own address and its line, if the instance names it.
+    :ivar peers: the line of each unicast peer, by address.
+    :ivar routes: its routes and rules, by the name of flip's setting.
+    :ivar announce: the value of flip's setting; empty for the default.
+    :ivar commands: its notify scripts, by keyword.
+    """
+
+    directive: Directive
+    name: str
+    link: InstanceLink
+    election: Election
+    source: tuple[str, Directive] | None
+    peers: Mapping[str, Directive]
+    addresses: Mapping[str, VirtualAddress]
+    routes: Mapping[str, tuple[VirtualRoute, ...]]
+    announce: Mapping[str, int]
+    trackers: tuple[Tracker, ...]
+    commands: Mapping[str, Command]
+    group: Group | None = None
+
+
+@dataclass(slots=True, eq=False)
+class NodeFile:
+    """The configuration of one node.
+
+    :ivar host: its ID in the `@ID` lines of the file, if there are any.
+    :ivar realtime: its real-time priority, or 0.
+    """
+
+    path: str
+    host: str | None
+    router_id: str | None = None
+    realtime: int = 0
+    instances: list[Instance] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        return self.path if self.host is None else f"{self.path} as @{self.host}"
+
+
+def read(ledger: Ledger, path: str, host: str | None, parsed: KeepalivedFile) -> NodeFile:
+    """Interpret a parsed file. Mistakes are recorded in the ledger as obstacles."""
+    for line in parsed.consumed:
+        outcome = Disposition.NOT_NEEDED if line.skipped else Disposition.CONVERTED
+        ledger.enter(line.location, line.text, outcome, line.outcome)
+        if line.assumed:
+            cause = Directive(line.location, (line.text,))
+            ledger.action("confirm", f"{line.text}: {line.outcome}.", cause)
+    node = NodeFile(path, host)
+    _NodeReader(ledger, node).read(Block(ledger, parsed.directives))
+    return node
+
+
+class _NodeReader:
+    def __init__(self, ledger: Ledger, node: NodeFile) -> None:
+        self._ledger = ledger
+        self._node = node
+        self._definitions: dict[tuple[str, str], Tracker] = {}
+        self._defaults: dict[str, Directive] = {}  # of global_defs
+
+    def read(self, top: Block) -> None:
+        self._read_globals(top)
+        groups = []
+        for one in self._named_blocks(top):
+            if one.keyword == "vrrp_sync_group":
+                groups.append(self._group(one))
+            elif one.keyword == "vrrp_instance":
+                if len(self._node.instances) == MAX_INSTANCES:
+                    self._ledger.refuse(one.location, f"more than {MAX_INSTANCES} instances")
+                    break
+                self._node.instances.append(self._instance(one))
+            elif one.keyword == "vrrp_script":
+                if script := trackers.read_script(self._ledger, one, self._default("script_user")):
+                    self._definitions["track_script", script.name] = script
+            elif process := trackers.read_process(self._ledger, one):
+                self._definitions["track_process", process.name] = process
+        top.finish(vocabulary.TOP)
+        for group in groups:
+            self._join(group)
+        self._node.instances = [*map(self._without_ignored_weights, self._node.instances)]
+
+    def _named_blocks(self, top: Block) -> Iterator[Directive]:
+        seen: dict[tuple[str, ...], Directive] = {}
+        for one in top.take(
+            "vrrp_script", "vrrp_track_process", "vrrp_sync_group", "vrrp_instance"
+        ):
+            first = seen.setdefault(one.words[:2], one)
+            if len(one.words) < 2 or not one.words[1] or one.block is None:
+                self._ledger.refuse(one.location, f"expected {one.keyword} NAME {{ ... }}")
+            elif first is not one:
+                problem = f"{quoted(one.words[1])} is already defined at {first.location}"
+                self._ledger.refuse(one.location, f"{problem}; rename or remove one")
+            else:
+                yield one
+
+    def _read_globals(self, top: Block) -> None:
+        ledger = self._ledger
+        sections = top.take("global_defs")
+        for section in sections:
+            ledger.not_needed(section, "see its entries")
+        block = Block(ledger, (one for section in sections for one in section.block or ()))
+        for keyword, values in (
+            ("router_id", 0),
+            ("script_user", 1),
+            ("default_interface", 1),
+            ("vmac_prefix", 1),
+            ("vrrp_strict", 0),
+            ("vrrp_garp_master_delay", 1),
+            ("vrrp_garp_master_refresh", 1),
+            ("vrrp_down_timer_adverts", 1),
+        ):
+            if found := block.last(keyword, values=values):
+                self._defaults[keyword] = found
+                ledger.not_needed(found, _GLOBAL_REASONS.get(keyword, "no instance depends on it"))
+        self._node.router_id = self._default("router_id")
+        priority, line = block.number("vrrp_rt_priority", 1, 99)
+        if line:
+            self._node.realtime = int(priority or 0)
+            ledger.converted(line, '"realtime"')
+        block.finish(vocabulary.GLOBAL)
+
+    def _default(self, keyword: str) -> str | None:
+        found = self._defaults.get(keyword)
+        return found.words[1] if found and len(found.words) > 1 else None
+
+    def _inherited(self, block: Block, keyword: str, most: int, setting: str) -> float | None:
+        """Take a number for which global_defs has a default."""
+        line = block.last(keyword) or self._defaults.get(f"vrrp_{keyword}")
+        if line is None:
+            return None
+        self._ledger.converted(line, setting)
+        return self._ledger.number(line, line.words[1], 0, most)
+
+    def _group(self, directive: Directive) -> Group:
+        block = Block(self._ledger, directive.block)
+        members = {name: item for item in block.items("group") for name in item.words}
+        flag = block.last("sync_group_tracking_weight", "global_tracking", values=0)
+        if flag:
+            self._ledger.converted(flag, "the weights of the instances count")
+        tracked = tuple(trackers.read_tracked(self._ledger, block, self._definitions))
+        group = Group(
+            directive, directive.words[1], members, tracked, self._commands(block), bool(flag)
+        )
+        block.finish(vocabulary.GROUP)
+        return group
+
+    def _join(self, group: Group) -> None:
+        instances = self._node.instances
+        positions = {instance.name: at for at, instance in enumerate(instances)}
+        for name, item in group.members.items():
+            if name not in positions:
+                problem = f"there is no instance {quoted(name)}; correct the name or remove it"
+                self._ledger.refuse(item.location, problem)
+            elif other := instances[positions[name]].group:
+                self._ledger.disagree(item, other.members[name], f"the group of {quoted(name)}")
+            else:
+                instances[positions[name]] = replace(instances[positions[name]], group=group)
+                self._ledger.converted(item, "moves with the group")
+        if not group.members:
+            problem = "this group has no instances; add them or remove it"
+            self._ledger.refuse(group.directive.location, problem)
+
+    def _without_ignored_weights(self, instance: Instance) -> Instance:
+        """Apply keepalived's restrictions on weights in sync groups and at priority 255."""
+        grouped = instance.group is not None and not instance.group.member_weights
+        if not grouped and instance.election.priority != OWNER:
+            return instance
+        kept = []
+        for tracker in instance.trackers:
+            if not tracker.weight:
+                kept.append(tracker)
+            elif grouped and "link" in tracker.check:
+                kept.append(replace(tracker, weight=0))
+            else:
+                where = "on an instance of a sync group" if grouped else f"at priority {OWNER}"
+                self._ledger.unsupported(
+                    tracker.directive,
+                    f"keepalived ignores a tracker with a weight {where}, so flip does not run it."
+                    " To make a failure move the addresses, remove the weight and import again.",
+                )
+        return replace(instance, trackers=tuple(kept))
+
+    def _instance(self, directive: Directive) -> Instance:
+        ledger = self._ledger
+        block = Block(ledger, directive.block)
+        interface = block.last("interface")
+        link = self._link(block, directive, interface)
+        election = self._election(block, self._is_strict(block))
+        listed = (*block.items("virtual_ipaddress"), *block.items("virtual_ipaddress_excluded"))
+        addresses = resources.read_addresses(ledger, listed, link)
+        routes = {
+            setting: resources.read_routes(ledger, block.items(f"virtual_{setting}"), setting, link)
+            for setting in ("routes", "rules")
+        }
+        tracked = [
+            replace(one, check={"link": link.real(one.name)}) if "link" in one.check else one
+            for one in trackers.read_tracked(ledger, block, self._definitions)
+        ]
+        if untracked := block.last("dont_track_primary", values=0):
+            ledger.converted(untracked, "no link check for the interface")
+            if any(address.interface == link.interface for address in addresses.values()):
+                ledger.difference(
+                    "owner after a failed link",
+                    "flip moves the addresses when their interface loses its link.",
+                    untracked,
+                )
+        elif interface:
+            tracked.append(trackers.link(link.interface, interface))
+        tracked += (
+            trackers.link(str(route.words["dev"]), route.directive)
+            for route in routes["routes"]
+            if "dev" in route.words and "no_track" not in route.directive.words
+        )
+        self._read_authentication(block)
+        instance = Instance(
+            directive,
+            directive.words[1],
+            link,
+            election,
+            self._source(block),
+            self._peers(block),
+            addresses,
+            routes,
+            self._announce(block),
+            tuple(tracked),
+            self._commands(block),
+        )
+        block.finish(vocabulary.INSTANCE)
+        return instance
+
+    def _link(self, block: Block, instance: Directive, interface: Directive | None) -> InstanceLink:
+        ledger = self._ledger
+        router, line = block.number("virtual_router_id", 1, 255)
+        if line is None:
+            ledger.refuse(instance.location, "this instance has no virtual_router_id; add it")
+        else:
+            ledger.not_needed(line, "used only to match the instances of the nodes")
+        named = interface or self._defaults.get("default_interface")
+        if named:
+            ledger.converted(named, '"interface"')
+        link = InstanceLink(named.words[1] if named else "eth0", int(router or 0))
+        if everywhere := block.last("use_vmac_addr", values=0):
+            ledger.converted(everywhere, '"virtual_mac"')
+            link = replace(link, everywhere=True)
+        vmac = block.last("use_vmac", values=0)
+        if vmac is None:
+            return link
+        ledger.converted(vmac, '"virtual_mac"')
+        name, mac = f"{self._default('vmac_prefix') or 'vrrp'}.{link.router}", None
+        for word in vmac.words[1:]:
+            if _MAC.fullmatch(word):
+                octets = [int(octet, 16) for octet in word.rstrip(":").split(":")]
+                mac = bytes([*octets, link.router][:6]).hex(":")
+            else:
+                name = word
+        ledger.action(
+            "virtual MAC",
+            "flip keeps the MAC address, but names its macvlan differently. Adapt firewall rules,"
+            " sysctls and scripts that name keepalived's; see docs/guides/virtual-ips.md.",
+            vmac,
+        )
+        return replace(link, macvlan=name, mac=mac)
+
+    def _is_strict(self, block: Block) -> bool:
+        """Take the directives on strict mode and accept mode, and return whether it is strict."""
+        line = block.last("strict_mode", values=0) or self._defaults.get("vrrp_strict")
+        strict = line is not None and line.words[-1] not in _OFF
+        accept = block.last("accept", "no_accept", values=0)
+        for one in filter(None, (line, accept)):
+            self._ledger.not_needed(one, "flip installs no firewall rules")
+        cause = accept or (line if strict else None)
+        if cause and cause.keyword != "accept":
+            self._ledger.difference(
+                "packets to the VIPs",
+                "keepalived drops packets addressed to the VIPs unless its priority is 255. With"
+                " flip the host accepts them; add a firewall rule if it must not.",
+                cause,
+            )
+        return strict
+
+    def _election(self, block: Block, strict: bool) -> Election:
+        ledger = self._ledger
+        state = block.last("state")
+        master = state is not None and state.words[1] == "MASTER"
+        given, line = block.number("priority", 1, OWNER)
+        priority = int(given or (OWNER if master else DEFAULT_PRIORITY))
+        if line:
+            ledger.converted(line, '"order"')
+        if state and master and not line:
+            ledger.converted(state, f'"order"; it implies priority {OWNER}')
+        elif state:
+            ledger.not_needed(state, "the priorities decide")
+        master = priority == OWNER or (master and not strict)
+        interval, line = block.number("advert_int", 0.01, 255, whole=False)
+        if line:
+            ledger.converted(line, '"gossip_interval" and "ping_timeout"')
+        missed = self._inherited(block, "down_timer_adverts", 100, '"ping_timeout"')
+        delay = self._delay(block, master, strict)
+        return Election(priority, master, delay, interval or 1, int(missed or MISSED_ADVERTS))
+
+    def _delay(self, block: Block, master: bool, strict: bool) -> float | None:
+        """Take the directives on preemption, and return the delay; None means never."""
+        ledger = self._ledger
+        mode = block.last("preempt", "nopreempt", values=0)
+        never = mode is not None and mode.keyword == "nopreempt"
+        delay, line = block.number("preempt_delay", 0, 1000, whole=False)
+        for one in filter(None, (mode, line)):
+            if master and one.keyword != "preempt":
+                ledger.unsupported(
+                    one,
+                    f"keepalived ignores this with state MASTER or priority {OWNER}, so the"
+                    ' addresses move back at once. To change that, set "failback".',
+                )
+            elif one is line and (never or strict):
+                ledger.not_needed(one, "keepalived ignores it with nopreempt or in strict mode")
+            else:
+                ledger.converted(one, '"failback"')
+        if never and not master:
+            return None
+        return 0 if master or strict else delay or 0
+
+    def _read_authentication(self, block: Block) -> None:
+        for section in block.take("authentication"):
+            reason = "flip encrypts its traffic with a new cluster key"
+            self._ledger.enter(section.location, section.keyword, Disposition.NOT_NEEDED, reason)
+            for one in section.block or ():
+                if one.keyword in vocabulary.KEYWORDS:
+                    problem = f"{one.keyword} is inside authentication; check the braces"
+                    self._ledger.refuse(one.location, problem)
+                name = one.keyword if one.keyword in ("auth_type", "auth_pass") else "..."
+                self._ledger.enter(one.location, name, Disposition.NOT_NEEDED)
+
+    def _source(self, block: Block) -> tuple[str, Directive] | None:
+        line = block.last("unicast_src_ip", "mcast_src_ip")
+        ip = line and self._ip(line, line.words[1])
+        return (ip, line) if ip and line else None
+
+    def _peers(self, block: Block) -> dict[str, Directive]:
+        peers = {}
+        for item in block.items("unicast_peer"):
+            if not {*item.words[1::2]} <= {"min_ttl", "max_ttl"}:
+                self._ledger.refuse(item.location, "write one peer per line")
+            elif ip := self._ip(item, item.keyword):
+                peers[ip] = item
+        return peers
+
+    def _ip(self, directive: Directive, word: str) -> str | None:
+        self._ledger.not_needed(directive, "flip uses one address for each node")
+        try:
+            return str(ip_address(word))
+        except ValueError:
+            self._ledger.refuse(directive.location, f"expected an IP address, not {quoted(word)}")
+            return None
+
+    def _announce(self, block: Block) -> dict[str, int]:
+        announce = {}
+        delay = self._inherited(block, "garp_master_delay", 86400, '"announce"')
+        if delay is not None:
+            announce = {"interval": int(delay * 1000)} if delay else {"count": 1}
+        if refresh := self._inherited(block, "garp_master_refresh", 86400, '"announce"'):
+            announce["repeat"] = int(refresh * 1000)
+        return announce
+
+    def _commands(self, block: Block) -> dict[str, Command]:
+        commands = {}
+        for keyword in notify.DIRECTIVES:
+            line = block.last(keyword, first=True)
+            user = self._default("script_user")
+            if line and (command := trackers.read_command(self._ledger, line, user)):
+                self._ledger.converted(line, '"keepalived_notify"')
+                commands[keyword] = command
+        return commands
+
+
+_GLOBAL_REASONS = {
+    "router_id": 'the keys of "servers" name the nodes',
+    "script_user": "scripts run as flip's user",
+    "vrrp_strict": "flip does not use VRRP",
+}

@@ -1,0 +1,167 @@
+"""Reading of the addresses, routes and rules of an instance."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from ipaddress import ip_address
+
+from flip.config.address_provider import label_fits
+from flip.config.hosts import host, never_of_one
+from flip.config.routes import READERS
+from flip.importer.keepalived.ledger import Ledger, quoted
+from flip.importer.syntax import Directive
+
+_WITH_VALUE = ("dev", "label", "brd", "broadcast", "scope", "peer", "preferred_lft", "track_group")
+_FLAGS = ("use_vmac", "no_track", "home", "-nodad", "mngtmpaddr", "noprefixroute", "autojoin")
+_HARMLESS = {("scope", "global"), ("no_track", ""), ("preferred_lft", "forever")}
+_ONLY_FOR_KEEPALIVED = ("no_track", "add", "append", "prepend", "inet", "inet6")
+
+
+@dataclass(frozen=True, slots=True)
+class VirtualAddress:
+    """A VIP.
+
+    :ivar prefix: None for a single address.
+    :ivar label: what follows "INTERFACE:".
+    """
+
+    directive: Directive
+    ip: str
+    prefix: int | None
+    interface: str
+    label: str | None
+    virtual_mac: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class InstanceLink:
+    """Where an instance puts its addresses.
+
+    :ivar macvlan: the name of keepalived's interface for `mac`, if the instance has `use_vmac`.
+    :ivar mac: the virtual MAC address, if `use_vmac` sets one.
+    :ivar everywhere: whether the instance has `use_vmac_addr`.
+    """
+
+    interface: str
+    router: int
+    macvlan: str | None = None
+    mac: str | None = None
+    everywhere: bool = False
+
+    def real(self, name: str) -> str:
+        """Return the interface that remains of `name` when keepalived is gone."""
+        return self.interface if name == self.macvlan else name
+
+
+def read_addresses(
+    ledger: Ledger, items: Iterable[Directive], link: InstanceLink
+) -> dict[str, VirtualAddress]:
+    """Read the entries of `virtual_ipaddress` and then `virtual_ipaddress_excluded`, by IP."""
+    found: dict[str, VirtualAddress] = {}
+    for item in items:
+        address = _address(ledger, item, link, next(iter(found), None))
+        if address is None:
+            continue
+        first = found.setdefault(address.ip, address)
+        if first is address:
+            ledger.converted(item, f'"data", on {address.interface}')
+        elif (first.prefix, first.interface) != (address.prefix, address.interface):
+            ledger.disagree(item, first.directive, f"the prefix or interface of {address.ip}")
+        else:
+            ledger.not_needed(item, f"repeats {first.directive.location}, which the kernel keeps")
+    return found
+
+
+def _address(
+    ledger: Ledger, item: Directive, link: InstanceLink, first: str | None
+) -> VirtualAddress | None:
+    options = _options(ledger, item)
+    if options is None:
+        return None
+    text = options.pop("")
+    parsed = host(text)
+    if parsed is None or parsed.prefix == 0 or never_of_one(parsed.packed):
+        ledger.refuse(item.location, f"expected an IPv4 or IPv6 host address, not {quoted(text)}")
+        return None
+    ip = ip_address(parsed.packed)
+    interface = link.real(options.pop("dev", link.interface))
+    on_macvlan = link.macvlan is not None and interface == link.interface
+    mac = None
+    if options.pop("use_vmac", None) is not None or link.everywhere or on_macvlan:
+        # An excluded address of the other IP version shares the macvlan of the instance.
+        version = ip_address(first).version if first and not link.everywhere else ip.version
+        mac = link.mac or f"00:00:5e:00:0{1 if version == 4 else 2}:{link.router:02x}"
+    label = None
+    if ip.version == 4 and "label" in options:
+        owner, _, label = options["label"].partition(":")
+        if label and link.real(owner) == interface and label_fits(interface, label):
+            del options["label"]
+        else:
+            label = None
+    if lost := [word for word, value in options.items() if (word, value) not in _HARMLESS]:
+        advice = 'If you need that, use "alive" and "down" hooks instead of the address provider.'
+        if lost == ["label"]:
+            advice = 'Its labels have the form INTERFACE:NAME, and only IPv4 has any; see "label".'
+        ledger.unsupported(item, f"flip adds the address without {', '.join(lost)}. {advice}")
+    prefix = None if parsed.prefix == ip.max_prefixlen else parsed.prefix
+    return VirtualAddress(item, str(ip), prefix, interface, label, mac)
+
+
+def _options(ledger: Ledger, item: Directive) -> dict[str, str] | None:
+    """Split an address line into its options; the key "" holds the address."""
+    options: dict[str, str] = {}
+    words = iter(item.words)
+    for word in words:
+        if word in _WITH_VALUE:
+            options[word] = next(words, "")
+            if not options[word]:
+                ledger.refuse(item.location, f"{word} needs a value")
+                return None
+        elif word in _FLAGS:
+            options[word] = ""
+        elif "" not in options:
+            options[""] = word
+        else:
+            problem = f"{quoted(word)} is not an option of an address; write one address per line"
+            ledger.refuse(item.location, problem)
+            return None
+    return {"": ""} | options
+
+
+@dataclass(frozen=True, slots=True)
+class VirtualRoute:
+    """A route or rule, in flip's syntax.
+
+    :ivar words: its parsed keywords.
+    """
+
+    directive: Directive
+    text: str
+    words: Mapping[str, object]
+
+
+def read_routes(
+    ledger: Ledger, items: Iterable[Directive], setting: str, link: InstanceLink
+) -> tuple[VirtualRoute, ...]:
+    """Read the entries of `virtual_routes` or `virtual_rules`.
+
+    :param setting: "routes" or "rules".
+    """
+    found = []
+    for item in items:
+        words = [link.real(word) for word in item.words if word not in _ONLY_FOR_KEEPALIVED]
+        if "inet6" in item.words:
+            words = ["::/0" if word in ("default", "all") else word for word in words]
+        text = " ".join(words).replace("default6", "::/0")
+        try:
+            found.append(VirtualRoute(item, text, READERS[setting](text)))
+        except ValueError as error:
+            ledger.unsupported(
+                item,
+                f"flip leaves this out: {error}. Correct it, or add and remove it in"
+                ' "on_acquire" and "on_release" hooks.',
+            )
+        else:
+            ledger.converted(item, f'"{setting}"')
+    return tuple(found)

@@ -1,0 +1,225 @@
+"""Reading of the scripts, processes and interfaces that instances and sync groups track."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from flip.importer.keepalived import vocabulary
+from flip.importer.keepalived.ledger import Block, Ledger, quoted
+from flip.importer.source import ImportRefused
+from flip.importer.syntax import Directive
+
+MAX_WEIGHT = 254
+PROCESS_NAME = 15  # characters that the kernel keeps
+SHELL = "/bin/sh"
+
+_TCP = re.compile(r"<\s*/dev/tcp/([\w.-]+)/([0-9]{1,5})\s*")
+_REGEX_SYNTAX = re.compile(r"[][\\.^$*+?(){}|]")
+_UNUSED = "no check results from it"
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """A program that keepalived runs.
+
+    :ivar user: its account; None for keepalived's default.
+    """
+
+    directive: Directive
+    argv: tuple[str, ...]
+    user: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Tracker:
+    """Something that is tracked.
+
+    :ivar directive: the line that defines it or, once it is tracked, the line that tracks it.
+    :ivar check: the settings of a flip check that passes while it is up.
+    :ivar weight: 0 if a failure means FAULT.
+    :ivar reverse: whether being up counts as the failure.
+    :ivar lines: the directives that the check replaces.
+    """
+
+    name: str
+    directive: Directive
+    check: Mapping[str, Any]
+    weight: int = 0
+    reverse: bool = False
+    lines: tuple[Directive, ...] = ()
+    command: Command | None = None
+
+    @property
+    def bonus(self) -> int:
+        """What it adds to the priority of a healthy node."""
+        return abs(self.weight) if (self.weight > 0) != self.reverse else 0
+
+
+Definitions = Mapping[tuple[str, str], Tracker]  # by the keyword that tracks them, and name
+
+
+def read_command(ledger: Ledger, directive: Directive, user: str | None) -> Command | None:
+    """Read a `script` or `notify*` line as keepalived 2 runs it; None if it is refused."""
+    try:
+        line = directive.script()
+    except ImportRefused as error:
+        for obstacle in error.obstacles:
+            ledger.refuse(obstacle.location, obstacle.message)
+        return None
+    argv = line.argv
+    if line.command.lstrip().startswith("<"):
+        argv = (SHELL, "-c", line.command)
+    elif line.needs_shell:
+        ledger.action(
+            "shell syntax",
+            "keepalived 2 and flip pass these pipes, redirections and variables to the program as"
+            " plain arguments; only keepalived 1 used a shell. If you need one, write the program"
+            f' as ["{SHELL}", "-c", "COMMAND"].',
+            directive,
+        )
+    if line.rest:
+        if directive.keyword != "script":
+            user = line.rest[0]
+        ledger.action(
+            "words after a script",
+            "keepalived does not pass words outside the quotes to the script, and neither does"
+            " flip; after notify they name a user and a group. If they are arguments, add them"
+            " to the program's list.",
+            directive,
+        )
+    return Command(directive, argv, user)
+
+
+def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Tracker | None:
+    """Read a `vrrp_script` block.
+
+    :param user: the `script_user`.
+    """
+    block = Block(ledger, directive.block)
+    script, account, weight = block.last("script"), block.last("user"), block.last("weight")
+    interval, interval_line = block.number("interval", 0, 86400, whole=False)
+    timeout, timeout_line = block.number("timeout", 0, 86400, whole=False)
+    rise, rise_line = block.number("rise", 1, 1000)
+    fall, fall_line = block.number("fall", 1, 1000)
+    block.finish(vocabulary.SCRIPT)
+    lines = (directive, script, weight, interval_line, timeout_line, rise_line, fall_line)
+    if account:
+        ledger.not_needed(account, "checks run as flip's user")
+    if script is None:
+        ledger.refuse(directive.location, "this vrrp_script has no script; add one or remove it")
+        return None
+    command = read_command(ledger, script, account.words[1] if account else user)
+    if command is None:
+        return None
+    check = _probe(command) | {
+        "interval": max(100, round((interval or 1) * 1000)),
+        "timeout": max(100, round((timeout or interval or 1) * 1000)),
+        "rise": int(rise or 1),
+        "fall": int(fall or 1),
+    }
+    tracker = Tracker(directive.words[1], directive, check, command=command)
+    return _defined(ledger, tracker, weight, lines)
+
+
+def _probe(command: Command) -> dict[str, Any]:
+    """Return a check that tests what a script does, if possible without its privileges."""
+    program, *arguments = command.argv
+    match [os.path.basename(program), *arguments]:
+        case ["sh", "-c", text] if tcp := _TCP.fullmatch(text):
+            return {"tcp": f"{tcp[1]}:{tcp[2]}"}
+        case ["killall", "-0", name] if name[:1] != "-" and "/" not in name:
+            return {"run": _pgrep(name)}
+        case ["pkill", "-0", *rest]:
+            return {"run": ["pgrep", *rest]}
+    return {"run": [*command.argv]}
+
+
+def _pgrep(name: str) -> list[str]:
+    return ["pgrep", "-x", _literal(name[:PROCESS_NAME])]
+
+
+def _literal(text: str) -> str:
+    """Return the POSIX extended regular expression that matches a text."""
+    return _REGEX_SYNTAX.sub(r"\\\g<0>", text)
+
+
+def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
+    """Read a `vrrp_track_process` block."""
+    block = Block(ledger, directive.block)
+    process, weight = block.last("process"), block.last("weight")
+    full, match = block.last("full_command", values=0), block.last("param_match", values=0)
+    block.finish(vocabulary.PROCESS)
+    if process is None:
+        ledger.refuse(directive.location, "this block has no process; add one or remove it")
+        return None
+    name, *parameters = process.words[1:]
+    run = _pgrep(name)
+    if full or parameters or match:
+        mode = match.words[-1] if match else ""
+        end = {"partial": "", "initial": "( |$)"}.get(mode, "$" if parameters or match else "( |$)")
+        run = ["pgrep", "-f", f"^{_literal(' '.join(process.words[1:]))}{end}"]
+    tracker = Tracker(directive.words[1], directive, {"run": run, "rise": 1, "fall": 1})
+    return _defined(ledger, tracker, weight, (directive, process, weight, full, match))
+
+
+def _defined(
+    ledger: Ledger, tracker: Tracker, weight: Directive | None, lines: tuple[Directive | None, ...]
+) -> Tracker:
+    """Complete a definition. Its lines count as unused until a system has a check for it."""
+    tracker = replace(tracker, lines=tuple(filter(None, lines)))
+    for line in tracker.lines:
+        ledger.not_needed(line, _UNUSED)
+    if weight is None:
+        return tracker
+    value = ledger.number(weight, weight.words[1], -MAX_WEIGHT, MAX_WEIGHT)
+    return replace(tracker, weight=int(value or 0), reverse="reverse" in weight.words)
+
+
+def link(interface: str, directive: Directive) -> Tracker:
+    """Return the tracker of an interface."""
+    return Tracker(interface, directive, {"link": interface})
+
+
+def read_tracked(ledger: Ledger, block: Block, definitions: Definitions) -> Iterator[Tracker]:
+    """Take the `track_*` lists of an instance or sync group.
+
+    :param definitions: the scripts and processes above it; keepalived knows no later ones.
+    """
+    for keyword in ("track_script", "track_process", "track_interface"):
+        seen = set()
+        for item in block.items(keyword):
+            tracker = definitions.get((keyword, item.keyword))
+            if keyword == "track_interface":
+                tracker = link(item.keyword, item)
+            if tracker is None:
+                ledger.unsupported(
+                    item,
+                    "Nothing of this name is defined above, so keepalived ignores the line, as"
+                    " flip does. To use it, define it above and import again.",
+                )
+            elif item.keyword in seen:
+                ledger.not_needed(item, "a duplicate")
+            else:
+                seen.add(item.keyword)
+                yield _with_options(ledger, replace(tracker, directive=item))
+
+
+def _with_options(ledger: Ledger, tracker: Tracker) -> Tracker:
+    item = tracker.directive
+    match item.words[1:]:
+        case ():
+            return tracker
+        case ("weight", word, *rest) if {*rest} <= {"reverse", "noreverse", "no_reverse"}:
+            weight = int(ledger.number(item, word, -MAX_WEIGHT, MAX_WEIGHT) or 0)
+            reverse = "reverse" in rest if rest else tracker.reverse
+            return replace(tracker, weight=weight, reverse=reverse)
+    ledger.refuse(
+        item.location,
+        f"expected only 'weight NUMBER [reverse]' after {quoted(item.keyword)}; write one entry"
+        " per line",
+    )
+    return tracker
