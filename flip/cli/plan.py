@@ -139,7 +139,7 @@ def _print_placement(
 
 
 def _print_preferences(page: Page, config: Config, system: System) -> None:
-    """Print a system's groups, preferred owners and weights."""
+    """Print a system's groups, preferred owners, order and weights."""
     rows: list[Row] = []
     for point in system.special.values():
         group = len(point.members) > 1 or point.members != (point.id,)
@@ -150,6 +150,8 @@ def _print_preferences(page: Page, config: Config, system: System) -> None:
     page.table(rows[:MOST_LINES], header=False)
     if len(rows) > MOST_LINES:
         page.line(f"  and {len(rows) - MOST_LINES} more lines; --json shows all")
+    if system.order:
+        page.line("  order: ", ", ".join(config.servers_of(system.name)))
     weights = {id: config.servers[id].weight for id in config.servers_of(system.name)}
     if system.type == "shard" and len(set(weights.values())) > 1:
         page.line("  weights: ", ", ".join(f"{id} {weight}" for id, weight in weights.items()))

@@ -14,10 +14,10 @@ from typing import Any
 from flip.config.canonical import Values, by_name, canonical, identical, is_name_list
 from flip.config.locations import JsonPath, ValidationIssue, place
 from flip.config.resources import exclusive_slots
-from flip.config.values import Config
+from flip.config.values import Config, System
 from flip.log import few
 
-NAMES = {"keys": "key", "special": "data", "common_config": "config"}  # setting names, by field
+NAMES = {"keys": "key", "common_config": "config"}  # field name -> setting name, where they differ
 DERIVED = {  # fields that are computed, or whose changes are reported separately
     "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
     "key_file",
@@ -98,7 +98,9 @@ def changes(before: Config, after: Config) -> list[str]:
         found += _name_changes(
             place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data)
         )
-        found += _settings(path, old, new, {"name", "data", "config"})
+        found += _settings(path, old, new, {"name", "data", "config", "special"})
+        if _options(old) != _options(new):
+            found.append(f"{place((*path, 'data'))}: changed")
         if set(old.data) == set(new.data) and old.data != new.data:
             found.append(f"{place((*path, 'data'))}: reordered")
     return found
@@ -152,6 +154,11 @@ def _split_message(
         f"{former} of the old {what}s and {new} of the new {what}s could form separate quorums"
         f" (split brain); {remedy}"
     )
+
+
+def _options(system: System) -> dict[str, object]:
+    """Return what the data points specify themselves, which is the same on every server."""
+    return {id: (one.members, one.prefer, one.own_config) for id, one in system.special.items()}
 
 
 def _voters(config: Config) -> dict[str, tuple[str, ...]]:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from flip.config.declarations import TYPES
 from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
 from flip.config.partial import PartialDocument, Section, listed
+from flip.config.values import Config
 
 
 class MergedConfig(NamedTuple):
@@ -45,6 +46,15 @@ def overrides(parts: PartialDocument, name: str, id: str) -> list[tuple[JsonPath
         (("servers", id, "config"), server.get("config", {})),
         (("servers", id, "system_config", name), server.get("system_config", {}).get(name, {})),
     ]
+
+
+def local_path(config: Config, name: str, key: str) -> JsonPath:
+    """Return the path of this node's override of a system's parameter, or else the system's."""
+    if key in config.me.system_config.get(name, ()):
+        return "servers", config.id, "system_config", name, key
+    if key in config.me.config:
+        return "servers", config.id, "config", key
+    return "cluster", "system", name, "config", key
 
 
 def variants(parts: PartialDocument, name: str) -> Iterator[MergedConfig]:

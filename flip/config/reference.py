@@ -95,9 +95,10 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     (
         "addresses",
         'These settings go in the `config` of a system with `"provider": "address"`. A data point'
-        " can override `interface`, `prefix` and `label` in its own `config`. Any other key is an"
-        " error, except in `cluster.config`. [Virtual IPs](../guides/virtual-ips.md) explains the"
-        " trade-offs.",
+        " can override `interface`, `prefix`, `label` and `virtual_mac` in its own `config`, and a"
+        " server all but `kernel_lease`, `wait_for_lease` and `virtual_mac`. Any other key is an"
+        " error, except in `cluster.config` and a server's `config`."
+        " [Virtual IPs](../guides/virtual-ips.md) explains the trade-offs.",
         CONFIG,
     ),
 )

@@ -15,6 +15,7 @@ from typing import Any
 from flip.config.address_settings import UNDETECTED
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.partial import Section
+from flip.config.per_server import local_path
 from flip.config.points import members_at, written_points
 from flip.config.route_syntax import MAIN, READERS, Words, newer_syntax, normal
 from flip.config.values import Config, RouteOrRule
@@ -73,13 +74,8 @@ def local_entries(config: Config) -> Iterator[tuple[JsonPath, RouteOrRule]]:
         addressing = config.systems[name].addressing
         entries = addressing.companions if addressing is not None else ()
         for setting in READERS:
-            layer: JsonPath = ("cluster", "system", name, "config")
-            if setting in config.me.system_config.get(name, ()):
-                layer = ("servers", config.id, "system_config", name)
-            elif setting in config.me.config:
-                layer = ("servers", config.id, "config")
             for at, one in enumerate(one for one in entries if one.setting == setting):
-                yield (*layer, setting, at), one
+                yield (*local_path(config, name, setting), at), one
 
 
 def unknown_tables(config: Config, exists: Callable[[str], object]) -> Iterator[ValidationIssue]:

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from itertools import islice
 from pathlib import Path
-from typing import Any
 
 from flip.config import data_warnings
 from flip.config.address_settings import sweep
@@ -20,6 +19,7 @@ from flip.config.declarations import ONE_OWNER
 from flip.config.insecure_keys import everybody_knows
 from flip.config.keepalived_notify import programs_of
 from flip.config.locations import JsonPath, ValidationIssue, shown
+from flip.config.per_server import local_path
 from flip.config.programs import executable
 from flip.config.redaction import redact_urls
 from flip.config.routes import local_entries, outliving
@@ -144,9 +144,9 @@ def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for name in config.me.systems:
         system = config.systems[name]
         path: JsonPath = ("cluster", "system", name)
-        places: list[tuple[Mapping[str, Any], JsonPath]] = [(system.config, path)]
+        places = [(system.config, local_path(config, name, "interface"))]
         places += [
-            (system.special[id].config, (*path, "data", at))
+            (system.special[id].config, (*path, "data", at, "config", "interface"))
             for at, id in enumerate(system.data)
             if id in system.special
         ]
@@ -158,7 +158,7 @@ def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
                 message = _no_interface(interface, host)
                 if system.provider is not None:
                     message += ". This node is ineligible for the system until the interface exists"
-                yield ValidationIssue((*where, "config", "interface"), message)
+                yield ValidationIssue(where, message)
 
 
 def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:

@@ -21,11 +21,21 @@ def at_home(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
             continue
         if former.systems[name].type != "shard":
             continue
+        if _is_reordered(former, current, name):
+            continue
         old = before.homes.get(name) or _homes(former, before.members, name, {})
         found = _homes(current, now.members.keys() - {*now.newcomers}, name, old)
         if found != _homes(current, now.members, name, {}):
             homes[name] = found
     return homes
+
+
+def _is_reordered(former: Layout, current: Layout, name: str) -> bool:
+    """Return whether a new `order` rearranges the servers, which asks for a fresh placement."""
+    old, new = (one.systems[name].placement_order(one.servers) for one in (former, current))
+    common = {*old} & {*new}
+    moved = [id for id in old if id in common] != [id for id in new if id in common]
+    return moved and former.systems[name].order != current.systems[name].order
 
 
 def _homes(

@@ -69,7 +69,9 @@ def scaled(description: Mapping[str, Any], count: int) -> dict[str, Any]:
     for number in range(len(models) + 1, count + 1):
         model = models[(number - 1) % len(models)]
         systems = model.get("systems", model.get("system", []))
-        servers[f"{prefix}{number}"] = {"ip": "127.0.0.1", "port": port, "systems": [*systems]}
+        own = {name: model[name] for name in ("config", "system_config") if name in model}
+        server = {"ip": "127.0.0.1", "port": port, "systems": [*systems]}
+        servers[f"{prefix}{number}"] = server | own
     if count > len(models):
         grown.pop("quorum", None)
         for system in grown["cluster"]["system"].values():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from hamcrest import assert_that, contains_inanyorder, empty, equal_to, has_length, none
+from hamcrest import assert_that, contains_inanyorder, empty, equal_to, none
 
 import flip
 from flip.config import load
@@ -118,12 +118,9 @@ class FaultTests(ProviderCase):
         )
 
     def test_no_interface(self) -> None:
-        """It is told once, not for each data point."""
+        """Each host detects it."""
         del self.config["interface"]
-        self.expect(
-            f"{PLACE}.config.interface: missing; expected an interface name of 1 to 15"
-            " characters, without whitespace or slashes"
-        )
+        self.expect()
 
     def test_broken_seconds(self) -> None:
         """The kernel has no half seconds."""
@@ -203,8 +200,11 @@ class FaultTests(ProviderCase):
         """An interface that one data point has for itself is none for the others."""
         del self.config["interface"]
         own = {"id": "192.0.2.1", "config": {"interface": "lo"}}
-        self.system["data"] = [own, "192.0.2.2", "192.0.2.3"]
-        assert_that(self.problems(), has_length(1))
+        self.system["data"] = [own, "192.0.2.2"]
+        points = self.load().systems["ip"].points
+        assert_that(
+            [one.config.get("interface") for one in points.values()], equal_to(["lo", None])
+        )
 
     def test_prefix_of_the_other_kind(self) -> None:
         """A prefix of IPv6 does not fit an IPv4 address."""
