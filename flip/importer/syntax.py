@@ -11,7 +11,6 @@ from flip.importer.syntax_lines import BLANKS, ConsumedLine, Preprocessor
 from flip.importer.syntax_scripts import ScriptLine, split_script
 
 MAX_DIRECTIVES = 10_000
-MAX_OBSTACLES = 20  # after which reading stops
 
 _STATEMENT_OR_BRACE = re.compile(r'[{}]|(?:[^{}"]+|"[^"]*"?)+')
 _WORD = re.compile(rf'"([^"]*)"?|([^{BLANKS}"]+)')
@@ -83,12 +82,12 @@ def parse(path: str, host: str | None = None) -> KeepalivedFile:
     preprocessor = Preprocessor(path, host)
     try:
         directives = _tree(_statements(preprocessor.lines()))
-    except ImportRefused as error:
+    except ImportRefused:
         # Lines with mistakes were left out, which may be what unbalanced the braces.
         if not preprocessor.obstacles:
-            raise error from None
+            raise
     if preprocessor.obstacles:
-        raise ImportRefused(list(preprocessor.obstacles)[:MAX_OBSTACLES])
+        raise ImportRefused(preprocessor.obstacles)
     return KeepalivedFile(directives, tuple(preprocessor.hosts), tuple(preprocessor.consumed))
 
 

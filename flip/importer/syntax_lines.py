@@ -16,6 +16,7 @@ MAX_LINE = 1024  # characters without the comment; keepalived's buffer has this 
 MAX_FILES = 256  # a file counts each time that it is included
 MAX_DEPTH = 16  # includes, loops and multi-line variables inside each other
 MAX_STEPS = 50_000  # lines and substitutions
+MAX_OBSTACLES = 20  # that are reported
 BLANKS = " \t\f\v"
 
 _COMMENT_OR_LITERAL = re.compile(r'\\.|"(?:\\.|[^"\\])*"?|[#!].*')
@@ -47,13 +48,18 @@ class ConsumedLine:
     skipped: bool = False
 
 
-def strip_comment(line: str) -> str:
-    r"""Remove the comment and the outer blanks of a line, and resolve `\#` and `\!`."""
+def _strip_comment(line: str) -> str:
+    r"""Remove the comment and the outer blanks of a line, and resolve `\#` and `\!`.
+
+    A backslash at the end of the comment is kept, because it continues a definition.
+    """
 
     def kept(match: re.Match[str]) -> str:
         if match[0] in ("\\#", "\\!"):
             return match[0][1]
-        return "" if match[0][0] in "#!" else match[0]
+        if match[0][0] in "#!":
+            return "\\" if match[0].endswith("\\") else ""
+        return match[0]
 
     return _COMMENT_OR_LITERAL.sub(kept, line).strip(BLANKS)
 
@@ -73,7 +79,7 @@ class Preprocessor:
         self._path = path
         self._host = host
         self._finder = IncludeFinder(path)
-        self._variables: dict[str, str] = {"_HASH": "\\#", "_BANG": "\\!"}
+        self._variables: dict[str, str] = {"_HASH": "#", "_BANG": "!"}
         self._macros: dict[str, list[tuple[Location, str]]] = {}
         self._open_files: list[str] = []
         self._files = self._size = self._steps = 0
@@ -120,17 +126,16 @@ class Preprocessor:
             self._step(location, text)
             if condition := _CONDITION.fullmatch(text):
                 text = self._conditional(location, condition)
-            elif definition := _DEFINITION.fullmatch(text):
+            if definition := _DEFINITION.fullmatch(text):
                 self._define(location, definition["name"], definition["value"], following)
                 return
-            elif is_loop(text):
+            if is_loop(text):
                 yield from self._loop(location, text, depth + 1)
                 return
-            elif (substituted := self._substitute_first(location, text)) is not None:
-                text = substituted.strip(BLANKS)
-            else:
+            if (substituted := self._substitute_first(location, text)) is None:
                 yield from self._resolved(location, text, depth)
                 return
+            text = substituted.strip(BLANKS)
 
     def _resolved(self, location: Location, text: str, depth: int) -> _Lines:
         """Handle a line in which at most a multi-line variable is left to replace."""
@@ -148,7 +153,7 @@ class Preprocessor:
         elif include := _INCLUDE.fullmatch(text):
             yield from self._include(location, include, depth + 1)
         else:
-            yield location, text
+            yield location, text.removesuffix("\\")
 
     def _conditional(self, location: Location, condition: re.Match[str]) -> str:
         """Return the rest of a conditional line if it applies to this host, or else nothing."""
@@ -218,12 +223,14 @@ class Preprocessor:
             value = reference["minimum"] or "0"
         else:
             return None
-        outcome = f"assumed to be {value}"
-        self.consumed[ConsumedLine(location, reference[0], outcome, assumed=True)] = None
+        self._assume(location, reference[0], f"assumed to be {value}")
         return value
 
     def _include(self, location: Location, include: re.Match[str], depth: int) -> _Lines:
-        found = self._finder.find(include["pattern"].strip('"'), location)
+        pattern = include["pattern"].strip('"')
+        if pattern != include["pattern"]:
+            self._assume(location, include[0], "read, although keepalived 2.2 skips a quoted name")
+        found = self._finder.find(pattern, location)
         for path in found.missing:
             self._object(
                 location,
@@ -235,15 +242,13 @@ class Preprocessor:
             if include["variant"]:
                 self._object(location, f"{reason}, which keepalived refuses; correct the pattern")
             else:
-                outcome = f"{reason}, so keepalived skips it"
-                self.consumed[ConsumedLine(location, include[0], outcome, assumed=True)] = None
+                self._assume(location, include[0], f"{reason}, so keepalived skips it")
         if found.files:
             self._note(location, include[0], f"read {', '.join(found.files)}")
         elif not (found.missing or found.skipped):
             if include["variant"] in ("w", "a"):
                 self._object(location, "no file matches; copy the files from the keepalived host")
-            outcome = "no file matches"
-            self.consumed[ConsumedLine(location, include[0], outcome, assumed=True)] = None
+            self._assume(location, include[0], "no file matches")
         for path in found.files:
             yield from self._file(path, location, depth)
 
@@ -265,11 +270,15 @@ class Preprocessor:
     def _note(self, location: Location, text: str, outcome: str) -> None:
         self.consumed[ConsumedLine(location, text, outcome)] = None
 
+    def _assume(self, location: Location, text: str, outcome: str) -> None:
+        self.consumed[ConsumedLine(location, text, outcome, assumed=True)] = None
+
     def _object(self, location: Location, message: str) -> None:
-        self.obstacles[Obstacle(location, message)] = None
+        if len(self.obstacles) < MAX_OBSTACLES:
+            self.obstacles[Obstacle(location, message)] = None
 
 
 def _content(text: str, path: str) -> _Lines:
     """Yield the lines of a file without their comments."""
     for number, line in enumerate(text.split("\n"), 1):
-        yield Location(path, number), strip_comment(line)
+        yield Location(path, number), _strip_comment(line)

@@ -13,7 +13,7 @@ from flip.importer.source import UNDECODABLE, ImportRefused, Location
 from flip.importer.syntax_loops import NAME
 from flip.importer.syntax_scripts import takes_script
 
-_RENDER = "import the file that the daemon runs with, or fill it in"
+_RENDER = "fill it in, or import the file that the daemon runs with"
 
 _MERGE_MARKER = re.compile(r"^(?:<{7}|>{7}|\|{7})(?: |$)", re.MULTILINE)
 _TEMPLATE = re.compile(r"\{\{[^}]{0,80}\}{0,2}|\{%[^%]{0,80}(?:%\})?|<%[-= \t][^%]{0,80}(?:%>)?")
@@ -63,6 +63,11 @@ def line_mistakes(text: str, defined: Container[str]) -> Iterator[str]:
     if lookalike := _LOOKALIKE.search(_QUOTED.sub("", text)):
         character = f"U+{ord(lookalike[0]):04X} {unicodedata.name(lookalike[0], '')}".strip()
         yield f"keepalived reads {character} as part of a word; retype the line in ASCII"
+    if text.endswith("\\") and text[:-1].rstrip()[-1:] not in ("", "{", "}"):
+        yield (
+            "the line or its comment ends with a backslash, which keepalived appends to the last "
+            "value; remove it, and write the directive on one line"
+        )
     if tags := list(template_mistakes(text)):
         yield from tags
         return
@@ -92,4 +97,4 @@ def _variable_mistake(name: str, defined: Container[str]) -> str:
             f"keepalived does not replace ${name} here; write ${{{name}}}, "
             "and last in its line if the value has several lines"
         )
-    return f"${name} is not defined; add a line ${name}=VALUE above, or {_RENDER}"
+    return f"${name} is not defined; {_RENDER}"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from ipaddress import ip_address
-from typing import Any
+from collections.abc import Iterator, Mapping, Sequence
+from ipaddress import IPv4Address, ip_address
+from typing import Any, NamedTuple
 
 from flip.importer.model import (
     Conversion,
@@ -15,10 +15,8 @@ from flip.importer.model import (
     ReportNote,
 )
 from flip.importer.source import ImportRefused, Obstacle
-from flip.importer.vippy_file import VippyFile, VippyGroup, read_vippy
+from flip.importer.vippy_file import VippyAddress, VippyFile, VippyGroup, read_vippy
 from flip.importer.vippy_syntax import Located
-
-SYSTEM = "vips"
 
 _DURATIONS = {"interval": "gossip_interval", "stale": "ping_timeout", "mature": "failback"}
 _SHORTEST, _LONGEST = 100, 86_400_000  # milliseconds
@@ -49,6 +47,30 @@ _PLUGINS = (
 )
 
 
+class _Point(NamedTuple):
+    """A data point: the addresses of one group that are on one interface."""
+
+    members: list[str]
+    interface: str | None
+    preferred: str | None = None
+
+    @classmethod
+    def of(cls, vips: Sequence[VippyAddress], interfaces: Mapping[IPv4Address, str]) -> _Point:
+        members = [str(vip.address).removesuffix("/32") for vip in vips]
+        return cls(members, interfaces.get(vips[0].address.ip))
+
+    def written(self) -> object:
+        """Return the shortest form that `data` accepts."""
+        point: dict[str, object] = {"members": self.members} if len(self.members) > 1 else {}
+        if not (self.preferred or self.interface):
+            return point.get("members", self.members[0])
+        if self.preferred:
+            point["prefer"] = self.preferred
+        if self.interface:
+            point["config"] = {"interface": self.interface}
+        return {"id": self.members[0]} | point
+
+
 def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
     """Convert the files of one or more nodes. As in vippy, the highest `version` is in effect.
 
@@ -58,14 +80,14 @@ def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
     newest = max(files, key=lambda file: file.version)
     _require_agreement(files, newest)
     result = Conversion("vippy", nodes=_nodes(newest, options))
-    system = result.systems[SYSTEM] = _system(files, newest, result)
-    for key, setting in _DURATIONS.items():
-        if key not in newest.numbers:
-            continue
-        comment = f"vippy's {key}, in milliseconds"
+    interfaces = _interfaces(files)
+    result.systems = _systems(newest, interfaces)
+    for key in filter(newest.numbers.__contains__, _DURATIONS):
+        setting, comment = _DURATIONS[key], f"vippy's {key}, in milliseconds."
         if setting == "failback":
-            system.settings[setting] = {"after": _milliseconds(newest, key)}
-            system.comments[setting,] = comment
+            for system in result.systems.values():
+                system.settings[setting] = {"after": _milliseconds(newest, key)}
+                system.comments[(setting,)] = comment
         else:
             result.settings[setting] = _milliseconds(newest, key)
             result.comments[setting] = comment
@@ -74,9 +96,7 @@ def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
     for file in files:
         result.entries += _entries(file, newest)
     result.differences += _differences(newest)
-    result.actions.append(
-        ReportNote("plugins", f"If vippyd is started with -p, it loads plugins. {_PLUGINS}.")
-    )
+    result.actions += _actions(newest, interfaces)
     return result
 
 
@@ -116,48 +136,47 @@ def _as_address(name: str) -> str:
         return ""
 
 
-def _system(files: Sequence[VippyFile], newest: VippyFile, result: Conversion) -> ImportedSystem:
-    # Each node may use its own interface for an address, and no file says which node it is for.
-    named: dict[object, set[str | None]] = {}
-    for file in files:
-        for group in file.groups:
-            for vip in group.addresses:
-                named.setdefault(vip.address.ip, set()).add(vip.interface)
-    interfaces = []
-    for group in newest.groups:
-        names = set().union(*(named[vip.address.ip] for vip in group.addresses))
-        interfaces.append(names.pop() if len(names) == 1 else None)
-    if detected := [one for one, name in zip(newest.groups, interfaces, strict=True) if not name]:
-        result.actions.append(
-            ReportNote(
-                "interface",
-                "These addresses have no single interface, so each host will use the one that is "
-                "in their subnet. Run 'flip check' on every host to confirm that it has one.",
-                tuple(group.location for group in detected),
-            )
-        )
-    common = interfaces[0] if len(set(interfaces)) == 1 else None
-    settings: dict[str, Any] = {"provider": "address", "type": "shard"}
-    if common:
-        settings["config"] = {"interface": common}
-    settings["data"] = [
-        _data_point(group, None if common else interface, newest.nodes)
-        for group, interface in zip(newest.groups, interfaces, strict=True)
-    ]
+def _interfaces(files: Sequence[VippyFile]) -> dict[IPv4Address, str]:
+    """Return the interface of each address for which all files name the same one.
+
+    Each node may use its own, but no file says which node it is for.
+    """
+    named: dict[IPv4Address, set[str | None]] = {}
+    for vip in (vip for file in files for group in file.groups for vip in group.addresses):
+        named.setdefault(vip.address.ip, set()).add(vip.interface)
+    return {ip: name for ip, (name, *others) in named.items() if name and not others}
+
+
+def _systems(file: VippyFile, interfaces: Mapping[IPv4Address, str]) -> dict[str, ImportedSystem]:
+    systems = {}
+    spread = []
+    for number, group in enumerate(file.groups, 1):
+        preferred = group.preferred if group.preferred in file.nodes else None
+        by_interface: dict[str | None, list[VippyAddress]] = {}
+        for vip in group.addresses:
+            by_interface.setdefault(vip.interface, []).append(vip)
+        points = [_Point.of(vips, interfaces) for vips in by_interface.values()]
+        if len(points) == 1:
+            spread.append(points[0]._replace(preferred=preferred))
+            continue
+        comment = "A group on several interfaces: a failover system keeps its data points together."
+        system = systems[f"group{number}"] = _system("failover", points, file, comment)
+        if preferred:
+            system.settings["order"] = [preferred]
+    if not spread:
+        return systems
     comment = "Each group of vips is a data point. They are spread evenly over the nodes."
-    return ImportedSystem(settings, newest.nodes, {(): comment})
+    return {"vips": _system("shard", spread, file, comment)} | systems
 
 
-def _data_point(group: VippyGroup, interface: str | None, nodes: Sequence[str]) -> object:
-    members = [str(vip.address).removesuffix("/32") for vip in group.addresses]
-    point: dict[str, object] = {}
-    if group.preferred in nodes:
-        point["prefer"] = group.preferred
-    if interface:
-        point["config"] = {"interface": interface}
-    if not point:
-        return members if len(members) > 1 else members[0]
-    return {"id": members[0]} | ({"members": members} if len(members) > 1 else {}) | point
+def _system(type: str, points: Sequence[_Point], file: VippyFile, comment: str) -> ImportedSystem:
+    settings: dict[str, Any] = {"provider": "address", "type": type}
+    common, *others = {point.interface for point in points}
+    if common and not others:
+        settings["config"] = {"interface": common}
+        points = [point._replace(interface=None) for point in points]
+    settings["data"] = [point.written() for point in points]
+    return ImportedSystem(settings, file.nodes, {(): comment}, origin=file.keys["vips"].location)
 
 
 def _milliseconds(file: VippyFile, key: str) -> int:
@@ -185,7 +204,7 @@ def _entries(file: VippyFile, newest: VippyFile) -> Iterator[ReportEntry]:
                 found.location, key, Disposition.NOT_NEEDED, f"{superseded}: higher version"
             )
         elif key == "vips":
-            yield ReportEntry(found.location, key, Disposition.CONVERTED, f"system {SYSTEM}")
+            yield ReportEntry(found.location, key, Disposition.CONVERTED, "cluster.system")
             for group in file.groups:
                 yield from _group_entries(group, file.nodes)
         elif key == "nodes":
@@ -232,6 +251,20 @@ def _group_entries(group: VippyGroup, nodes: Sequence[str]) -> Iterator[ReportEn
 def _unconverted(key: str, found: Located) -> ReportEntry:
     detail = _NOT_NEEDED.get(key, "has no effect in vippy itself")
     return ReportEntry(found.location, key, Disposition.NOT_NEEDED, detail)
+
+
+def _actions(file: VippyFile, interfaces: Mapping[IPv4Address, str]) -> Iterator[ReportNote]:
+    vips = (vip for group in file.groups for vip in group.addresses)
+    if detected := [vip.keys["ip"].location for vip in vips if vip.address.ip not in interfaces]:
+        yield ReportNote(
+            "interface",
+            "The files name no interface for these addresses, or different ones. Each host will "
+            "use the one that is in their subnet; run 'flip check' on every host to confirm it.",
+            tuple(detected),
+        )
+    yield ReportNote(
+        "plugins", f"Check whether vippyd is started with -p, to load a plugin: {_PLUGINS}."
+    )
 
 
 def _differences(file: VippyFile) -> Iterator[ReportNote]:

@@ -16,7 +16,7 @@ _TOKEN = re.compile(
     r"""|(?P<string>"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')"""
     r"|(?P<number>[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]+)?)"
     r"|(?P<name>[A-Za-z_][\w-]*)"
-    r"|(?P<sign>.)"
+    r"|(?P<sign>/\*|.)"
 )
 _ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|x([0-9a-fA-F]{2})|(.))")
 _ESCAPES = dict(zip("bfnrtv0", "\b\f\n\r\t\v\0", strict=True))
@@ -63,6 +63,8 @@ def _tokens(text: str, path: str) -> Iterator[_Token]:
             )
         if match[0] in ("'", '"'):
             raise ImportRefused.at(location, f"a {match[0]} is not closed on this line; close it")
+        if match[0] == "/*":
+            raise ImportRefused.at(location, "a comment is never closed; add */")
         yield _Token(location, match.lastgroup or "", match[0])
     yield _Token(Location(path, line - text.endswith("\n")), "end", "")
 
