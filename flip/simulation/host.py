@@ -51,6 +51,7 @@ class SimulatedHost:
             raise ConfigError(PATH, (Problem("id", f"there is no server {id}"),))
         config = seen_by(config, id)
         self._named.update(name for one in config.systems.values() for name in interfaces_of(one))
+        self._named.add(DETECTED)
         return config
 
     def programs(self, config: Config) -> Programs:
@@ -77,11 +78,7 @@ class SimulatedHost:
         return planned | present
 
     def subnets(self, vips: Container[str]) -> Subnets | None:
-        machine = self._machine
-        lost = (
-            DETECTED in machine.interfaces | machine.lacks and DETECTED not in machine.stack.links
-        )
-        return Subnets(() if lost else SUBNETS)
+        return Subnets(SUBNETS if DETECTED in (self.interfaces() or ()) else ())
 
 
 def validated(description: Mapping[str, Any]) -> Config:

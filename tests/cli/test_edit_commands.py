@@ -96,6 +96,15 @@ class AmendTests(SynchronousTestCase):
         assert_that(self.run_flip("server", "remove", "a")[0], equal_to(0))
         assert_that(self.asked[-1]["servers"], equal_to({}))
 
+    def test_order(self) -> None:
+        """A removed server leaves every order."""
+        system = self.file["cluster"]["system"]["ip"]
+        self.file["servers"]["b"] = {"ip": "10.0.0.2", "systems": ["ip"]}
+        for order, left in ((["b", "a"], ["a"]), (["b"], None)):
+            system["order"] = order
+            self.run_flip("server", "remove", "b")
+            assert_that(self.asked[-1]["cluster"]["system"]["ip"].get("order"), equal_to(left))
+
     def test_slip(self) -> None:
         """To take away what is not there is no error, but it is said."""
         status, said = self.run_flip("server", "remove", "b")
