@@ -12,11 +12,12 @@ LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tes
 HOSTS_TESTS ?= tests.hosts.scenarios
 COUNT ?= 10000
 RUNS ?= 4
+FUZZ_SECONDS ?= 600
 PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb test-deb test-hosts
-.PHONY: schedules quiet models lint types format bench failover clean
+.PHONY: schedules fuzz quiet models lint types format bench failover clean
 
 help:            ## what there is to make
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
@@ -54,6 +55,9 @@ schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a t
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 1000000
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 2000000
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 3000000
+
+fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
+	PYTHONPATH=. $(BIN)/python -m tests.importer.fuzz --seconds $(FUZZ_SECONDS)
 
 quiet: $(STAMP)  ## no member is ever down under 20 % loss: a sample, or RUNS per size
 	$(BIN)/python -m flip.simulation.bounds quiet --runs $(RUNS)

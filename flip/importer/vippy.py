@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, ip_address
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from flip.importer.model import (
     Conversion,
@@ -20,6 +21,7 @@ from flip.importer.vippy_syntax import Located
 
 _DURATIONS = {"interval": "gossip_interval", "stale": "ping_timeout", "mature": "failback"}
 _SHORTEST, _LONGEST = 100, 86_400_000  # milliseconds
+_SHORTEST_LEASE = 3000  # milliseconds
 _LOG_LEVELS = {
     "debug": "debug",
     "info": "info",
@@ -27,7 +29,7 @@ _LOG_LEVELS = {
     "warning": "warning",
     "err": "error",
 }
-_UNICAST = "flip's nodes talk to each other by unicast, on port 2200"
+_UNICAST = "flip's nodes talk to each other by unicast"
 _BROADCAST = "flip broadcasts gratuitous ARP to the whole subnet"
 _NOT_NEEDED = {
     "chat": _UNICAST,
@@ -42,8 +44,8 @@ _NOT_NEEDED = {
     "vips.state": "flip adds and removes addresses, and keeps none in a disabled state",
 }
 _PLUGINS = (
-    "flip runs no JavaScript; rewrite a plugin that calls config.active() as the system's check, "
-    "and one that listens for up and down as on_acquire and on_release"
+    'flip runs no JavaScript. Rewrite a plugin that calls config.active() as a "check", and one '
+    'that listens for up and down as "on_acquire" and "on_release".'
 )
 
 
@@ -170,12 +172,16 @@ def _systems(file: VippyFile, interfaces: Mapping[IPv4Address, str]) -> dict[str
 
 
 def _system(type: str, points: Sequence[_Point], file: VippyFile, comment: str) -> ImportedSystem:
-    settings: dict[str, Any] = {"provider": "address", "type": type}
+    config: dict[str, object] = {}
     common, *others = {point.interface for point in points}
     if common and not others:
-        settings["config"] = {"interface": common}
+        config["interface"] = common
         points = [point._replace(interface=None) for point in points]
-    settings["data"] = [point.written() for point in points]
+    # An address outlives a killed node only until about the time that its peers take over.
+    stale = _milliseconds(file, "stale") if "stale" in file.numbers else 0
+    config["kernel_lease"] = max(_SHORTEST_LEASE, math.ceil(stale / 1000) * 1000)
+    data = [point.written() for point in points]
+    settings = {"provider": "address", "type": type, "config": config, "data": data}
     return ImportedSystem(settings, file.nodes, {(): comment}, origin=file.keys["vips"].location)
 
 
@@ -263,7 +269,7 @@ def _actions(file: VippyFile, interfaces: Mapping[IPv4Address, str]) -> Iterator
             tuple(detected),
         )
     yield ReportNote(
-        "plugins", f"Check whether vippyd is started with -p, to load a plugin: {_PLUGINS}."
+        "plugins", f"vippyd may also load plugins with -p; check its command line. {_PLUGINS}"
     )
 
 
@@ -284,6 +290,6 @@ def _differences(file: VippyFile) -> Iterator[ReportNote]:
         yield ReportNote(
             "announcements",
             f"vippy sends an ARP reply to each host in notify, and {_BROADCAST}. A client that "
-            "ignores broadcasts needs virtual_mac.",
+            "ignores broadcasts needs a failover system with virtual_mac.",
             (file.keys["notify"].location,),
         )

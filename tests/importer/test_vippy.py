@@ -70,7 +70,10 @@ class ConversionTests(VippyTestCase):
         assert_that(
             result.systems["vips"].settings,
             has_entries(
-                type="shard", config={"interface": "net0"}, data=data, failback={"after": 8000}
+                type="shard",
+                config={"interface": "net0", "kernel_lease": 3000},
+                data=data,
+                failback={"after": 8000},
             ),
         )
         assert_that(repr(result), is_not(contains_string("hidden")))
@@ -126,7 +129,7 @@ class SeveralFilesTests(VippyTestCase):
 
     def test_interfaces_may_differ(self):
         result = convert([self.file([[vip(8)]], "a"), self.file([[vip(8, "em0")]], "b")], OPTIONS)
-        assert_that(result.systems["vips"].settings, is_not(has_item("config")))
+        assert_that(result.systems["vips"].settings["config"], is_not(has_item("interface")))
         assert_that([note.topic for note in result.actions], has_item("interface"))
 
 
