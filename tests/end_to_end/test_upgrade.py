@@ -17,6 +17,7 @@ from tests.end_to_end.processes import BIN
 from tests.required import require
 
 RELEASE = "8b399aa"
+FORCE = ("--yes", "--force")
 ROOT = Path(__file__).resolve().parent.parent.parent
 
 
@@ -172,3 +173,40 @@ class UpgradeTests(ReleaseTestCase):
         assert_that(committed["key"], not_(equal_to(first_key)))
         refused = cluster.flip("apply", "-c", str(self.path), "--id", "flip", "--yes", "--force")
         assert_that(refused.stderr, contains_string("revoked key"))
+
+    def test_new_setting(self):
+        """It is refused until the last node is upgraded; an older node then cannot run it."""
+        cluster = self.nodes
+
+        def restart(id, *, old):
+            cluster.nodes[id].send(SIGTERM)
+            cluster.nodes[id].wait(10)
+            self.start(id, old=old)
+
+        def apply():
+            return cluster.flip("apply", str(changed), "-c", str(self.path), "--id", "flip", *FORCE)
+
+        for id in IDS:
+            self.start(id, old=id == "flip2")
+        self.await_agreement(*DATA)
+        file, changed = json.loads(self.path.read_text()), cluster.root / "changed.json"
+        file["cluster"]["system"]["ip"]["order"] = ["flip"]
+        changed.write_text(json.dumps(file))
+        refused = apply()
+        assert_that(refused.returncode, equal_to(1))
+        assert_that(refused.stderr, contains_string("ip.order: the flip version on flip2 does not"))
+        restart("flip2", old=False)
+        self.await_agreement(*DATA)
+        assert_that(apply().returncode, equal_to(0))
+        self.await_agreement(*DATA)
+        restart("flip2", old=True)
+        assert_that(cluster.nodes["flip2"].wait(30), not_(equal_to(0)))
+        assert_that(cluster.logged("flip2"), contains_string("ip.order: there is no such setting"))
+        (cluster.root / "flip2" / "state" / "agreement.json").unlink()
+        self.start("flip2", old=True)
+        cluster.wait(
+            lambda: "node-outdated" in str((cluster.status("flip") or {}).get("active_alarms")),
+            30,
+            "flip reports the older node",
+        )
+        assert_that(cluster.logged("flip2"), not_(contains_string(TRACEBACK)))

@@ -1,0 +1,108 @@
+"""The interface of a VIP is detected from the host's subnets, and follows them."""
+
+import json
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, none
+
+from flip.addresses.detection import GRACE
+from flip.config.routes import companions
+from flip.journal.journal import Held
+from flip.kernel.interface import Assigned
+from flip.wire.claims import Phase
+from tests.addresses.case import ADDRESS, addresses
+from tests.addresses.test_service import ONE, AddressesCase
+from tests.kernel.fake import ETH0, on
+
+FAR = "fd00:1::1"
+HOST = on("10.0.0.200", 24)
+ELSEWHERE = HOST._replace(interface="eth1")
+
+
+class DetectionTests(AddressesCase):
+    def setUp(self):
+        super().setUp()
+        self.kernel.link("eth1", ETH0._replace(number=3, name="eth1"))
+
+    def start(self, *present, data=(ONE,), left=(), routes=(), **settings):
+        for address in present:
+            self.kernel.add(address)
+        entries = companions({"data": data}, {"routes": routes})
+        system = addresses(data, config={}, type="failover", companions=entries, **settings)
+        self.build(system, left=left)
+        self.settle(1)
+
+    def vips(self):
+        return {one for one, assigned in self.kernel.addresses().items() if assigned.marked}
+
+    def assert_refused(self, reason):
+        assert_that(self.vips(), empty())
+        assert_that(self.reconciler.eligibility.reasons("ip"), contains_string(reason))
+        assert_that(self.troubles, has_item(contains_string(reason)))
+
+    def test_per_vip(self):
+        self.start(HOST, on("fd00:1::200", 64, "eth1"), data=(ONE, FAR))
+        assert_that(self.vips(), equal_to({on(ONE), on(FAR, interface="eth1")}))
+
+    def test_late_network(self):
+        self.start()
+        self.assert_refused(f"no interface has a subnet that contains {ONE}")
+        self.kernel.add(ELSEWHERE)
+        self.settle(1)
+        assert_that(self.vips(), equal_to({on(ONE, interface="eth1")}))
+        assert_that(self.reconciler.eligibility.reasons("ip"), none())
+
+    def test_several(self):
+        """The more specific subnet has no precedence."""
+        self.start(HOST, on("10.1.0.200", 8, "eth1"))
+        self.assert_refused(f"eth0 and eth1 each have a subnet that contains {ONE}")
+
+    def test_vips_are_no_evidence(self):
+        """Neither the VIP itself nor an address that flip has added shows the subnet."""
+        self.kernel.add(on("10.0.0.9", 24), Assigned(label="other", marked=True))
+        self.start(on(ONE, 24, "eth1"))
+        self.kernel.take(on("10.0.0.9", 24))
+        self.assert_refused("no interface has")
+
+    def test_macvlan_of_keepalived(self):
+        mac = bytes.fromhex("00005e000133")
+        self.kernel.link("vrrp.51", ETH0._replace(number=4, name="vrrp.51", mac=mac))
+        self.start(HOST, on("10.0.0.9", 24, "vrrp.51"))
+        assert_that(self.vips(), equal_to({on(ONE)}))
+
+    def test_subnet_gone(self):
+        """A brief absence changes nothing; a lasting one ends in a release."""
+        self.start(HOST)
+        self.kernel.take(HOST)
+        self.settle(GRACE / 2)
+        self.kernel.add(HOST)
+        self.settle(GRACE)
+        assert_that(any(self.troubles), equal_to(False))
+        self.kernel.take(HOST)
+        self.settle(GRACE + 1)
+        self.assert_refused("no interface has")
+
+    def test_subnet_moves(self):
+        self.start(HOST, routes=["default via 10.0.0.254"])
+        assert_that([one.dev for one in self.kernel.routes.there], equal_to(["eth0"]))
+        self.kernel.take(HOST)
+        self.kernel.add(ELSEWHERE)
+        self.settle(1)
+        assert_that(self.vips(), equal_to({on(ONE, interface="eth1")}))
+        assert_that([one.dev for one in self.kernel.routes.there], equal_to(["eth1"]))
+
+    def test_link_down(self):
+        self.start(HOST)
+        self.kernel.link("eth0", ETH0._replace(up=False))
+        assert_that(self.reconciler.eligibility.reasons("ip"), equal_to("link down: eth0"))
+
+    def test_leftover_without_subnet(self):
+        """After a crash, an address is released although its interface cannot be detected."""
+        self.kernel.add(on(ONE, interface="eth1"), Assigned(marked=True))
+        self.start(left=(Held("ip", ONE, Phase.HELD, ADDRESS.recorded, json.dumps({}), (ONE,)),))
+        assert_that(self.vips(), empty())
+        assert_that(self.claims(), empty())
+
+    def test_unclear_route(self):
+        present = HOST, on("fd00:1::200", 64, "eth1")
+        self.start(*present, data=(ONE, FAR), routes=["default via 10.0.0.254"])
+        self.assert_refused("the route to 0.0.0.0/0 needs dev")

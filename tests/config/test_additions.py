@@ -1,0 +1,75 @@
+"""The settings that nodes of an earlier release do not support."""
+
+import copy
+
+from hamcrest import assert_that, empty, equal_to
+
+from flip.config.additions import additions, introduced
+from tests.config.case import ConfigurationCase
+
+VIP = "192.168.0.1"
+HOOKS = {"alive": "ip_up", "down": "ip_down", "type": "failover", "data": [VIP]}
+PROVIDER = {"provider": "address", "type": "failover", "config": {"interface": "lo"}, "data": [VIP]}
+URL = {"http": "https://127.0.0.1/"}
+MAC = {"virtual_mac": "00:00:5e:00:01:33"}
+
+
+def provider(**config):
+    return PROVIDER | {"config": PROVIDER["config"] | config}
+
+
+OLD = (
+    HOOKS | {"check": {"run": "true", "rise": 1}, "config": MAC | {"routes": 1}},
+    provider(routes=[f"default via 192.168.0.9 src {VIP} table 7"], rules=[f"from {VIP} table 7"]),
+    PROVIDER | {"config": {}, "data": [{"id": VIP, "config": {"interface": "lo"}}]},
+)
+NEW = (  # the place within the system, and the system
+    *((name, HOOKS | {name: ["true"]}) for name in ("alive", "down", "verify", "notify")),
+    ("on_acquire", HOOKS | {"on_acquire": "true"}),
+    ("order", HOOKS | {"order": ["flip"]}),
+    ("check", HOOKS | {"check": [URL | {"name": "web"}]}),
+    ("check.run", HOOKS | {"check": {"run": ["true"]}}),
+    ("check.link", HOOKS | {"check": {"link": "lo"}}),
+    ("check.penalty", HOOKS | {"check": URL | {"penalty": 1}}),
+    ("check.verify", HOOKS | {"check": URL | {"verify": False}}),
+    ("config.interface", PROVIDER | {"config": {}}),
+    ("config.virtual_mac", provider(**MAC)),
+    ("data[0].config.virtual_mac", PROVIDER | {"data": [{"id": VIP, "config": MAC}]}),
+    ("config.routes[0]", provider(routes=["blackhole 10.0.0.0/8"])),
+    ("config.routes[0]", provider(routes=["10.0.0.0/8 src 192.168.0.7"])),
+    ("config.rules[0]", provider(rules=["from 10.0.0.0/8 fwmark 1 table 7"])),
+)
+
+
+class AdditionTests(ConfigurationCase):
+    def places(self):
+        assert_that(self.problems(), empty())
+        return [*map(str, additions(self.description))]
+
+    def test_old(self):
+        for system in OLD:
+            self.systems["ip"] = system
+            assert_that(self.places(), empty())
+
+    def test_new(self):
+        for place, system in NEW:
+            self.systems["ip"] = system
+            assert_that(self.places(), equal_to([f"cluster.system.ip.{place}"]))
+
+    def test_outside_the_system(self):
+        self.systems["ip"] = PROVIDER
+        self.description["cluster"]["config"] = MAC
+        self.servers["flip"] |= {"config": {}, "system_config": {}}
+        assert_that(
+            self.places(),
+            equal_to(
+                ["servers.flip.config", "servers.flip.system_config", "cluster.config.virtual_mac"]
+            ),
+        )
+
+    def test_introduced(self):
+        """A setting that is already in use is not new when its data point moves."""
+        self.systems["ip"] = PROVIDER | {"data": [{"id": VIP, "config": MAC}]}
+        after = copy.deepcopy(self.description)
+        after["cluster"]["system"]["ip"]["data"].insert(0, "192.168.0.2")
+        assert_that(introduced(self.description, after), empty())

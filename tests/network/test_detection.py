@@ -1,0 +1,31 @@
+"""Interface detection on a real kernel."""
+
+from tests.network.host import NODE, HostTestCase
+
+VIP, OWN = "10.88.0.101", "10.88.0.1/24"
+
+
+class DetectionTests(HostTestCase):
+    def places(self):
+        """Return the interface that has the VIP and the device of its route, if any."""
+        names = [one["ifname"] for one in self.ip(f"addr show to {VIP}") if "ifname" in one]
+        return names + [one["dev"] for one in self.ip("route show table all 10.9.0.0/16")]
+
+    def test_follows_the_subnet(self):
+        """The VIP and its route wait for the subnet, move with it, and go when it is gone."""
+        system = self.cluster.system
+        system |= {"data": [VIP], "all_unfit": "release"}
+        system["config"] = {"routes": [f"10.9.0.0/16 src {VIP}"]}
+        self.cluster.write()
+        self.cluster.start(NODE)
+        self.eventually(lambda: "interface-undetected" in (self.alarms() or ()), True)
+        self.ip("link add eth1 up type veth peer name eth2")
+        self.ip("link set eth2 up")
+        self.ip(f"addr add {OWN} dev eth1")
+        self.eventually(self.places, ["eth1", "eth1"])
+        self.eventually(self.alarms, [])
+        self.ip(f"addr add {OWN} dev eth2")
+        self.ip(f"addr del {OWN} dev eth1")
+        self.eventually(self.places, ["eth2", "eth2"])
+        self.ip(f"addr del {OWN} dev eth2")
+        self.eventually(self.places, [])

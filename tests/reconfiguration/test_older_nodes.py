@@ -1,0 +1,75 @@
+"""New settings are refused while a member runs an older release, on simulated nodes."""
+
+from hamcrest import assert_that, contains_string, equal_to, has_item, has_key, not_
+
+from flip.wire.messages import RestartState
+from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
+from tests.reconfiguration.test_config_commands import with_servers
+
+REFUSED = "cluster.system.ip.order: the flip version on n2 does not support this setting"
+
+
+class OlderNodeTests(ReconfigurationCase):
+    def begin_mixed(self, *, founded=True):
+        self.running(founded=founded)
+        self.ordered = with_system(self.file, order=["n1"])
+        self.downgrade("n2")
+
+    def downgrade(self, id):
+        """Make a node look like an older one to its peers."""
+        node = self.node(id)
+        node.parts.membership.own.amend(restart=RestartState.UNSUPPORTED)
+        self.patch(node.parts.consensus._host, "annotate", lambda answer: answer)
+        self.world.run(1)
+
+    def assert_unordered(self):
+        assert_that(self.node().config.systems["ip"].order, equal_to(()))
+
+    def test_every_way(self):
+        """Neither force nor a reload gets the setting in, but other changes work."""
+        self.begin_mixed()
+        for options in ({}, {"dry": True}, {"force": True}):
+            assert_that(self.refused(self.apply, self.ordered, **options), contains_string(REFUSED))
+        assert_that(self.refused(self.reload, "n0", self.ordered), contains_string(REFUSED))
+        assert_that(self.apply(with_data(self.file, "d0"))["outcome"], equal_to("decided"))
+        self.assert_unordered()
+
+    def test_before_the_first_revision(self):
+        """Neither a local reload nor a restart applies it to one node."""
+        self.begin_mixed(founded=False)
+        assert_that(self.refused(self.reload, "n0", self.ordered), contains_string(REFUSED))
+        self.restart("n1", self.ordered)
+        self.restart("n0")
+        self.world.run(15)
+        assert_that(self.alarms("n0")["config-uncommitted"], contains_string(REFUSED))
+        self.assert_unordered()
+
+    def test_down(self):
+        """A member that was last seen old counts until a change removes it."""
+        self.begin_mixed()
+        self.world["n2"].reboot()
+        self.world.run(5)
+        error = self.refused(self.apply, self.ordered, force=True)
+        assert_that(error, contains_string("the flip version last seen on n2 does not support"))
+        assert_that(self.apply(with_servers(self.ordered, n2=None))["outcome"], equal_to("decided"))
+
+    def test_never_seen(self):
+        world = self.running()
+        for machine in world.machines.values():
+            machine.reboot()
+        world.start("n0", "n1")
+        world.run(10)
+        answer = self.apply(with_system(self.file, order=["n1"]))
+        assert_that(answer["doubts"], has_item(contains_string("version on n2 is unknown")))
+
+    def test_downgraded_later(self):
+        """Its peers raise an alarm, and changes that add no such setting still work."""
+        self.running()
+        ordered = with_system(self.file, order=["n1"])
+        self.apply(ordered)
+        self.downgrade("n2")
+        message = "n2 runs an older flip version, which does not support cluster.system.ip.order"
+        assert_that(self.alarms("n0")["node-outdated"], equal_to(message))
+        self.apply(with_data(ordered, "d0"))
+        self.apply(self.file)
+        assert_that(self.alarms("n0"), not_(has_key("node-outdated")))

@@ -1,0 +1,64 @@
+"""Changes to per-server settings and to a system's order, on simulated nodes."""
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item
+
+from tests.cluster.case import holdings, larger
+from tests.reconfiguration.case import ReconfigurationCase, with_system
+from tests.reconfiguration.test_config_commands import addresses, with_servers
+
+ENS3 = {"config": {"interface": "ens3"}}
+
+
+class OverrideTests(ReconfigurationCase):
+    def interfaces(self, id):
+        return {one.interface for one, found in self.world[id].stack.dump().items() if found.marked}
+
+    def test_life(self):
+        """An override moves only its server's address, and a removed server releases it."""
+        world = self.running(addresses())
+        file = with_servers(self.file, n1=ENS3)
+        assert_that(self.apply(file)["changes"], equal_to(["servers.n1.config: changed"]))
+        assert_that([*map(self.interfaces, ("n0", "n1"))], equal_to([{"eth0"}, {"ens3"}]))
+        self.apply(with_servers(file, n1=None))
+        world.run_until(lambda: len(self.served()) == 2 and not self.interfaces("n1"), 10)
+
+    def test_outage(self):
+        """The review judges each server by its own interface."""
+        world = self.running(addresses(2))
+        for machine in world.machines.values():
+            machine.lacks.add("ens3")
+        answer = self.apply(with_servers(self.file, n1=ENS3), dry=True)
+        assert_that(answer["refusals"], empty())
+        assert_that(answer["doubts"], has_item(contains_string('n1 cannot serve ip: interface "e')))
+        error = self.refused(self.apply, with_servers(self.file, n0=ENS3, n1=ENS3))
+        assert_that(error, contains_string("no node could serve"))
+
+    def test_detection(self):
+        """Omitting the interface is refused unless a host can detect it."""
+        world = self.running(with_system(addresses(2), exclusive=True, **ENS3))
+        detected = with_system(self.file, config={})
+        for machine in world.machines.values():
+            machine.lacks.add("eth0")
+        assert_that(
+            self.refused(self.apply, detected), contains_string("no interface has a subnet")
+        )
+        world["n0"].lacks.clear()
+        self.apply(detected)
+        world.run_until(lambda: len(holdings(world)["n0"]) == 2, 30)
+        assert_that([*map(self.interfaces, ("n0", "n1"))], equal_to([{"eth0"}, set()]))
+        assert_that(self.alarms("n1"), has_item("interface-undetected"))
+
+
+class OrderTests(ReconfigurationCase):
+    def test_failover(self):
+        world = self.running(with_system(larger(3, 1), type="failover", order=["n2", "n1"]))
+        assert_that(holdings(world)["n2"], equal_to({"d0"}))
+        world["n2"].reboot()
+        self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()})
+
+    def test_shard(self):
+        """A new order assigns default owners anew; a server that has not joined is skipped."""
+        world = self.running()
+        file = with_servers(self.file, n3={"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]})
+        self.apply(with_system(file, order=["n3", "n2", "n1"]))
+        self.await_holdings(world, {"n2": {"d0"}, "n1": {"d1"}, "n0": {"d2"}})
