@@ -16,7 +16,7 @@ FUZZ_SECONDS ?= 600
 PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
-.PHONY: help demo test test-slow test-all test-lowest deb test-deb test-hosts
+.PHONY: help demo test test-slow test-all test-lowest deb test-deb test-hosts test-cutover
 .PHONY: schedules fuzz quiet models lint types format bench failover clean
 
 help:            ## what there is to make
@@ -49,6 +49,9 @@ test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted packag
 
 test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt install systemd-container debootstrap)
 	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
+
+test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 5 minutes)
+	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios
 
 schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus and restarts
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)

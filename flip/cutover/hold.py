@@ -28,17 +28,22 @@ from flip.kernel.rtnetlink import (
     LINK_HEADER,
     SET_LINK,
     UP,
+    Message,
     Request,
+    all_links,
+    attributes,
     delete_address,
     new_address,
     pack,
     promote_secondaries,
+    read_new_link,
 )
 from flip.kernel.sockets import HostSockets
 from flip.kernel.table import Table
 from flip.kernel.unmanaged import CUTOVER_INTERFACE
 
 SET_INTERFACE, TUN = 0x400454CA, 0x0001  # TUNSETIFF, IFF_TUN
+OTHER_NAMESPACE = 37  # IFLA_LINK_NETNSID
 # Linux deletes all IPv4 routes through an interface together with its last address.
 PLACEHOLDER = "127.127.255.254"
 TABLE = "netdev flip_cutover"  # in nftables
@@ -52,9 +57,10 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourRespond
     """
     kernel = cleanup.enter_context(BlockingRequests(HostSockets()))
     table = listed()
+    parents = dict(kernel.listing(all_links(), _macvlan_parent))
     by_number = {link.number: link for link in table.links.values()}
     links = {table.links[address.interface] for address in addresses}
-    below = {link.name: by_number.get(link.lower or 0, link) for link in links}
+    below = {link.name: by_number[parents.get(link.number, link.number)] for link in links}
     _add_to_device(kernel, addresses, cleanup)
     for link in set(below.values()):
         _keep_ipv4(kernel, table, link, addresses, cleanup)
@@ -127,6 +133,13 @@ def _change(kernel: BlockingRequests, request: Request, action: str) -> None:
     (result,) = kernel.carry_out([request])
     if result.errno:
         raise CutoverFailed(f"Cannot {action}: {result}.")
+
+
+def _macvlan_parent(message: Message) -> tuple[int, int] | None:
+    """Return the indexes of a macvlan and its parent, unless that is outside this container."""
+    link = read_new_link(message)
+    outside = OTHER_NAMESPACE in attributes(message.payload[LINK_HEADER.size :])
+    return None if link is None or link.lower is None or outside else (link.number, link.lower)
 
 
 def _bypass(macvlans: Iterable[tuple[Link, Link]], cleanup: ExitStack) -> None:

@@ -1,0 +1,87 @@
+"""The exchange of states between the commands of two hosts, without a network."""
+
+import socket
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.cutover.peers import CutoverPeers, CutoverState
+
+IPS = {"a": "10.0.0.1", "b": "10.0.0.2"}
+
+
+class MemorySocket:
+    """Records what is sent, and returns what the test has queued."""
+
+    def __init__(self, family, kind):
+        self.sent, self.queue = [], []
+
+    def setblocking(self, blocking):
+        pass
+
+    def close(self):
+        pass
+
+    def bind(self, address):
+        pass
+
+    def sendto(self, datagram, address):
+        self.sent.append(datagram)
+
+    def recv(self, size):
+        if not self.queue:
+            raise BlockingIOError
+        return self.queue.pop(0)
+
+
+def command(id, keys=("key",)):
+    others = {one: ip for one, ip in IPS.items() if one != id}
+    return CutoverPeers(CutoverState(id, "plan", owner=False), (IPS[id], 2201), others, keys)
+
+
+def deliver(datagrams, receiver):
+    receiver.sock.queue += datagrams
+    receiver.exchange()
+
+
+def meet(first, second):
+    for sender, receiver in [(first, second), (second, first)] * 2:
+        sender.tell(sender.own.step)
+        deliver(sender.sock.sent[-1:], receiver)
+
+
+class PeersTests(SynchronousTestCase):
+    def setUp(self):
+        self.patch(socket, "socket", MemorySocket)
+        self.a, self.b = command("a"), command("b")
+
+    def test_reordered(self):
+        """The latest state counts, in whatever order the datagrams arrive."""
+        meet(self.a, self.b)
+        self.b.tell(1)
+        self.b.tell(2, "it failed")
+        deliver(self.b.sock.sent[::-1], self.a)
+        state = self.a.states["b"]
+        assert_that([state.step, state.failure, self.a.silent()], equal_to([2, "it failed", []]))
+
+    def test_other_key(self):
+        """A command with another key is not heard, and neither is garbage."""
+        meet(self.a, command("b", ["other"]))
+        deliver([b"", b"x" * 100], self.a)
+        assert_that(self.a.silent(), equal_to(["b"]))
+
+    def test_replayed(self):
+        """The datagrams of an earlier cutover mean nothing to a later one."""
+        meet(self.a, self.b)
+        later = command("a")
+        deliver(self.b.sock.sent, later)
+        assert_that(later.states, empty())
+
+    def test_started_again(self):
+        """A peer's command can be replaced until the cutover begins, but not afterwards."""
+        meet(self.a, self.b)
+        second = command("b")
+        meet(self.a, second)
+        self.a.tell(1)
+        meet(self.a, command("b"))
+        assert_that(self.a.states["b"].run, equal_to(second.own.run))

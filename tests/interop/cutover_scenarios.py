@@ -1,0 +1,84 @@
+"""More topologies and faults for `flip cutover`. They take minutes: `make test-cutover`."""
+
+import signal
+
+from hamcrest import assert_that, contains_string, equal_to, is_not
+
+from tests.interop.cutover_lab import MAC, VIP, Clients, CutoverLab, ended
+from tests.interop.test_cutover import CutoverCase
+from tests.waiting import wait_until
+
+
+class ScenarioTests(CutoverCase):
+    def test_virtual_mac(self):
+        """A client with a static ARP entry notices nothing either."""
+        lab = CutoverLab(self)
+        lab.system["config"]["virtual_mac"] = MAC
+        lab.client.run("ip", "neighbour", "add", VIP, "lladdr", MAC, "dev", "eth0")
+        lab.start("use_vmac")
+        self.there_and_back(lab)
+
+    def test_trio(self):
+        """The owner has no quorum until the standbys start."""
+        lab = CutoverLab(self, 3)
+        lab.start()
+        self.there_and_back(lab)
+
+    def test_nopreempt(self):
+        """With manual failback, the VIP stays on a host that is not its default owner."""
+        lab = CutoverLab(self)
+        lab.system |= {"order": ["b", "a"], "failback": "manual"}
+        del lab.system["config"]["interface"]
+        lab.start("nopreempt")
+        clients = Clients(lab)
+        lab.cut_over("--from")
+        lab.cut_over("--to")
+        self.assert_undisturbed(clients)
+
+    def test_two_owners(self):
+        """Each host is the master of one instance."""
+        lab, second = CutoverLab(self), "10.77.0.101"
+        lab.system |= {"type": "shard", "data": [f"{VIP}/24", second]}
+        lab.start()
+        for id, priority in (("a", 100), ("b", 150)):
+            with lab.path(id, "keepalived.conf").open("a") as file:
+                file.write(
+                    f"vrrp_instance second {{\ninterface eth0\nvirtual_router_id 52\n"
+                    f"priority {priority}\nvirtual_ipaddress {{\n{second}\n}}\n}}\n"
+                )
+            lab.hosts[id].run("kill", "-HUP", lab.path(id, "other.pid").read_text().strip())
+        wait_until(lambda: second in lab.ips("b") and second not in lab.ips("a"), "b serves")
+        self.there_and_back(lab, (VIP, second))
+
+    def test_hangup(self):
+        """Losing the terminal while no daemon runs rolls back."""
+        lab = CutoverLab(self)
+        lab.start()
+        before, clients = [*map(lab.network, lab.hosts)], Clients(lab)
+        owner, standby = lab.begin("a", "--from"), lab.begin("b", "--from")
+        next(line for line in owner.stdout if line == "Starting flip.\n")
+        owner.stdout.close()
+        owner.send_signal(signal.SIGHUP)
+        assert_that(ended(standby)[1], contains_string("On a: The command was interrupted."))
+        assert_that(owner.wait(), is_not(0))
+        self.assert_undisturbed(clients)
+        assert_that([*map(lab.network, lab.hosts)], equal_to(before))
+
+    def test_second_master(self):
+        """flip names a keepalived that is started by mistake, and wins the client back."""
+        for mac in (False, MAC):
+            lab = CutoverLab(self)
+            lab.system["config"]["virtual_mac"] = mac
+            lab.start("use_vmac" if mac else "")
+            lab.cut_over("--from")
+            commands = lab.commands("b")
+
+            def health(lab=lab):
+                return ended(lab.flip("a", "health"))[1]
+
+            lab.hosts["b"].run("sh", "-c", commands["--start-other"])
+            named = mac or f"b ({lab.hosts['b'].address}, {lab.hosts['b'].mac()})"
+            wait_until(lambda: f"{named} also answers for {VIP}" in health(), "the alarm")  # noqa: B023
+            lab.hosts["b"].run("sh", "-c", commands["--stop-other"])
+            wait_until(lambda: "FLIP OK" in health(), "the end of the alarm")
+            self.assert_undisturbed(Clients(lab))

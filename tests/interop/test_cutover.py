@@ -1,0 +1,84 @@
+"""`flip cutover` between real keepalived and flip, in front of HAProxy."""
+
+from hamcrest import assert_that, contains_string, equal_to, is_not
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.cutover.preflight import GUARD
+from tests.hosts.cluster import report
+from tests.interop.cutover_lab import (
+    CONNECTIONS,
+    REMOTE,
+    ROUTE,
+    RULE,
+    VIP,
+    VIP6,
+    Clients,
+    CutoverLab,
+    ended,
+)
+from tests.network.namespaces import unavailable
+from tests.required import require
+
+
+class CutoverCase(SynchronousTestCase):
+    skip = unavailable()
+
+    def setUp(self):
+        require("keepalived", "haproxy", "nft")
+
+    def assert_undisturbed(self, clients):
+        lost = clients.stop()
+        report(f"{clients.pings}, {lost[1]} of {CONNECTIONS} connections broken")
+        assert_that(lost, equal_to((0, 0)))
+
+    def there_and_back(self, lab, addresses=(VIP,)):
+        """Switch to flip and back; the clients notice nothing, and nothing is left behind."""
+        before, clients = [*map(lab.network, lab.hosts)], Clients(lab, addresses)
+        lab.cut_over("--from")
+        assert_that(ended(lab.flip("a", "health"))[1], contains_string("FLIP OK"))
+        lab.cut_over("--to")
+        self.assert_undisturbed(clients)
+        assert_that([*map(lab.network, lab.hosts)], equal_to(before))
+
+
+class CutoverTests(CutoverCase):
+    def test_pair(self):
+        """IPv6, a route, a rule, a kernel lease, and a script that would stop HAProxy."""
+        lab = CutoverLab(self)
+        script = lab.directory / "stop-haproxy"
+        on_a = f"ip address | grep -q {lab.hosts['a'].address}/"
+        stop = f"if {on_a}; then kill $(cat {lab.path('a', 'haproxy.pid')}); fi"
+        script.write_text(f"#!/bin/sh\n{GUARD}\n{stop}\n")
+        script.chmod(0o755)
+        route = ROUTE.format(gateway=lab.client.address)
+        lab.system["data"].append(VIP6)
+        lab.system["config"] |= {"kernel_lease": 10000, "routes": [route], "rules": [RULE]}
+        lab.system["keepalived_notify"] = [{"name": "web", "notify_stop": [str(script)]}]
+        # The client speaks from behind the virtual route, and keeps forgetting the MAC addresses.
+        lab.client.run("ip", "address", "add", REMOTE, "dev", "lo")
+        lab.client.run("ip", "route", "add", VIP, "dev", "eth0", "src", REMOTE)
+        for version in ("ipv4", "ipv6"):
+            times = "base_reachable_time_ms=500", "delay_first_probe_time=0", "retrans_time_ms=500"
+            lab.client.run("sysctl", *(f"net.{version}.neigh.eth0.{one}" for one in times))
+        lab.hosts["a"].run("sysctl", "net.ipv4.conf.all.arp_ignore=1")
+        lab.start(
+            f"virtual_ipaddress_excluded {{\n{VIP6}\n}}\nvirtual_routes {{\n{route}\n}}\n"
+            f"virtual_rules {{\n{RULE} priority 100\n}}\nnotify_stop {script} root"
+        )
+        self.there_and_back(lab, (VIP, VIP6))
+
+    def test_rollback(self):
+        """A flip that does not start on the standby undoes the cutover on the owner too."""
+        lab = CutoverLab(self)
+        lab.start()
+        before, clients = [*map(lab.network, lab.hosts)], Clients(lab)
+        advice = ended(lab.flip("a", "check"))[1]
+        assert_that(advice, contains_string("flip cutover --from keepalived"))
+        assert_that(advice, is_not(contains_string("ip addr del")))
+        commands = lab.begin("a", "--from"), lab.begin("b", "--from", "--start-flip", "false")
+        for status, text in map(ended, commands):
+            assert_that(text, contains_string("'false' exited with status 1"))
+            assert_that(text, contains_string("keepalived is in charge"))
+            assert_that(status, equal_to(1))
+        self.assert_undisturbed(clients)
+        assert_that([*map(lab.network, lab.hosts)], equal_to(before))
