@@ -36,7 +36,7 @@ NOWHERE = "(no interface)"  # Linux allows no such name
 _log = Logger()
 
 
-class Detection(NamedTuple):
+class DetectedInterfaces(NamedTuple):
     """The result of detecting the interfaces of one system.
 
     :ivar interfaces: the detected interface, by data point.
@@ -62,7 +62,7 @@ def vips_of(systems: Iterable[System]) -> frozenset[str]:
     return frozenset(_ip(member) for point in points for member in point.members)
 
 
-def detect(system: System, subnets: Subnets) -> Detection:
+def detect(system: System, subnets: Subnets) -> DetectedInterfaces:
     """Detect the interfaces that a system's configuration omits."""
     interfaces, problems = {}, []
     for point in without_interface(system):
@@ -76,7 +76,7 @@ def detect(system: System, subnets: Subnets) -> Detection:
             for one in _companions(system, interfaces)
             if one.words.get("dev") == UNDETECTED
         ]
-    return Detection(interfaces, few(problems, 1) if problems else None)
+    return DetectedInterfaces(interfaces, few(problems, 1) if problems else None)
 
 
 def with_interfaces(system: System, interfaces: Mapping[str, str]) -> System:
@@ -233,7 +233,7 @@ class InterfaceDetector:
         before, self._detected, self._subnets = self._detected, {}, subnets
         systems, problems = {}, {}
         for name, system in self._configured.items():
-            found = Detection({}, None) if subnets is None else detect(system, subnets)
+            found = DetectedInterfaces({}, None) if subnets is None else detect(system, subnets)
             self._detected |= {(name, id): on for id, on in found.interfaces.items()}
             # A held data point keeps its routes and its link monitoring without its subnet.
             known = ((one.id, self._interface((name, one.id))) for one in without_interface(system))

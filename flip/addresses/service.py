@@ -348,10 +348,11 @@ class AddressService:
             self._cluster.links.switch(systems)
 
     def _detected(self, moved: Sequence[Point]) -> None:
+        if self._cluster is not None:  # first, so that the node is not eligible in between
+            self._cluster.detection.update(self._detector.problems)
         self._switch_interfaces()
         if self._cluster is not None:
             self._cluster.links.look()
-            self._cluster.detection.update(self._detector.problems)
         self._unmanaged.look()
         self._routes.look()
         for point in moved:
