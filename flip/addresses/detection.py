@@ -18,10 +18,8 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.addresses.links import EligibilityReporter
 from flip.addresses.managed import ManagedAddresses, placed
 from flip.alarms import AlarmCode, ReportAlarm
-from flip.config import System
+from flip.config import System, values
 from flip.config.address_settings import UNDETECTED
-from flip.config.values import Point as DataPoint
-from flip.config.values import RouteOrRule
 from flip.errors import HookFailed, InterfaceUndetected
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Assigned, Kernel, Link
@@ -47,7 +45,7 @@ class DetectedInterfaces(NamedTuple):
     problem: str | None
 
 
-def without_interface(system: System) -> Iterator[DataPoint]:
+def without_interface(system: System) -> Iterator[values.Point]:
     """Yield the data points whose interface each host has to detect."""
     if system.provider is not None and "interface" not in system.config:
         yield from (one for one in system.points.values() if "interface" not in one.config)
@@ -92,7 +90,7 @@ def with_interfaces(system: System, interfaces: Mapping[str, str]) -> System:
     return replace(system, special=special, addressing=addressing)
 
 
-def _companions(system: System, interfaces: Mapping[str, str]) -> Iterator[RouteOrRule]:
+def _companions(system: System, interfaces: Mapping[str, str]) -> Iterator[values.RouteOrRule]:
     """Yield a system's routes and rules; a route keeps `UNDETECTED` if its device is unclear."""
     if system.addressing is None or not system.addressing.companions:
         return
