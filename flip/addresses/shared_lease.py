@@ -10,7 +10,7 @@ from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.links import interfaces
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
-from flip.kernel.interface import Kernel
+from flip.kernel.interface import Kernel, parent_of
 from flip.membership.repeat import repeating
 
 INTERVAL = 2.0  # seconds; Linux sends no notification when these settings change
@@ -45,7 +45,8 @@ class SharedLeaseCheck:
 
     def _check(self) -> None:
         for name, anchor in self._lifetimes.anchors.items():
-            present = sorted(self._kernel.links().keys() & self._interfaces.get(name, ()))
+            links, used = self._kernel.links(), self._interfaces.get(name, ())
+            present = sorted(one for one in links if one in used or parent_of(one, links) in used)
             obstacles = (self._kernel.anchor_obstacle(one, anchor) for one in present)
             reason = next(filter(None, obstacles), None)
             message = reason and (

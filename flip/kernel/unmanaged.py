@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Sequence
 
-from flip.kernel.interface import Address, Assigned
+from flip.kernel.interface import Address, Assigned, is_macvlan
 from flip.kernel.scope import answers_elsewhere
 from flip.log import few
 
@@ -24,8 +24,8 @@ def is_strange(address: Address, assigned: Assigned, interface: str, label: str 
     """
     if assigned.marked or (assigned.label is not None and assigned.label == label):
         return False
-    if address.interface == CUTOVER_INTERFACE:
-        return False
+    if address.interface == CUTOVER_INTERFACE or is_macvlan(address.interface):
+        return False  # flip deletes these interfaces with all their addresses
     if address.interface == interface:
         return True
     if address.version == 6:

@@ -27,7 +27,15 @@ from twisted.protocols.basic import LineOnlyReceiver
 
 from flip.errors import AddressError
 from flip.kernel.capabilities import missing
-from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress, Renewal
+from flip.kernel.interface import (
+    AddAddress,
+    Address,
+    Assigned,
+    Link,
+    Macvlan,
+    RemoveAddress,
+    Renewal,
+)
 from flip.kernel.linux import LinuxKernel
 from flip.kernel.route_plan import plan_changes
 from flip.kernel.routing import Route, Rule
@@ -109,6 +117,16 @@ class Session(LineOnlyReceiver):
             AddAddress(Address(*address), valid, label, anchor=anchor) for address in addresses
         ]
         return texts(await self.kernel.apply(changes))
+
+    async def do_put_virtual(
+        self, addresses: list[list[Any]], parent: str, mac: str, valid: int | None
+    ) -> list[str | None]:
+        macvlan = Macvlan(parent, bytes.fromhex(mac.replace(":", "")))
+        changes = [AddAddress(Address(*address), valid, macvlan=macvlan) for address in addresses]
+        return texts(await self.kernel.apply(changes))
+
+    async def do_refresh(self, parent: str, mac: str) -> None:
+        await self.kernel.refresh(Macvlan(parent, bytes.fromhex(mac.replace(":", ""))))
 
     async def do_renew(
         self, addresses: list[list[Any]], valid: int, anchor: str | None = None
