@@ -503,6 +503,8 @@ RENAMED = {
     "flip.membership.unplanned.Search": "PeerSearch",
     "flip.membership.witness.Witness": "Witnesses",
     "flip.node.UNGUARDED": "flip.reconciler.guard_supervisor.UNGUARDED",
+    "flip.reconciler.cluster_view.PlacementMode": "flip.reconciler.candidates.PlacementMode",
+    "flip.reconciler.cluster_view.stays_with": "flip.reconciler.candidates.stays_with",
     "flip.notify.Teller": "EventRunner",
     "flip.process.lines.is_journal": "flip.process.systemd.is_journal",
     "flip.proposing.Proposing": "ConfigCommands",

@@ -152,7 +152,7 @@ class Node(OrderedService):
         local_moves = LocalMoves(
             config.id, self.reactor, self.journal, parts.reconciler, parts.moves
         )
-        eligible = self._ticket.eligible if self._ticket else ()
+        ticket = self._ticket or RestartTicket(deadline=0.0)
         roles = self._ticket.roles if self._ticket else {}
         complete = bool(self._ticket and parts.adopted and not self._ticket.state_hooks_pending)
 
@@ -205,7 +205,7 @@ class Node(OrderedService):
             ),
             Component(
                 "health checks",
-                start=lambda: parts.health.start(eligible),
+                start=lambda: parts.health.start(ticket.eligible, ticket.penalized),
                 stop=parts.health.stop,
                 switch=lambda: parts.health.switch(
                     self.config, self._prober, self._previous.me.systems

@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
-from flip.kernel.interface import Address, Assigned, Kernel, Link
+from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem
 from flip.wire.eligibility import UnhealthyReason
 
 
@@ -101,11 +101,7 @@ class LinkMonitor:
             self._known.pop(name, None)
         else:
             self._known[name] = link
-        cause = None
-        if link is None:
-            cause = f"there is no interface {name}"
-        elif not link.up:
-            cause = f"link down: {name}"
+        cause = link_problem(name, link)
         if self._is_used(name):
             self._report_link(name, cause)
         self._report_port(name)

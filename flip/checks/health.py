@@ -3,18 +3,22 @@
 The first result takes effect immediately; until then, a starting node acquires nothing. After that,
 `fall` consecutive failures make the node unhealthy and `rise` consecutive successes make it
 healthy. A failure during a stall of this node says nothing about the service and is ignored, but at
-most `fall` times in a row, so that constant stalls cannot hide a real failure.
+most `fall` times in a row, so that constant stalls cannot hide a real failure. A link check has no
+schedule: kernel events are its results, and each takes effect immediately.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
+from itertools import chain
+from types import MappingProxyType
 from typing import NamedTuple
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
+from flip.checks.link import LinkStates
 from flip.checks.prober import Prober
 from flip.config import Check, Config
 from flip.errors import CheckFailed
@@ -24,6 +28,7 @@ from flip.membership.health import LagMonitor
 from flip.reconciler.eligibility import Eligibility
 from flip.wire.eligibility import EligibilityState, UnhealthyReason
 
+# The causes of ineligibility for a check without a name.
 UNKNOWN = "the first health check has not completed yet"
 FAILS = "the health check is failing"
 PATIENCE = 3.0  # seconds past its timeout after which a running check is considered stuck
@@ -33,9 +38,9 @@ _log = Logger()
 
 
 class CheckResults(NamedTuple):
-    """The current health state of one system.
+    """The current state of one health check.
 
-    :ivar fit: whether this node is healthy; None before the first result.
+    :ivar fit: whether the check counts as passing; None before the first result.
     :ivar since: when `fit` last changed, on the reactor's clock.
     :ivar successes: the number of consecutive successes; `failures` is the counterpart.
     :ivar reason: the reason for the last failure; empty after a success.
@@ -49,10 +54,11 @@ class CheckResults(NamedTuple):
 
 
 class HealthCheck:
-    """The periodic health check of one system.
+    """One health check of a system.
 
     :param stalled: returns whether this node has stalled since the given time.
     :param note: records an event; see `Journal.note_event`.
+    :param others_pass: returns whether the system's other checks leave this node healthy.
     """
 
     def __init__(
@@ -65,10 +71,13 @@ class HealthCheck:
         *,
         stalled: Callable[[float], bool],
         note: Callable[[str, str, EventDetails], None],
+        others_pass: Callable[[HealthCheck], bool] = lambda check: True,
     ) -> None:
         self.condition = CheckResults(None, clock.seconds(), 0, 0, "")
+        self.check = check
         self._system = system
-        self._check = check
+        self._others_pass = others_pass
+        self._cause: str | None = None  # of the exclusion that this check currently imposes
         self._clock = clock
         self._prober = prober
         self._eligibility = eligibility
@@ -82,20 +91,43 @@ class HealthCheck:
 
     def start(self) -> None:
         """Start checking; this node is ineligible until the first result."""
-        self._eligibility.exclude(UNKNOWN, None, (self._system,), EligibilityState.UNKNOWN)
+        self._apply()
         self._begin()
 
-    def start_beside(self) -> None:
-        """Start checking a system that is already running, assuming that it is healthy."""
-        self.condition = self.condition._replace(fit=True)
-        self._begin()
+    def start_beside(self, *, passing: bool = True) -> None:
+        """Start checking a system that is already running, assuming the given state."""
+        self.condition = self.condition._replace(fit=passing)
+        self.start()
 
     def switch(self, check: Check, prober: Prober) -> None:
         """Apply new check settings from the next probe on; the health state is kept."""
-        self._prober = prober
-        if check != self._check:
-            self._check = check
-            self.condition = self.condition._replace(successes=0, failures=0)
+        before, self.check, self._prober = self.check, check, prober
+        if check == before:
+            return
+        self.condition = self.condition._replace(successes=0, failures=0)
+        self._apply()
+        if check.name != before.name:
+            self._eligibility.penalize(self._system, before.name, 0)
+        if (check.kind == "link") != (before.kind == "link"):
+            self.stop()
+            self._stopped = False
+            self._begin()
+
+    def retire(self) -> None:
+        """Stop checking, and withdraw the effect on this node's eligibility."""
+        self.stop()
+        self._eligibility.penalize(self._system, self.check.name, 0)
+        if self._cause is not None:
+            self._eligibility.admit(self._cause, self._system)
+
+    def link_changed(self, problem: str | None) -> None:
+        """Handle the current state of a link check's interface."""
+        passes = problem is None
+        self.condition = self.condition._replace(
+            successes=int(passes), failures=int(not passes), reason=problem or ""
+        )
+        if self.condition.fit is not passes:
+            self._become(passes)
 
     def stop(self) -> None:
         """Cancel the running probe, and stop checking."""
@@ -107,10 +139,13 @@ class HealthCheck:
             self._probe.cancel()
 
     def _begin(self) -> None:
+        if self.check.kind == "link":
+            return
         self._began = self._watched = self._clock.seconds()
-        self._wait(self._check.timeout + PATIENCE, self._overdue)
+        self._wait(self.check.timeout + PATIENCE, self._overdue)
+        name = (self.check.name,) if self.check.name else ()  # an older `Prober` takes none
         # The probe may complete synchronously.
-        probe = self._probe = maybeDeferred(self._prober.probe, self._system)
+        probe = self._probe = maybeDeferred(self._prober.probe, self._system, *name)
         probe.addCallbacks(lambda _: None, _reason).addCallback(self._ended).addErrback(
             lambda failure: _log.failure("unexpected error handling a health check result", failure)
         )
@@ -122,12 +157,12 @@ class HealthCheck:
             return
         # Schedule the next probe first, so that an exception below cannot stop the checks.
         elapsed = self._clock.seconds() - self._began
-        self._wait(max(0.0, self._check.interval - elapsed), self._begin)
+        self._wait(max(0.0, self.check.interval - elapsed), self._begin)
         self._judge(reason)
 
     def _overdue(self) -> None:
         """Count a stuck probe as a failure, without starting another that would also hang."""
-        self._wait(self._check.interval, self._overdue)
+        self._wait(self.check.interval, self._overdue)
         watched, self._watched = self._watched, self._clock.seconds()
         if self._stalled(watched):
             return  # the probe may have finished; its result is read after the overdue timers
@@ -145,46 +180,74 @@ class HealthCheck:
             self._excused = 0
             successes = before.successes + 1
             self.condition = before._replace(successes=successes, failures=0, reason="")
-            if before.fit is None or (not before.fit and successes >= self._check.rise):
-                self._become(True, f"{name}: this node is healthy{self._again()}")
+            if before.fit is None or (not before.fit and successes >= self.check.rise):
+                self._become(True)
             return
-        if self._stalled(self._began) and self._excused < self._check.fall:
+        if self._stalled(self._began) and self._excused < self.check.fall:
             self._excused += 1
             _log.info(
-                "{system}: health check failure ignored because this node stalled: {reason}",
+                "{system}: {check} failure ignored because this node stalled: {reason}",
                 system=name,
+                check=self.check.title,
                 reason=reason,
             )
             return
         failures = before.failures + 1
         self.condition = before._replace(successes=0, failures=failures, reason=reason)
-        if before.fit is None or (before.fit and failures >= self._check.fall):
-            often = "" if failures == 1 else f" {failures} times in a row"
-            text = f"{name}: this node is unhealthy, its health check failed{often}: {reason}"
-            self._become(False, text)
+        if before.fit is None or (before.fit and failures >= self.check.fall):
+            self._become(False)
         elif before.fit:
-            count = f"{failures} of {self._check.fall}"
+            count = f"{failures} of {self.check.fall}"
             _log.warn(
-                "{system}: the health check failed ({count}): {reason}",
+                "{system}: the {check} failed ({count}): {reason}",
                 system=name,
+                check=self.check.title,
                 count=count,
                 reason=reason,
             )
 
-    def _again(self) -> str:
-        if self.condition.fit is None:
-            return ""
-        return f" again, after {self._clock.seconds() - self.condition.since:.1f} s"
-
-    def _become(self, fit: bool, text: str) -> None:
-        (_log.info if fit else _log.warn)("{text}", text=text)
-        self._note("fit" if fit else "unfit", text, EventDetails(self._system))
+    def _become(self, fit: bool) -> None:
+        kind, text = self._passed() if fit else self._failed()
+        (_log.info if fit else _log.warn)("{system}: {text}", system=self._system, text=text)
+        if kind is not None:
+            about = EventDetails(self._system, subject=self.check.name or None)
+            self._note(kind, f"{self._system}: {text}", about)
         self.condition = self.condition._replace(fit=fit, since=self._clock.seconds())
-        if fit:
-            self._eligibility.admit(FAILS, self._system)
-        else:
-            self._eligibility.exclude(FAILS, None, (self._system,), ailment=UnhealthyReason.CHECK)
-        self._eligibility.admit(UNKNOWN, self._system)
+        self._apply()
+
+    def _passed(self) -> tuple[str | None, str]:
+        """Return the kind of event, if any, and the message for a check that now passes."""
+        first, title = self.condition.fit is None, self.check.title
+        after = self._clock.seconds() - self.condition.since
+        again = "" if first else f" again, after {after:.1f} s"
+        if self.check.penalty or not self._others_pass(self):
+            return None if first else "check-passed", f"the {title} passes{again}"
+        which = f": its {title} passes" if self.check.name and not first else ""
+        return "fit", f"this node is healthy{again}{which}"
+
+    def _failed(self) -> tuple[str, str]:
+        """Return the kind of event and the message for a check that now fails."""
+        failures, penalty = self.condition.failures, self.check.penalty
+        often = "" if failures == 1 else f" {failures} times in a row"
+        why = f"its {self.check.title} failed{often}: {self.condition.reason}"
+        if penalty:
+            return "demoted", f"this node is demoted by a penalty of {penalty}, {why}"
+        return "unfit", f"this node is unhealthy, {why}"
+
+    def _apply(self) -> None:
+        """Impose the effect of the current state, and only then withdraw the previous one."""
+        check, systems, fit = self.check, (self._system,), self.condition.fit
+        before, self._cause = self._cause, None
+        if fit is None:
+            self._cause = f"the {check.title} has no result yet" if check.name else UNKNOWN
+            self._eligibility.exclude(self._cause, None, systems, EligibilityState.UNKNOWN)
+        elif not fit and not check.penalty:
+            self._cause = f"the {check.title} is failing" if check.name else FAILS
+            ailment = UnhealthyReason.LINK if check.kind == "link" else UnhealthyReason.CHECK
+            self._eligibility.exclude(self._cause, None, systems, ailment=ailment)
+        self._eligibility.penalize(self._system, check.name, check.penalty if fit is False else 0)
+        if before not in (None, self._cause):
+            self._eligibility.admit(before, self._system)
 
 
 class HealthChecks:
@@ -208,11 +271,17 @@ class HealthChecks:
         self._note = note
         self._last_stall = float("-inf")
         self._lag_monitor = LagMonitor(clock, PERIOD, self._late)
+        self._links = LinkStates(clock, lambda: self._prober.links(), self._links_changed)
         self._checks = {
-            name: self._create_check(name, check) for name, check in _configured_checks(config)
+            name: [self._create_check(name, check) for check in config.systems[name].checks]
+            for name in config.me.systems
         }
 
     def _create_check(self, system: str, check: Check) -> HealthCheck:
+        def others_pass(asking: HealthCheck) -> bool:
+            others = (one for one in self._checks[system] if one is not asking)
+            return all(one.condition.fit or one.check.penalty for one in others)
+
         return HealthCheck(
             system,
             check,
@@ -221,6 +290,7 @@ class HealthChecks:
             self._eligibility,
             stalled=self._stalled,
             note=self._note,
+            others_pass=others_pass,
         )
 
     def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:
@@ -229,47 +299,80 @@ class HealthChecks:
         :param before: this node's systems under the previous configuration.
         """
         self._prober = prober
-        configured = dict(_configured_checks(config))
-        for name in self._checks.keys() - configured.keys():
-            self._checks.pop(name).stop()
-            self._eligibility.admit(UNKNOWN, name)
-            self._eligibility.admit(FAILS, name)
-        for name, check in configured.items():
-            if name in self._checks:
-                self._checks[name].switch(check, prober)
-                continue
-            added = self._checks[name] = self._create_check(name, check)
-            if name in before:
-                added.start_beside()
-            else:
-                added.start()
+        previous, self._checks = self._checks, {}
+        for name in config.me.systems:
+            checks, running = config.systems[name].checks, previous.pop(name, [])
+            kept = _successions(running, checks)
+            self._checks[name] = [kept.get(one) or self._create_check(name, one) for one in checks]
+            for check, one in kept.items():
+                one.switch(check, prober)
+            for one in self._checks[name]:
+                if one not in running:
+                    (one.start_beside if name in before else one.start)()
+            previous[name] = [one for one in running if one not in self._checks[name]]
+        for one in chain.from_iterable(previous.values()):
+            one.retire()
         self._lag_monitor.stop()
-        if self._checks:
-            self._lag_monitor.start()
+        self._watch_stalls()
+        self._watch_links()
+
+    def results(self, system: str) -> list[tuple[Check, CheckResults]]:
+        """Return each check of a system with its state, in configuration order."""
+        return [(one.check, one.condition) for one in self._checks.get(system, ())]
 
     @property
     def conditions(self) -> Mapping[str, CheckResults]:
-        """The health state, by system."""
-        return {name: check.condition for name, check in self._checks.items()}
+        """The state of the check that is in the worst state, by system."""
+        return {
+            name: max(checks, key=_severity).condition
+            for name, checks in self._checks.items()
+            if checks
+        }
 
-    def start(self, healthy: Collection[str] = ()) -> None:
-        """Start all checks; a system is not served until its first result.
+    def start(
+        self,
+        healthy: Collection[str] = (),
+        penalized: Mapping[str, Collection[str]] = MappingProxyType({}),
+    ) -> None:
+        """Start all checks; a system is not served until each has its first result.
 
         :param healthy: the systems that were healthy before a graceful restart, and stay so.
+        :param penalized: by system, the checks that demoted this node then, and continue to.
         """
-        if self._checks:
-            self._lag_monitor.start()
-        for name, check in self._checks.items():
-            if name in healthy:
-                check.start_beside()
-            else:
-                check.start()
+        self._watch_stalls()
+        for name, checks in self._checks.items():
+            for one in checks:
+                if name in healthy:
+                    one.start_beside(passing=one.check.name not in penalized.get(name, ()))
+                else:
+                    one.start()
+        self._watch_links()
 
     def stop(self) -> None:
         """Stop all checks."""
         self._lag_monitor.stop()
-        for check in self._checks.values():
-            check.stop()
+        self._links.stop()
+        for one in self._all():
+            one.stop()
+
+    def _all(self) -> Iterator[HealthCheck]:
+        return chain.from_iterable(self._checks.values())
+
+    def _watch_stalls(self) -> None:
+        if any(one.check.kind != "link" for one in self._all()):
+            self._lag_monitor.start()
+
+    def _watch_links(self) -> None:
+        if any(one.check.kind == "link" for one in self._all()):
+            self._links.start()
+            self._links_changed()
+        else:
+            self._links.stop()
+
+    def _links_changed(self) -> None:
+        for one in self._all():
+            if one.check.kind == "link" and self._links.known:
+                one.link_changed(self._links.problem(one.check.target))
 
     def _stalled(self, since: float) -> bool:
         self._lag_monitor.check()
@@ -279,12 +382,21 @@ class HealthChecks:
         self._last_stall = self._clock.seconds()
 
 
-def _configured_checks(config: Config) -> Iterator[tuple[str, Check]]:
-    """Yield the name and check of each of this node's systems that has a check."""
-    for name in config.me.systems:
-        check = config.systems[name].check
-        if check is not None:
-            yield name, check
+def _successions(running: list[HealthCheck], checks: tuple[Check, ...]) -> dict[Check, HealthCheck]:
+    """Pair new settings with running checks: by name, or by target if only the name is new."""
+    left = {one.check.name: one for one in running}
+    kept = {check: left.pop(check.name) for check in checks if check.name in left}
+    targets = {(one.check.kind, one.check.program): one for one in left.values()}
+    for check in checks:
+        if check not in kept and (check.kind, check.program) in targets:
+            kept[check] = targets.pop((check.kind, check.program))
+    return kept
+
+
+def _severity(one: HealthCheck) -> tuple[bool, bool, int, bool]:
+    fit, penalty = one.condition.fit, one.check.penalty
+    demotion = penalty if fit is False else 0
+    return fit is False and not penalty, fit is None, demotion, bool(one.condition.reason)
 
 
 def _reason(failure: Failure) -> str:

@@ -6,9 +6,11 @@ without an HTTP check should not pay.
 
 from __future__ import annotations
 
-from typing import Any, cast
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, cast
+from urllib.parse import urlsplit
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.endpoints import wrapClientTLS
 from twisted.internet.interfaces import (
     IProtocol,
@@ -20,7 +22,7 @@ from twisted.internet.interfaces import (
 from twisted.internet.protocol import Protocol
 from twisted.python.failure import Failure
 from twisted.web._newclient import ParseError
-from twisted.web.client import URI, Agent, BrowserLikePolicyForHTTPS, ResponseFailed
+from twisted.web.client import URI, Agent, RequestTransmissionFailed, ResponseFailed
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
@@ -32,6 +34,9 @@ from flip.config import Check
 from flip.config.redaction import redact_urls
 from flip.errors import CheckFailed
 
+if TYPE_CHECKING:
+    from flip.checks.tls import TlsClient
+
 LONGEST_BODY = 65536  # bytes of the body that are read so that the connection closes cleanly
 FAREWELL = 2  # maximum connection lifetime, in multiples of the check's timeout
 
@@ -40,24 +45,40 @@ class HttpProbe:
     """Sends a GET request and checks the status; redirects are not followed.
 
     :param reactor: provides IReactorTCP, IReactorTime and name resolution.
+    :param base: the directory against which the check's `ca_file` is resolved.
     """
 
-    def __init__(self, reactor: Any, check: Check) -> None:
+    def __init__(self, reactor: Any, check: Check, base: Path = Path()) -> None:
         self._reactor = reactor
         self._check = check
         self._redacted_url = redact_urls(check.target)
-        self._agent = Agent.usingEndpointFactory(
-            reactor, _Endpoints(reactor, FAREWELL * check.timeout)
-        )
+        self._ca_file = None if check.ca_file is None else base / check.ca_file
         self._headers = Headers({"User-Agent": [f"flip/{flip.__version__}"]})
+        if check.host is not None:
+            self._headers.addRawHeader("Host", check.host)
 
     def look(self) -> Deferred[None]:
         """Probe once; fail with `CheckFailed` on a connection error, timeout or wrong status."""
+        return maybeDeferred(self._tls).addCallbacks(self._request, self._failed)
+
+    def _tls(self) -> TlsClient | None:
+        """Prepare TLS for one request, so that a renewed `ca_file` takes effect."""
+        check = self._check
+        if not check.uses_tls:
+            return None
+        from flip.checks.tls import TlsClient
+
+        named = urlsplit(f"//{check.host}" if check.host else check.target).hostname
+        return TlsClient(check.server_name or named or "", self._ca_file, verify=check.verify)
+
+    def _request(self, tls: TlsClient | None) -> Deferred[None]:
+        endpoints = _Endpoints(self._reactor, FAREWELL * self._check.timeout, tls)
+        agent = Agent.usingEndpointFactory(self._reactor, endpoints)
         uri = URI.fromBytes(self._check.target.encode("ascii"))
         uri.path = uri.path or b"/"  # Twisted adds it only if there is no query
-        answered = self._agent.request(b"GET", uri.toBytes(), self._headers, None)
+        answered = agent.request(b"GET", uri.toBytes(), self._headers, None)
         done = within(self._reactor, self._check.timeout, answered)
-        return done.addCallbacks(self._judge, self._failed)
+        return done.addCallbacks(self._judge, self._failed, errbackArgs=(tls,))
 
     def _judge(self, response: IResponse) -> None:
         response.deliverBody(_DiscardBody())
@@ -65,10 +86,10 @@ class HttpProbe:
             answer = f"returned status {response.code}, expected {self._check.expect}"
             raise CheckFailed(f"{self._redacted_url}: {answer}")
 
-    def _failed(self, failure: Failure) -> None:
-        if failure.check(ResponseFailed):
-            reasons = cast(ResponseFailed, failure.value).reasons
-            reason = "; ".join(map(_reason, reasons))
+    def _failed(self, failure: Failure, tls: TlsClient | None = None) -> None:
+        if isinstance(failure.value, ResponseFailed | RequestTransmissionFailed):
+            reasons = failure.value.reasons
+            reason = "; ".join((tls and tls.explain(one)) or _reason(one) for one in reasons)
         else:
             reason = described(failure)
         raise CheckFailed(f"{self._redacted_url}: {reason}")
@@ -82,20 +103,17 @@ def _reason(failure: Failure) -> str:
 
 @implementer(IAgentEndpointFactory)
 class _Endpoints:
-    """An endpoint factory for URLs that verifies TLS certificates as a browser does."""
+    """An endpoint factory for URLs, whose connections use TLS if `tls` is given."""
 
-    def __init__(self, reactor: Any, longest: float) -> None:
+    def __init__(self, reactor: Any, longest: float, tls: TlsClient | None) -> None:
+        self._tls = tls
         self._reactor = reactor
         self._longest = longest
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         found = endpoint(self._reactor, uri.host.decode("ascii").strip("[]"), uri.port)
         target = _TimeLimitedEndpoint(self._reactor, found, self._longest)
-        if uri.scheme == b"http":
-            return target
-        return wrapClientTLS(
-            BrowserLikePolicyForHTTPS().creatorForNetloc(uri.host, uri.port), target
-        )
+        return target if self._tls is None else wrapClientTLS(self._tls, target)
 
 
 @implementer(IStreamClientEndpoint)

@@ -2,16 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Protocol
 
 from twisted.internet.defer import Deferred
+
+from flip.kernel.interface import AddressObserver, Link
+
+
+class LinkSource(Protocol):
+    """The subset of `flip.kernel.interface.Kernel` that link checks use."""
+
+    def start(self) -> Deferred[None]:
+        """Read the current interfaces; fail with `AddressError` if that is impossible."""
+
+    def stop(self) -> None:
+        """Stop following changes."""
+
+    def links(self) -> Mapping[str, Link]:
+        """Return the interfaces by name."""
+
+    def observe(self, observer: AddressObserver) -> None:
+        """Register an observer of changes."""
 
 
 class Prober(Protocol):
     """Runs the configured health checks."""
 
-    def probe(self, system: str) -> Deferred[None]:
-        """Run the system's `check` once.
+    def probe(self, system: str, name: str = "") -> Deferred[None]:
+        """Run one of the system's checks once.
 
         The result arrives at most a second or two after the check's `timeout`, unless the probe
         cannot be killed (a process in uninterruptible sleep). Cancelling the Deferred kills the
@@ -20,3 +39,6 @@ class Prober(Protocol):
         :returns: fires if this node can serve the system; otherwise fails with `CheckFailed`, which
             gives the reason.
         """
+
+    def links(self) -> LinkSource:
+        """Return a new source of link states, which the caller starts and stops."""

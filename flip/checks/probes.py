@@ -1,4 +1,4 @@
-"""The production health check probes: programs, TCP connections and HTTP requests."""
+"""The production health check probes: programs, TCP connections, HTTP requests and links."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from flip.checks.link import LinkProbe
+from flip.checks.prober import LinkSource
 from flip.config import Check, Config, System
 from flip.errors import CheckFailed, HookFailed
 from flip.programs.call import Hook, HookCall
@@ -46,7 +48,7 @@ class Probes:
 
     :param reactor: provides IReactorTCP, IReactorTime and name resolution.
     :param runner: runs hooks.
-    :param hooks: the resolved hooks, by system and event; only "check" is used.
+    :param hooks: the resolved hooks, by system and event; only those of checks are used.
     """
 
     def __init__(
@@ -56,27 +58,37 @@ class Probes:
         runner: Runner,
         hooks: Mapping[str, Mapping[str, Hook]],
     ) -> None:
-        self._probes: dict[str, CheckProbe] = {}
-        for name in hooks:
-            check = config.systems[name].check
-            if check is None:
-                continue
+        self._reactor = reactor
+
+        def create(system: System, check: Check) -> CheckProbe:
             if check.kind == "run":
-                hook = hooks[name]["check"]
-                probe: CheckProbe = RunProbe(config.id, config.systems[name], check, hook, runner)
-            elif check.kind == "tcp":
+                hook = hooks[system.name][check.hook_key]
+                return RunProbe(config.id, system, check, hook, runner)
+            if check.kind == "link":
+                return LinkProbe(self.links, check.target)
+            if check.kind == "tcp":
                 from flip.checks.tcp import TcpProbe
 
-                probe = TcpProbe(reactor, check)
-            else:
-                from flip.checks.http import HttpProbe
+                return TcpProbe(reactor, check)
+            from flip.checks.http import HttpProbe
 
-                probe = HttpProbe(reactor, check)
-            self._probes[name] = probe
+            return HttpProbe(reactor, check, config.path.parent)
 
-    def probe(self, system: str) -> Deferred[None]:
-        """Run the system's check once."""
-        return self._probes[system].look()
+        self._probes = {
+            (name, check.name): create(config.systems[name], check)
+            for name in hooks
+            for check in config.systems[name].checks
+        }
+
+    def probe(self, system: str, name: str = "") -> Deferred[None]:
+        """Run one of the system's checks once."""
+        return self._probes[system, name].look()
+
+    def links(self) -> LinkSource:
+        """Return a new source of link states."""
+        from flip.kernel.link_watch import LinkWatch
+
+        return LinkWatch(self._reactor)
 
 
 def _failed(failure: Failure) -> None:

@@ -16,6 +16,7 @@ from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.errors import ControlUnavailable
+from flip.monitoring.check_status import checks_of, title
 
 if TYPE_CHECKING:
     from flip.monitoring.status_types import NodeStatus
@@ -229,6 +230,11 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     ]
     if out:
         problems.append(f"not eligible for {', '.join(out)}")
+    problems += [
+        f"penalty {system['penalty']} for {name}"
+        for name, system in member["systems"].items()
+        if system.get("penalty")
+    ]
     return problems
 
 
@@ -255,10 +261,11 @@ def _show_systems(status: Status, page: Page) -> None:
         if system["ineligible"]:
             lead = f"{name}: {_label(system['standing']).upper()}, NOT ELIGIBLE:"
             page.paragraph(Cell(lead, "bold red"), system["ineligible"])
-        check = system["check"]
-        if check is not None and check["reason"]:
-            health = "still healthy" if check["fit"] else f"unhealthy for {lasted(check['for'])}"
-            page.paragraph(Cell(f"{name} health check ({health}):", "red"), check["reason"])
+        for check in checks_of(system):
+            if check["reason"]:
+                effect = f"penalty {check['penalty']}" if check["penalty"] else "unhealthy"
+                health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
+                page.paragraph(Cell(f"{name} {title(check)} ({health}):", "red"), check["reason"])
         for word, style, points in (
             ("failed", "red", system["failed"]),
             ("waiting", "yellow", system["waiting"]),

@@ -32,6 +32,7 @@ TIMING = ("interval", "timeout", "rise", "fall")
 TLS = ("server_name", "ca_file", "verify")
 MAX_CHECKS = 32  # per system
 MAX_PENALTY = 255
+PENALTY_ROOM = 2048  # bytes of a node's gossiped record that its penalties may take
 PORTS = 65535
 WELL = 200  # the default expected HTTP status
 LONGEST_TEXT = 1000  # maximum characters in `send` and `expect`
@@ -252,6 +253,11 @@ def failback(system: Section) -> float:
     return math.inf if given == "manual" else 0.0
 
 
+def penalty_size(system: str) -> int:
+    """Return the most bytes that a system's penalty adds to a node's gossiped record."""
+    return len(system.encode(errors="replace")) + 6
+
+
 def host_and_port(text: str) -> tuple[str, int]:
     """Split "host:port" into host and port, removing the brackets of an IPv6 address."""
     host, _, port = text.rpartition(":")
@@ -260,6 +266,7 @@ def host_and_port(text: str) -> tuple[str, int]:
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in each system's `check`, `verify` and `check_interval` settings."""
+    room = PENALTY_ROOM
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
         given = system.get("check")
@@ -267,6 +274,11 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
             yield from _list_faults(parts, (*path, "check"), given)
         elif given is not None and (*path, "check") not in parts.lost:
             yield from _faults(parts, (*path, "check"), given)
+        if any("penalty" in one for one in (given if isinstance(given, list) else [given or {}])):
+            room, before = room - penalty_size(name), room
+            if room < 0 <= before:
+                message = "too many systems have penalties; shorten their names, or merge systems"
+                yield ValidationIssue((*path, "check"), message)
         if "verify" in system and "provider" in system:
             message = 'not allowed with "provider", which verifies its own addresses; remove it'
             yield ValidationIssue((*path, "verify"), message)

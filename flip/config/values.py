@@ -137,6 +137,11 @@ class Check:
         return self.target if self.arguments is None else (self.target, *self.arguments)
 
     @property
+    def title(self) -> str:
+        """The check as messages call it, without an article."""
+        return f'health check "{self.name}"' if self.name else "health check"
+
+    @property
     def hook_key(self) -> str:
         """The key of a run check's program among its system's resolved hooks."""
         return f"check {self.name}" if self.name else "check"

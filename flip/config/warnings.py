@@ -15,6 +15,7 @@ from pathlib import Path
 
 from flip.config import data_warnings
 from flip.config.address_settings import sweep
+from flip.config.checks import penalty_size
 from flip.config.declarations import ONE_OWNER
 from flip.config.insecure_keys import everybody_knows
 from flip.config.keepalived_notify import programs_of
@@ -242,7 +243,10 @@ def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of health checks that always fail or that cannot detect a hung service."""
     systems = config.systems.values()
     for check, path in ((one, system.place_of(one)) for system in systems for one in system.checks):
-        if check.kind == "http" and (check.expect < FIRST_FINAL or check.expect == NOT_MODIFIED):
+        if check.kind == "link" and check.target not in host.interfaces:
+            if path[2] in config.me.systems:
+                yield ValidationIssue((*path, "link"), _no_interface(check.target, host))
+        elif check.kind == "http" and (check.expect < FIRST_FINAL or check.expect == NOT_MODIFIED):
             message = f"a plain GET never has the final status {check.expect}, so this check always"
             yield ValidationIssue((*path, "expect"), f"{message} fails; the usual status is 200")
         elif check.kind == "tcp" and check.answer is None:
@@ -375,7 +379,12 @@ def heads(config: Config, host: Host) -> Iterator[ValidationIssue]:
     names = max(
         sum(len(name.encode()) + 2 for name in server.systems) for server in config.servers.values()
     )
-    needed = RECORD_SIZE + 5 * id + names
+    penalties = sum(
+        penalty_size(name)
+        for name, system in config.systems.items()
+        if any(check.penalty for check in system.checks)
+    )
+    needed = RECORD_SIZE + 5 * id + names + penalties
     if needed > config.max_packet:
         message = (
             f"a server's system names require packets of up to {needed} bytes; increase it to that"

@@ -186,6 +186,13 @@ class Link(NamedTuple):
     lower: int | None = None
 
 
+def link_problem(name: str, link: Link | None) -> str | None:
+    """Return why an interface cannot carry traffic, or None if it can."""
+    if link is None:
+        return f"there is no interface {name}"
+    return None if link.up else f"link down: {name}"
+
+
 class AnnouncementKind(Enum):
     """A kind of announcement packet; neighbours differ in which kinds they learn from."""
 

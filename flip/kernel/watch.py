@@ -48,6 +48,7 @@ class KernelWatch:
     """Applies netlink notifications to the table, and resynchronizes it when some are lost.
 
     :param opened: opens a socket that is subscribed to the given multicast groups.
+    :param addresses: whether to follow addresses as well as links.
     :ivar heard: the number of notifications received so far.
     """
 
@@ -58,7 +59,10 @@ class KernelWatch:
         table: Table,
         exchange: KernelRequests,
         opened: Callable[[int], Sock],
+        *,
+        addresses: bool = True,
     ) -> None:
+        self._addresses = addresses
         self._reactor = reactor
         self._pace = pace
         self._table = table
@@ -81,7 +85,7 @@ class KernelWatch:
         :raises AddressError: subscribing or the dump fails.
         """
         try:
-            sock = self._opened(GROUPS)
+            sock = self._opened(GROUPS if self._addresses else LINKS)
         except OSError as error:
             raise AddressError(
                 f"Cannot subscribe to netlink notifications: {error.strerror}.", error.errno or 0
@@ -146,7 +150,9 @@ class KernelWatch:
         self._stale, self._replay = False, []
         try:
             links = await self._exchange.listing(all_links(), read_new_link)
-            addresses = await self._exchange.listing(all_addresses(), read_new_address)
+            addresses = []
+            if self._addresses:
+                addresses = await self._exchange.listing(all_addresses(), read_new_address)
             # The dumps may or may not include concurrent changes, so replay those in order.
             self.drain()
             self._table.replace(links, addresses)

@@ -9,7 +9,7 @@ from flip.log import Logger
 from flip.membership.member import OPERATOR, spoken
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
-from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.eligibility import EligibilityState, penalty_changes, standing
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 VOTES_TOLD = 8  # failure votes per member that are logged singly; then only each doubling
@@ -120,6 +120,9 @@ class MembershipLogger:
                 now, then = (LABELS.get(one, one.name.lower()) for one in (state, was))
                 text = f"{system}: eligibility of {after.member} changed from {then} to {now}"
                 self.note("standing", text, EventDetails(system, source=after.member))
+        for system, old, new in penalty_changes(before, after):
+            text = f"{system}: the penalty of {after.member} changed from {old} to {new}"
+            self.note("penalty", text, EventDetails(system, source=after.member))
 
     def _quorum_changed(self) -> None:
         membership, quorum_tracker = self._membership, self._membership.quorum_tracker

@@ -7,12 +7,19 @@ affected the placement.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import NamedTuple
 
 from flip.membership.member import OPERATOR, spoken
 from flip.membership.roster import Change, State
-from flip.wire.eligibility import EligibilityState, UnhealthyReason, ailment, standing
+from flip.wire.eligibility import (
+    EligibilityState,
+    UnhealthyReason,
+    ailment,
+    penalty_changes,
+    standing,
+)
 from flip.wire.messages import Record, Status
 
 RECENT = 30.0  # seconds during which a placement change counts as the cause of a move
@@ -62,6 +69,7 @@ class MoveCauses:
         self._own = own
         # The latest cause by system; the key "" applies to all systems.
         self._latest: dict[str, tuple[float, Cause]] = {}
+        self._demotions: dict[tuple[str, str], tuple[float, Cause]] = {}  # by member and system
 
     def changed(self, cause: Cause, system: str = "") -> None:
         """Record a change that may alter the placement of one system, or by default of all."""
@@ -82,6 +90,7 @@ class MoveCauses:
             self.changed(Cause("back", f"{change.member} came online"))
         elif after.status == Status.LEAVING and (before is None or before.status != after.status):
             self.changed(_stopped(change.member))
+        self._learn_penalties(before, after)
         if before is not None and (before.ineligible or after.ineligible):
             for system in {*before.ineligible, *after.ineligible}:
                 state, was = standing(after, system), standing(before, system)
@@ -89,6 +98,18 @@ class MoveCauses:
                     self.changed(self._recovery(change.member, was), system)
                 elif state is not was and state in WORDS:
                     self.changed(self._ineligibility(after, system, state), system)
+
+    def _learn_penalties(self, before: Record | None, after: Record) -> None:
+        member = after.member
+        for system, old, new in penalty_changes(before, after):
+            if new > old:
+                text = f"a failing health check raised the penalty of {member} to {new}"
+                cause = Cause("penalty", text)
+                self._demotions[member, system] = self._seconds(), cause
+            else:
+                cause = Cause("penalty", f"the penalty of {member} fell from {old} to {new}")
+                self._demotions.pop((member, system), None)
+            self.changed(cause, system)
 
     def of_loss(self, change: Change, system: str) -> Cause:
         """Return why a member has lost, or is about to release, data points of a system."""
@@ -102,7 +123,12 @@ class MoveCauses:
         if before is not None and before.boot != after.boot:
             return Cause("restarted", f"{member} restarted")
         state = standing(after, system)
-        return self._ineligibility(after, system, state) if state in WORDS else self.of_plan(system)
+        if state in WORDS:
+            return self._ineligibility(after, system, state)
+        # A demotion also ends the deferred failback of peers, which is then the latest change.
+        cause = self.of_plan(system)
+        at, demotion = self._demotions.get((member, system), (-math.inf, cause))
+        return demotion if cause.reason == "fit" and self._seconds() - at <= RECENT else cause
 
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
         """Return the cause `before`, extended if the intended next owner became ineligible."""

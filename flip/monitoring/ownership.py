@@ -97,7 +97,7 @@ def _next_owner(node: NodeParts, system: System, datum: str, holder: str | None)
     """Return the node to which the placement would assign the data point without `holder`."""
     if system.type not in ONE_OWNER:
         return None
-    candidates = node.reconciler.cluster_view.candidates(system.name).servers - {holder}
+    candidates = node.reconciler.cluster_view.successors(system.name, holder)
     placement = TOPOLOGIES[system.type].divide(
         system.data,
         node.config.servers_of(system.name),

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from flip.alarms import Alarm, AlarmCode, AlarmFields, Severity, with_remedy
 from flip.log import few
 from flip.membership.member import OPERATOR
+from flip.monitoring.check_status import checks_of, title
 from flip.monitoring.status_types import NodeStatus, TroubleFields, legacy_alarms
 
 NAMED = 5  # data points or nodes that a message lists
@@ -240,11 +241,15 @@ def _own_troubles(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problems that prevent this node from serving its data points."""
     explained = {alarm["system"] for alarm in _active(status) if alarm["code"] in ROOT_CAUSES}
     for name, system in status["systems"].items():
-        check, alarmed = system["check"], name in explained
-        if check is not None and check["fit"] is False:
-            text = f"{name}: the health check is failing on this node: {check['reason']}"
-            yield Alarm(AlarmCode.CHECK_FAILED, text, name, name)
-        elif status["settled"] and system["standing"] in ("failing", "unfit") and not alarmed:
+        alarmed = name in explained
+        for check in (one for one in checks_of(system) if one["fit"] is False):
+            cost = f" (penalty {check['penalty']})" if check["penalty"] else ""
+            why = f": {check['reason']}" if check["reason"] else ""
+            text = f"{name}: the {title(check)} is failing on this node{cost}{why}"
+            subject = f"{name}/{check['name']}" if check["name"] else name
+            yield Alarm(AlarmCode.CHECK_FAILED, text, subject, name)
+            alarmed = alarmed or not check["penalty"]
+        if status["settled"] and system["standing"] in ("failing", "unfit") and not alarmed:
             text = f"{name}: this node is not eligible: {system['ineligible']}"
             yield Alarm(AlarmCode.NOT_ELIGIBLE, text, name, name)
         elif system["failed"] and not alarmed:

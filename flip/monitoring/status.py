@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 import flip
+from flip.checks.health import CheckResults
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import Claims, Member, State
 from flip.membership.service import Membership
@@ -25,7 +26,7 @@ from flip.monitoring.status_types import (
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.eligibility import EligibilityState, penalties, standing
 from flip.wire.messages import Record, Status
 
 EVENTS = 20
@@ -199,6 +200,7 @@ def _claims(
         name: {
             "eligible": record is None or name not in record.ineligible,
             "standing": standing(record, name).name.lower(),
+            "penalty": penalties(record).get(name, 0),
             "held": _held(claims.get(name, {})),
             "claims": {datum: phase.name.lower() for datum, phase in claims.get(name, {}).items()},
         }
@@ -215,7 +217,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
     """Return the desired and the actual state of one system on this node."""
     name = reconciler.system.name
     held = frozenset(_held(reconciler.claims()))
-    points = reconciler.system.data
+    points, worst = reconciler.system.data, node.health.conditions.get(name)
     return {
         "type": reconciler.system.type,
         "groups": {
@@ -233,17 +235,19 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
         },
         "ineligible": node.reconciler.eligibility.reasons(name),
         "standing": node.reconciler.eligibility.standing(name).name.lower(),
-        "check": _check(node, name),
+        "penalty": node.reconciler.eligibility.penalty(name),
+        "check": None if worst is None else _check(node, worst),
+        "checks": [
+            {"name": one.name, "kind": one.kind, "penalty": one.penalty, **_check(node, results)}
+            for one, results in node.health.results(name)
+        ],
         "grants": lease_status.claimed(node, name),
         "addresses": address_status.kept(node, name),
     }
 
 
-def _check(node: NodeParts, system: str) -> Check | None:
-    """Return the state of a system's health check, or None if it has none."""
-    found = node.health.conditions.get(system)
-    if found is None:
-        return None
+def _check(node: NodeParts, found: CheckResults) -> Check:
+    """Return the state of a health check."""
     return {
         "fit": found.fit,
         "for": round(node.clock.seconds() - found.since, 3),

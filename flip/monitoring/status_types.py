@@ -38,6 +38,7 @@ class Claimed(TypedDict):
 
     eligible: bool
     standing: str  # eligibility state: fit, returned, drained, failing, unfit or unknown
+    penalty: NotRequired[int]  # the sum of the penalties of its failing health checks
     held: list[str]  # data points whose `alive` has succeeded and whose `down` has not yet
     claims: dict[str, str]  # phase by data point: taking, held, releasing or unsure
 
@@ -71,6 +72,14 @@ Check = TypedDict(
         "reason": str | None,  # of the last failure; None after a success
     },
 )
+
+
+class NamedCheck(Check):
+    """The state of one of a system's health checks."""
+
+    name: str  # empty if the system's only check has none
+    kind: str  # run, tcp, http or link
+    penalty: int  # that applies while it fails; 0 if a failure makes the node unhealthy
 
 
 class PointStatus(TypedDict):
@@ -112,7 +121,9 @@ class SystemStatus(TypedDict):
     waiting: dict[str, str]  # by data point: why `wanted` and `held` still differ
     ineligible: str | None  # why this node is not eligible; None if it is
     standing: str  # as in `Claimed`
-    check: Check | None  # None without a health check
+    penalty: NotRequired[int]  # as in `Claimed`
+    check: Check | None  # the health check in the worst state; None without any
+    checks: NotRequired[list[NamedCheck]]  # all of them, in configuration order
     grants: GrantsStatus | None  # None unless the system is exclusive
     addresses: dict[str, KeptStatus] | None  # by data point; None if the system uses hooks
 

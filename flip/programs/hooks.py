@@ -110,7 +110,7 @@ def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
                 problems.append(
                     ValidationIssue(("cluster", "system", name, *setting), str(error)).problem
                 )
-        problems += [fault.problem for fault in _without_tls(system)]
+        problems += [fault.problem for fault in _unrunnable_checks(system, config.path.parent)]
     problems += [fault.problem for fault in _notified(config, path)[1]]
     if problems:
         raise ConfigError(str(config.path), tuple(problems))
@@ -141,12 +141,30 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Validati
     return found, faults
 
 
-def _without_tls(system: System) -> Iterator[ValidationIssue]:
-    """Yield an error if the system has an HTTPS check and pyOpenSSL is not installed."""
+def _unrunnable_checks(system: System, base: Path) -> Iterator[ValidationIssue]:
+    """Yield an error for each health check whose prerequisites this host lacks."""
     for check in system.checks:
+        path = system.place_of(check)
         if check.uses_tls and importlib.util.find_spec("OpenSSL") is None:
             message = "an https check requires pyOpenSSL; run 'pip install pyOpenSSL'"
-            yield ValidationIssue((*system.place_of(check), "http"), message)
+            yield ValidationIssue((*path, "http"), message)
+        if check.ca_file is not None and (reason := _without_certificate(base / check.ca_file)):
+            yield ValidationIssue((*path, "ca_file"), f"{base / check.ca_file} {reason}")
+        if check.kind == "link" and sys.platform != "linux":
+            yield ValidationIssue((*path, "link"), "requires Linux; use a run check instead")
+
+
+def _without_certificate(file: Path) -> str | None:
+    """Return why a file provides no certificate, or None if it seems to."""
+    try:
+        if not stat.S_ISREG(file.stat().st_mode):  # opening a FIFO would block
+            return "is not a regular file"
+        found = b"CERTIFICATE-----" in file.read_bytes()
+    except OSError as error:
+        return f"cannot be read ({error.strerror})"
+    except UnicodeEncodeError:
+        return "is not a valid file name"
+    return None if found else "has no certificate in PEM format"
 
 
 def _wanted(system: System) -> Iterator[tuple[str, JsonPath, Program]]:

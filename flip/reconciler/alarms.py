@@ -10,7 +10,8 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
-from flip.reconciler.cluster_view import Candidates, ClusterView, PlacementMode
+from flip.reconciler.candidates import Candidates, PlacementMode
+from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.system import SystemReconciler
 
 DONE = {

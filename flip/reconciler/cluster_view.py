@@ -6,16 +6,16 @@ what changed in the record.
 
 from __future__ import annotations
 
-import enum
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from typing import NamedTuple
 
 from flip.config import Config
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Claims, Roster
+from flip.reconciler.candidates import Candidates, candidates, least_penalized
 from flip.wire.claims import Phase, differing
-from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.eligibility import EligibilityState, penalties, standing
 from flip.wire.messages import Record, Status
 
 Point = tuple[str, str]  # system, datum
@@ -182,13 +182,29 @@ class ClusterView:
             }
         return found
 
+    def penalty(self, id: str, system: str) -> int:
+        """Return the sum of the penalties of a node's failing checks for a system."""
+        return penalties(self._roster[id].record).get(system, 0)
+
+    def _penalties(self, system: str) -> dict[str, int]:
+        return {id: self.penalty(id, system) for id in self.standings(system)}
+
     def candidates(self, system: str) -> Candidates:
         """Return the nodes that may be assigned a system's data points."""
         found = self._candidates.get(system)
         if found is None:
             all_unfit = self._config.systems[system].all_unfit
-            found = self._candidates[system] = candidates(self.standings(system), all_unfit)
+            found = candidates(self.standings(system), all_unfit, self._penalties(system))
+            self._candidates[system] = found
         return found
+
+    def successors(self, system: str, member: str | None) -> frozenset[str]:
+        """Return the other candidates or, if there are none, the healthy nodes that rank next."""
+        others = self.candidates(system).servers - {member}
+        if others:
+            return others
+        fit = {id for id, state in self.standings(system).items() if state is EligibilityState.FIT}
+        return least_penalized(fit - {member}, self._penalties(system))
 
     def alone(self, system: str) -> bool:
         """Return whether no peer could take over the system's data points."""
@@ -314,11 +330,9 @@ class ClusterView:
         state = standing(record, system)
         if state is EligibilityState.UNKNOWN:
             return holds  # it acquires nothing until its first health check completes
-        if (
-            EligibilityState.FIT < state < EligibilityState.FAILING
-            and id not in self.candidates(system).servers
-        ):
-            return holds  # drained or returned: a placement that names it is about to change
+        spare = state is not EligibilityState.FIT or self.penalty(id, system)
+        if spare and state < EligibilityState.FAILING and id not in self.candidates(system).servers:
+            return holds  # drained, returned or demoted: the placement is about to change
         return record.status == Status.ACTIVE or holds
 
     def rank_of(self, id: str) -> tuple[int, bytes] | None:
@@ -374,71 +388,3 @@ def _differing(before: Claims, after: Claims) -> Iterator[tuple[Point, Phase | N
         old, new = before.get(system, {}), after.get(system, {})
         for datum in differing(old, new):
             yield (system, datum), new.get(datum)
-
-
-class PlacementMode(enum.Enum):
-    """The policy for placing a system's data points, given the health of its nodes."""
-
-    DIVIDE = "divide"
-    STAY = "stay"  # owners keep their data points; unowned ones are distributed
-    RELEASE = "release"
-
-
-class Candidates(NamedTuple):
-    """The nodes that are selected for placement, and the placement mode.
-
-    :ivar servers: the nodes that may be assigned data points; if empty, owners keep theirs.
-    :ivar nobody_fit: whether every node has reported that it cannot serve.
-    """
-
-    servers: frozenset[str]
-    way: PlacementMode = PlacementMode.DIVIDE
-    nobody_fit: bool = False
-
-
-def candidates(standings: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
-    """Select the placement candidates among the nodes that are present and not leaving.
-
-    Healthy nodes are preferred, then returned ones, then drained ones. A broken node must not
-    become a black hole, but a cluster of broken nodes must keep trying, so all nodes are candidates
-    when all have failed. If health checks or links are the cause, moving resources does not help,
-    and `all_unfit` selects the behaviour.
-    """
-    for best in (EligibilityState.FIT, EligibilityState.RETURNED, EligibilityState.DRAINED):
-        servers = frozenset(id for id, state in standings.items() if state is best)
-        if servers:
-            return Candidates(servers)
-    if not standings or EligibilityState.UNKNOWN in standings.values():
-        return Candidates(frozenset())  # wait for the first health check result
-    all_nodes = frozenset(standings)
-    if EligibilityState.UNFIT not in standings.values():
-        return Candidates(all_nodes, nobody_fit=True)
-    if all_unfit == "release":
-        return Candidates(frozenset(), PlacementMode.RELEASE, nobody_fit=True)
-    return Candidates(all_nodes, PlacementMode(all_unfit), nobody_fit=True)
-
-
-def stays_with(
-    claims: Mapping[str, Phase], standings: Mapping[str, EligibilityState], servers: Sequence[str]
-) -> str | None:
-    """Return the node that keeps a data point while no node is healthy; None if unclaimed.
-
-    The result depends only on gossiped state, so nodes agree as soon as their views converge; until
-    then, break before make (R2) prevents two owners. A holder is preferred, then a node that is
-    acquiring the data point, then a previous holder. A node whose `alive` hook is failing counts
-    only as a holder, so that it does not keep other nodes from trying.
-
-    :param claims: the claims on the data point, by node.
-    :param servers: the system's nodes, in order.
-    """
-    found = [
-        (_RETENTION_ORDER[claims[id]], place)
-        for place, id in enumerate(servers)
-        if id in claims
-        and id in standings
-        and (claims[id] is Phase.HELD or standings[id] is not EligibilityState.FAILING)
-    ]
-    return servers[min(found)[1]] if found else None
-
-
-_RETENTION_ORDER = {Phase.HELD: 0, Phase.TAKING: 1, Phase.RELEASING: 2, Phase.UNSURE: 3}

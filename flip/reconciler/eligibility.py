@@ -3,7 +3,7 @@
 Each cause is added and removed by the component that detects it: the reconciler (`alive` keeps
 failing, or the node does not become ready), health checks, link monitoring, operator commands, and
 flap damping (R8, below), which excludes a repeatedly voted-down node for increasing periods. Peers
-see the worst state among a system's causes.
+see the worst state among a system's causes, and the sum of the penalties of its failing checks.
 """
 
 from __future__ import annotations
@@ -55,6 +55,7 @@ class Eligibility:
         self._membership = membership
         self._systems = tuple(systems)
         self._causes: dict[tuple[str, str], _Exclusion] = {}
+        self._penalties: dict[tuple[str, str], int] = {}  # by system and health check
 
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration, dropping the causes of systems that were removed."""
@@ -82,6 +83,24 @@ class Eligibility:
         """Return the reason that peers are given for this node being unhealthy for a system."""
         found = (one.ailment for (name, _), one in self._causes.items() if name == system)
         return max(found, default=UnhealthyReason.UNTOLD)
+
+    def penalty(self, system: str) -> int:
+        """Return the sum of the penalties that currently demote this node in a system."""
+        return sum(amount for (name, _), amount in self._penalties.items() if name == system)
+
+    def penalized(self, system: str) -> frozenset[str]:
+        """Return the names of the health checks that make up `penalty`."""
+        return frozenset(check for name, check in self._penalties if name == system)
+
+    def penalize(self, system: str, check: str, amount: int) -> None:
+        """Set the penalty that a health check imposes; 0 removes it."""
+        before = self._penalties.pop((system, check), 0)
+        if amount:
+            self._penalties[system, check] = amount
+        if amount > before:
+            self.declare()
+        if amount != before:
+            self._turn.ask()
 
     def reasons(self, system: str) -> str | None:
         """Return why this node is ineligible for a system, or None if it is eligible."""
@@ -126,9 +145,10 @@ class Eligibility:
         self._turn.ask()
 
     def declare(self) -> None:
-        """Publish the eligibility states in this node's record."""
+        """Publish the eligibility states and penalties in this node's record."""
         ineligible = self.ineligible
-        standings = encode_standings(self.standings, map(self.ailment, ineligible))
+        penalties = {system: self.penalty(system) for system, _ in self._penalties}
+        standings = encode_standings(self.standings, map(self.ailment, ineligible), penalties)
         self._membership.amend(ineligible=ineligible, standings=standings)
 
     def stop(self) -> None:

@@ -7,6 +7,9 @@ undrain`. When a whole cluster starts, no node finds a peer serving, so none is 
 stall, a node's view is stale, so it completes the initial sync before determining which peers are
 serving.
 
+A node whose penalty falls has recovered in the same sense. It never waits for a peer with a higher
+penalty than its own, because a move away from that peer is a failover.
+
 An operator's drain persists across restarts until `flip undrain`.
 """
 
@@ -62,6 +65,7 @@ class Failback:
         self._incumbents: dict[str, frozenset[str]] = {}
         self._returning: set[str] = set()  # excluded until the serving peers are known
         self._standings = dict.fromkeys(self._systems, EligibilityState.FIT)  # as of the last pass
+        self._penalties: dict[str, int] = {}  # likewise
 
     def start(self, resumed: Iterable[str] = ()) -> None:
         """Restore the drains that were persisted by a previous run.
@@ -87,6 +91,7 @@ class Failback:
         self._standings = {
             name: self._standings.get(name, EligibilityState.FIT) for name in self._systems
         }
+        self._penalties = {name: self._penalties.get(name, 0) for name in self._systems}
         self._returning &= self._systems.keys()
         for name in self._incumbents.keys() - self._systems.keys():
             del self._incumbents[name]
@@ -122,13 +127,17 @@ class Failback:
         for system in self._systems:
             before, now = self._standings[system], self._eligibility.standing(system)
             self._standings[system] = now
+            penalty = self._eligibility.penalty(system)
+            promoted, self._penalties[system] = penalty < self._penalties.get(system, 0), penalty
             if not self._settled:
                 # Startup: the initial sync has just finished, and this node is about to act.
                 recovered = settled and now < EligibilityState.FAILING
                 recovered = recovered and system not in self._resumed
             else:
                 recovered = before >= EligibilityState.FAILING > now
-                if recovered and before is EligibilityState.UNFIT:
+                promoted = promoted and now < EligibilityState.FAILING
+                recovered = recovered or promoted
+                if promoted or (recovered and before is EligibilityState.UNFIT):
                     self._undecided.discard(system)  # a real absence, regardless of start order
             if recovered:
                 self._return(system)
@@ -140,10 +149,11 @@ class Failback:
         for system, incumbents in list(self._incumbents.items()):
             if not self._eligibility.excluded(RETURNED, system):
                 del self._incumbents[system]
-            elif not incumbents & self._cluster_view.fit(system):
+            elif not self._as_healthy(system, fit := incumbents & self._cluster_view.fit(system)):
                 del self._incumbents[system]
-                gone = ", ".join(sorted(incumbents))
-                text = f"{system}: failback to {self._me}, because {gone} can no longer serve"
+                gone = ", ".join(sorted(fit or incumbents))
+                why = f"the penalty of {gone} is higher" if fit else f"{gone} can no longer serve"
+                text = f"{system}: failback to {self._me}, because {why}"
                 self._note(system, "undrained", text)
                 self._eligibility.admit(RETURNED, system)
 
@@ -185,6 +195,7 @@ class Failback:
             return
         view = self._cluster_view
         incumbents = view.serving(system) if added else view.may_serve(system)
+        incumbents = self._as_healthy(system, incumbents)
         if system in self._undecided:
             incumbents &= self._active_before_join
         self._undecided.discard(system)
@@ -198,6 +209,11 @@ class Failback:
         elif system in self._returning:
             self._eligibility.admit(RETURNED, system)
         self._returning.discard(system)
+
+    def _as_healthy(self, system: str, peers: frozenset[str]) -> frozenset[str]:
+        """Return the peers whose penalty is not higher than this node's."""
+        own = self._eligibility.penalty(system)
+        return frozenset(id for id in peers if self._cluster_view.penalty(id, system) <= own)
 
     def _keep_out(self, system: str, seconds: float) -> None:
         limit = None if math.isinf(seconds) else seconds

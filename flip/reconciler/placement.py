@@ -11,9 +11,11 @@ from flip.allocation.preferences import wishes
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config
 from flip.log import LISTED, Logger
-from flip.reconciler.cluster_view import Candidates, ClusterView, PlacementMode, stays_with
+from flip.reconciler.candidates import Candidates, PlacementMode, stays_with
+from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.resource_table import ResourceTable
+from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
 NOBODY = "no node"
@@ -103,7 +105,7 @@ class SystemPlacement:
         """Return the data points that would fail over from `member` to this node."""
         if not self._topology.single_owner or member not in self.candidates.servers:
             return []
-        dealt = self.deal(self.candidates.servers - {member})
+        dealt = self.deal(self._cluster_view.successors(self._system.name, member))
         return [
             datum
             for datum, owner in self.owners.items()
@@ -175,11 +177,16 @@ class SystemPlacement:
         """Place a replicated system: this node wants every data point unless it is excluded.
 
         Failing hooks and flapping do not exclude it, because its peers already hold everything and
-        there is nothing to fail over.
+        there is nothing to fail over. A demoted node keeps its copy until a candidate holds one.
         """
         name, data = self._system.name, frozenset(self._system.data)
         state = self._cluster_view.standings(name).get(self._me, EligibilityState.FIT)
-        if state in (EligibilityState.FIT, EligibilityState.FAILING):
+        penalized = state is EligibilityState.FIT and self._cluster_view.penalty(self._me, name)
+        if penalized and self._me not in self.candidates.servers:
+            own = frozenset(
+                datum for datum in self._resource_table.claims() if not self._replaced(datum)
+            )
+        elif state in (EligibilityState.FIT, EligibilityState.FAILING):
             own = data
         elif self.candidates.way is PlacementMode.STAY:
             mine = self._resource_table.claims()
@@ -192,6 +199,12 @@ class SystemPlacement:
             own = data if self._me in self.candidates.servers else frozenset()
         if own != self.wanted:
             self.wanted = own
+
+    def _replaced(self, datum: str) -> bool:
+        """Return whether a candidate holds a data point, or it is no longer configured."""
+        claims = self._cluster_view.claims(self._system.name, datum)
+        held = any(claims.get(id) is Phase.HELD for id in self.candidates.servers)
+        return held or datum not in self._system.points
 
     def _assign(self, owners: dict[str, str]) -> None:
         before, self.owners = self.owners, owners

@@ -117,6 +117,7 @@ class GracefulRestart:
             dict(anchors),
             reannounce=any(one.again or one.running == "alive" for one in holdings),
             state_hooks_pending=not self._state_hooks.idle or bool(unsure),
+            penalized={name: self._reconciler.eligibility.penalized(name) for name in systems},
             roles=self._notify_scripts.reported,
         )
 

@@ -19,6 +19,7 @@ class RestartTicket(msgspec.Struct, frozen=True):
     :ivar anchors: the anchor address of each system with `shared_lease`.
     :ivar reannounce: whether a re-announcement was still pending.
     :ivar state_hooks_pending: whether a state hook had yet to succeed.
+    :ivar penalized: by system, the names of the failing health checks that have a penalty.
     :ivar roles: the role that the notify scripts of each system were last told.
     """
 
@@ -28,6 +29,7 @@ class RestartTicket(msgspec.Struct, frozen=True):
     anchors: dict[str, str] = {}
     reannounce: bool = False
     state_hooks_pending: bool = False
+    penalized: dict[str, frozenset[str]] = {}
     roles: dict[str, str] = {}
 
     def valid(self, now: float) -> bool:

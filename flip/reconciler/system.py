@@ -23,7 +23,7 @@ from flip.programs.call import Hook, pause
 from flip.programs.runner import Runner
 from flip.reconciler.attempts import AttemptResult, Attempts, Job
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
-from flip.reconciler.cluster_view import ClusterView, PlacementMode
+from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.decision import Step
 from flip.reconciler.handover import Handover
 from flip.reconciler.hook_queue import (
@@ -185,7 +185,7 @@ class SystemReconciler:
         known = standing is not EligibilityState.UNKNOWN and not self.division.without_me
         self.acting = readiness.open and known
         self.in_touch = readiness.in_touch
-        self._releases = self.division.candidates.way is PlacementMode.RELEASE
+        self._releases = self.division.candidates.releases
         isolated = readiness.isolated and self.system.on_isolation == "release"
         if isolated and not self.ending:
             text = f"{self.system.name}: this node is isolated (no quorum); releasing all resources"

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 from typing import Any
 
 from flip.addresses.detection import detect, vips_of, with_interfaces
-from flip.config import Config, System
+from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
 from flip.config.routes import unknown_sources, unknown_tables
 from flip.consensus.host import HostAccess
@@ -122,13 +122,12 @@ def interfaces_of(system: System) -> list[str]:
 
 def decisive_checks(before: Config, after: Config) -> list[str]:
     """Return the systems whose data points depend on a health check that has not passed yet."""
-    found = []
-    for name in after.me.systems:
-        system, former = after.systems[name], before.systems.get(name)
-        unchanged = former is not None and (former.check, former.all_unfit) == (
-            system.check,
-            system.all_unfit,
-        )
-        if system.check is not None and system.all_unfit == "release" and not unchanged:
-            found.append(name)
-    return found
+    return [name for name in after.me.systems if untried_checks(before, after.systems[name])]
+
+
+def untried_checks(before: Config, system: System) -> list[Check]:
+    """Return the new checks of a system whose failure everywhere would release its data points."""
+    former = before.systems.get(system.name)
+    tried = former.checks if former is not None and former.all_unfit == "release" else ()
+    decisive = system.checks if system.all_unfit == "release" else ()
+    return [check for check in decisive if not check.penalty and check not in tried]

@@ -33,6 +33,7 @@ from flip.monitoring.parts import NodeParts
 from flip.reconfiguration.inspection import (
     connectivity,
     decisive_checks,
+    untried_checks,
     unusable_interfaces,
     unusable_routes,
 )
@@ -130,10 +131,12 @@ class Reload:
         found = await self.elsewhere(unusable_interfaces, self.host, before, loaded.config)
         if self._prober is not None:
             for name in decisive_checks(before, loaded.config):
-                try:
-                    await self._prober(loaded).probe(name)
-                except CheckFailed:
-                    found.append(Unservable(name, "", "the new health check fails"))
+                for check in untried_checks(before, loaded.config.systems[name]):
+                    try:
+                        await self._prober(loaded).probe(name, check.name)
+                    except CheckFailed:
+                        found.append(Unservable(name, "", f"the new {check.title} fails"))
+                        break
         return tuple(found)
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from flip.reconciler.cluster_view import NO_RIVALS, Candidates, ClusterView, RivalClaims
+from flip.reconciler.candidates import Candidates
+from flip.reconciler.cluster_view import NO_RIVALS, ClusterView, RivalClaims
 from flip.wire.eligibility import EligibilityState
 
 

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred
 
+from flip.checks.link import LinkProbe
 from flip.config import Config
 from flip.errors import CheckFailed
 from flip.simulation.distributions import Uniform
+from flip.simulation.faults.checks import affects
+from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 
@@ -27,14 +30,21 @@ class SimulatedProber:
         self._config = config
         self._reactor = reactor
 
-    def probe(self, system: str) -> Deferred[None]:
+    def links(self) -> SimulatedKernel:
+        return SimulatedKernel(self._machine, self._reactor)
+
+    def probe(self, system: str, name: str = "") -> Deferred[None]:
         machine = self._machine
         ailing, rng = machine.ailing, machine.rng
-        check = (self._config or machine.config).systems[system].check
-        assert check is not None, f"{system} has no check"
-        fails = system in ailing.fails or (system in ailing.flaps and rng.random() < FLAPS)
+        checks = (self._config or machine.config).systems[system].checks
+        (check,) = (one for one in checks if one.name == name)
+        if check.kind == "link":
+            return LinkProbe(self.links, check.target).look()
+        fails = affects(ailing.fails, system, check) or (
+            affects(ailing.flaps, system, check) and rng.random() < FLAPS
+        )
         takes = CHECK_TIME.draw(rng)
-        if system in ailing.hangs or takes > check.timeout:
+        if affects(ailing.hangs, system, check) or takes > check.timeout:
             takes, fails = check.timeout, True
         done: Deferred[None] = Deferred()
 

@@ -49,8 +49,11 @@ def _address(member: str, config: Mapping[str, Any]) -> Address:
 
 
 def interfaces(config: Config, node: str | None = None) -> list[str]:
-    """Return the sorted interfaces of the managed addresses, for all systems or those of `node`."""
-    return sorted({address.interface for _, address in addresses_in(config, node)})
+    """Return the sorted interfaces of addresses and link checks, of all systems or of `node`."""
+    names = config.systems if node is None else config.servers[node].systems
+    checks = (check for name in names for check in config.systems[name].checks)
+    checked = {check.target for check in checks if check.kind == "link"}
+    return sorted(checked | {address.interface for _, address in addresses_in(config, node)})
 
 
 def uplink(config: Config) -> str | None:

@@ -41,8 +41,8 @@ DROP_COUNTERS = (*LOST, *(DROPPED + error.__name__ for error in WireError.__subc
 HOOK_OUTCOMES = tuple(product(("alive", "down"), (True, False)))
 MOVE_REASONS = (
     "back", "check", "configuration", "confirmed-down", "division", "double", "down", "drained",
-    "failing", "fit", "isolated", "link", "restarted", "returned", "stopped", "undrained", "unfit",
-    "vacant",
+    "failing", "fit", "isolated", "link", "penalty", "restarted", "returned", "stopped",
+    "undrained", "unfit", "vacant",
 )  # fmt: skip
 
 
@@ -126,6 +126,7 @@ class Metrics:
         yield from _node(status)
         yield from _members(status["members"])
         yield from _data(status)
+        yield _checks(status)
         yield from self._moves.families(node.config.systems)
         yield from _traffic(status["traffic"])
         yield _durations(
@@ -216,6 +217,11 @@ def _data(status: NodeStatus) -> Iterator[Any]:
             {system: len(one["failed"]) for system, one in local},
         ),
         (
+            "flip_penalty",
+            "Sum of the penalties of this node's failing health checks.",
+            {system: one["penalty"] for system, one in local},
+        ),
+        (
             "flip_unserved",
             "Data points without an owner.",
             {system: len(one["unserved"]) for system, one in cluster},
@@ -235,6 +241,19 @@ def _data(status: NodeStatus) -> Iterator[Any]:
         for system, count in found.items():
             family.add_metric([system], count)
         yield family
+
+
+def _checks(status: NodeStatus) -> Any:
+    family = GaugeMetricFamily(
+        "flip_check_passing",
+        "1 if the health check passes on this node, 0 if it fails.",
+        labels=["system", "check"],
+    )
+    for name, system in status["systems"].items():
+        for check in system["checks"]:
+            if check["fit"] is not None:
+                family.add_metric([name, check["name"]], check["fit"])
+    return family
 
 
 def _traffic(traffic: Mapping[str, int]) -> Iterator[Any]:

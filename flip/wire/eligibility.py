@@ -3,9 +3,17 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
+from types import MappingProxyType
+from typing import Annotated
+
+import msgspec
 
 from flip.wire.messages import Record
+
+NO_PENALTIES: Mapping[str, int] = MappingProxyType({})
+
+_penalties = msgspec.msgpack.Decoder(dict[str, Annotated[int, msgspec.Meta(ge=0)]])
 
 
 class EligibilityState(enum.IntEnum):
@@ -56,12 +64,35 @@ def ailment(record: Record, system: str) -> UnhealthyReason:
     return UnhealthyReason(value) if value <= max(UnhealthyReason) else UnhealthyReason.UNTOLD
 
 
+def penalties(record: Record | None) -> Mapping[str, int]:
+    """Return the sum of the penalties of a member's failing checks, for each system with any."""
+    encoded = b"" if record is None else record.standings[2 * len(record.ineligible) :]
+    try:
+        return _penalties.decode(encoded) if encoded else NO_PENALTIES
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return NO_PENALTIES
+
+
+def penalty_changes(before: Record | None, after: Record) -> Iterator[tuple[str, int, int]]:
+    """Yield each system whose penalty differs between two records, with the old and new value."""
+    old, new = penalties(before), penalties(after)
+    for system in sorted({*old, *new}):
+        if old.get(system, 0) != new.get(system, 0):
+            yield system, old.get(system, 0), new.get(system, 0)
+
+
 def encode_standings(
-    standings: Iterable[EligibilityState], ailments: Iterable[UnhealthyReason] = ()
+    standings: Iterable[EligibilityState],
+    ailments: Iterable[UnhealthyReason] = (),
+    penalties: Mapping[str, int] = NO_PENALTIES,
 ) -> bytes:
     """Encode a record's `standings`, in the order of the systems in its `ineligible`.
 
-    The reasons follow the one byte per system, where older nodes ignore them.
+    The reasons and the penalties follow the one byte per system. Older nodes ignore them there but
+    relay them, whereas they would drop a new field of the record.
     """
-    reasons = bytes(ailments)
-    return bytes(standings) + (reasons if any(reasons) else b"")
+    states, reasons = bytes(standings), bytes(ailments)
+    if not penalties:
+        return states + (reasons if any(reasons) else b"")
+    by_system = msgspec.msgpack.encode(dict(sorted(penalties.items())))
+    return states + reasons.ljust(len(states), b"\0") + by_system

@@ -56,7 +56,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     :ivar claims_hash: identifies the record's claims, which are sent alongside it if they fit.
     :ivar ineligible: the systems that must not be placed on this member.
     :ivar protocol: the newest protocol version that the member supports.
-    :ivar standings: the eligibility state for each of `ineligible` (`flip.wire.eligibility`).
+    :ivar standings: the state for each of `ineligible`, and penalties (`flip.wire.eligibility`).
     :ivar revision: the number of the member's active revision plus one; 1 if it has none yet, 0 if
         it does not use revisions.
     :ivar restart: a `RestartState`.

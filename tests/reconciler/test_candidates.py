@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.cluster_view import Candidates, PlacementMode, candidates, stays_with
+from flip.reconciler.candidates import Candidates, PlacementMode, candidates, stays_with
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 

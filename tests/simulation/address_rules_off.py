@@ -15,7 +15,7 @@ from flip.exclusive import lease
 from flip.guard.interface import Point
 from flip.programs.groups import GroupCall
 from flip.reconciler import cluster_view as cluster_view
-from flip.reconciler.cluster_view import Candidates, candidates
+from flip.reconciler.candidates import Candidates, candidates
 from flip.reconciler.failback import Failback
 from flip.wire.eligibility import EligibilityState
 from tests.simulation.rule import Rule, Settings, false, nothing

@@ -12,6 +12,7 @@ from flip.wire.eligibility import (
     UnhealthyReason,
     ailment,
     encode_standings,
+    penalties,
     standing,
 )
 from flip.wire.messages import Record, Status
@@ -71,3 +72,24 @@ class StandingTests(SynchronousTestCase):
             record((), b""),
         ):
             assert_that(ailment(untold, "ip"), equal_to(UnhealthyReason.UNTOLD))
+
+
+class PenaltyTests(SynchronousTestCase):
+    """The penalties at the end of `standings`."""
+
+    @given(
+        st.lists(st.sampled_from([*EligibilityState][1:]), max_size=len(SYSTEMS)),
+        st.dictionaries(st.sampled_from(SYSTEMS), st.integers(1, 32 * 255)),
+    )
+    def test_round_trip(self, states: list[EligibilityState], sums: dict[str, int]) -> None:
+        """Penalties do not disturb the bytes that older nodes read, and need no new field."""
+        listed = SYSTEMS[: len(states)]
+        one = record(listed, encode_standings(states, (), sums))
+        assert_that(dict(penalties(one)), equal_to(sums))
+        assert_that([standing(one, name) for name in listed], equal_to(states))
+        assert_that(any(ailment(one, name) for name in SYSTEMS), equal_to(False))
+
+    @given(st.binary())
+    def test_any_bytes(self, standings: bytes) -> None:
+        """Malformed penalties count as none."""
+        assert_that(all(one >= 0 for one in penalties(record((), standings)).values()))

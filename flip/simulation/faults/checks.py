@@ -3,26 +3,38 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
-from flip.config import Config
+from flip.config import Check, Config
 from flip.simulation.faults.scoped import Scoped
 
 if TYPE_CHECKING:
     from flip.simulation.machine import Machine
 
 
+def affects(faulty: Collection[str], system: str, check: Check) -> bool:
+    """Return whether a check is among `faulty`, which has SYSTEM and SYSTEM/CHECK entries.
+
+    Link checks are never affected, because they follow the state of their interface.
+    """
+    return check.kind != "link" and (system in faulty or f"{system}/{check.name}" in faulty)
+
+
 @dataclass(frozen=True)
 class _CheckFault(Scoped):
-    form: ClassVar[str] = "NODE[,NODE][/SYSTEM]@TIME[-TIME]"
+    form: ClassVar[str] = "NODE[,NODE][/SYSTEM[/CHECK]]@TIME[-TIME]"
     part: ClassVar[str] = "health-checked system"
     lacking: ClassVar[str] = "has no system with a health check"
 
     def parts(self, config: Config, node: str) -> Sequence[str]:
-        names = config.servers[node].systems
-        return [name for name in names if config.systems[name].check is not None]
+        found = []
+        for name in config.servers[node].systems:
+            probed = [one for one in config.systems[name].checks if one.kind != "link"]
+            if probed:
+                found += [name, *(f"{name}/{one.name}" for one in probed if one.name)]
+        return found
 
     def befall(self, machine: Machine, name: str) -> None:
         self.afflicted(machine).add(name)

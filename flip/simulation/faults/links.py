@@ -39,7 +39,7 @@ class LinkDown(_OfInterface):
     kind: ClassVar[str] = "link"
     example: ClassVar[str] = "flip1@20-40"
     meaning: ClassVar[str] = (
-        "an interface that carries VIPs loses its link; see --gossip-interface."
+        "an interface that carries VIPs or is checked loses its link; see --gossip-interface."
     )
 
     def befall(self, machine: Machine, name: str) -> None:
@@ -121,10 +121,10 @@ class Overrun(NodeFault):
     )
 
     def problems(self, config: Config) -> Iterator[str]:
-        from flip.simulation.placement import interfaces
+        from flip.simulation.placement import addresses_in
 
         for node in self.nodes:
-            if not interfaces(config, node):
+            if not any(addresses_in(config, node)):
                 yield f"{shown(node)} {_OfInterface.lacking}"
 
     def befall(self, machine: Machine) -> None:

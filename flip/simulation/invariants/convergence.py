@@ -10,7 +10,8 @@ from flip.allocation.plan import Plan
 from flip.allocation.topology import TOPOLOGIES
 from flip.exclusive.lease import kept
 from flip.membership.roster import State
-from flip.reconciler.cluster_view import candidates
+from flip.reconciler.candidates import candidates
+from flip.simulation.health import advertised_penalty, misjudged_penalty
 from flip.simulation.invariants.owners import Neighbours
 from flip.simulation.invariants.state_hooks import state_hook_mismatches
 from flip.simulation.invariants.truth import PACE, GroundTruth
@@ -26,6 +27,7 @@ class Convergence:
     - Every data point is fully served by exactly the machines that the topology selects, given the
       eligibility states that the nodes advertise. A node is either eligible or waiting for an
       operator (`failback` is "manual", or it could not hold what was assigned to it).
+    - Every node advertises the penalties of exactly the checks that fail.
     - The neighbours send a single-owner data point's traffic to its owner (R6).
     - Every claim is in the held phase and matches what the machine serves.
     - All membership digests agree, and every node sees every peer as alive.
@@ -76,7 +78,8 @@ class Convergence:
         for name, system in base.systems.items():
             servers = base.servers_of(name)
             standings = {id: machines[id].standing(name) for id in servers}
-            chosen = candidates(standings, system.all_unfit).servers
+            penalties = {id: advertised_penalty(machines[id], name) for id in servers}
+            chosen = candidates(standings, system.all_unfit, penalties).servers
             unavailable.append((name, tuple(id for id in servers if id not in chosen)))
         key = base.digest, tuple(unavailable)
         if key not in self._plans:
@@ -159,6 +162,8 @@ def _pending(machine: Machine) -> Iterator[str]:
     for system in machine.config.me.systems:
         if machine.standing(system) is not eligibility.standing(system):
             yield f"{machine.id} has not yet advertised its eligibility state for {system}"
+        if (problem := misjudged_penalty(machine, system)) is not None:
+            yield problem
     for reconciler in parts.reconciler.systems.values():
         for datum, error in reconciler.failures().items():
             if reconciler.system.name not in out or datum in reconciler.holdings:

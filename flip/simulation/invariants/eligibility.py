@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from functools import partial
+from itertools import product
 
 from flip.config import Config
 from flip.config.values import Check
 from flip.node import Node
 from flip.programs.runner import HookCall
+from flip.simulation.health import advertised_penalty, misjudged_penalty, true_health, unimpaired
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
@@ -24,15 +26,17 @@ PACE = 1.1  # maximum ratio of the actual to the nominal time between health che
 
 def diagnosis_bound(check: Check) -> float:
     """Return the seconds within which a node notices that its check has failed or recovered."""
+    if check.kind == "link":
+        return SLACK
     ends = max(check.rise, check.fall) + 1  # the first run may have started before the change
     return ends * PACE * max(check.interval, check.timeout) + SLACK
 
 
 def _bounds(config: Config) -> dict[str, float]:
     return {
-        name: SLACK if system.check is None else diagnosis_bound(system.check)
+        name: max(map(diagnosis_bound, system.checks), default=SLACK)
         for name, system in config.systems.items()
-        if system.check is not None or system.provider is not None
+        if system.checks or system.provider is not None
     }
 
 
@@ -42,7 +46,8 @@ class FailureDetected(Invariant):
     A running node must advertise that it is unhealthy once every run of its check has failed or
     hung for `diagnosis_bound`, or a link of its addresses has been down for `SLACK`. It must not do
     so once every run has succeeded and its links have been up for the same time. Check faults are
-    ignored for a system that has no check in the node's configuration.
+    ignored for a system that has no check in the node's configuration. Checks with a penalty do not
+    count; instead, the node must advertise the sum of their penalties within the same time.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -86,18 +91,15 @@ class FailureDetected(Invariant):
 
     def _verify(self, machine: Machine, name: str, change: int) -> bool:
         if self._changes[machine.id] == change and machine.running and not machine.leaving:
-            ailing, state = machine.ailing, machine.standing(name)
-            connected = machine.placement.connected(name)
-            checked = machine.config.systems[name].check is not None
-            fails = checked and (name in ailing.fails or name in ailing.hangs)
-            flaps = checked and name in ailing.flaps
-            if (fails or not connected) and state < EligibilityState.UNFIT:
+            (best, worst), state = true_health(machine, name), machine.standing(name)
+            if best.unhealthy and state < EligibilityState.UNFIT:
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"
                 )
-            well = connected and not fails and not flaps
-            if well and state >= EligibilityState.UNFIT:
+            if not worst.unhealthy and state >= EligibilityState.UNFIT:
                 raise self.violated(f"{machine.id} is healthy for {name} but reports {state.name}")
+            if (problem := misjudged_penalty(machine, name)) is not None:
+                raise self.violated(problem)
         return False
 
 
@@ -174,9 +176,10 @@ class NoNeedlessMove(Invariant):
 class FailbackRespected(Invariant):
     """`failback`: a data point does not fail back automatically, or not before the delay.
 
-    A peer returns when it starts, becomes healthy again, or resumes and learns that it was voted
-    down. An owner that has held the data point, been active and been eligible since before that
-    must not start `down` in favour of the peer within `failback` of its return. The exceptions are:
+    A peer returns when it starts, becomes healthy again, lowers its penalty, or resumes and learns
+    that it was voted down. An owner that has held the data point, been active and been eligible
+    without a penalty since before that must not start `down` in favour of the peer within
+    `failback` of its return. The exceptions are:
 
     - either node has processed an operator's command in the meantime;
     - packets were lost before the peer had time to learn of the owner (`GroundTruth.settling`), or
@@ -203,6 +206,7 @@ class FailbackRespected(Invariant):
         self._since: dict[tuple[str, Point], float] = {}  # (node, point): held since when
         self._advertised: dict[tuple[str, str], EligibilityState] = {}
         self._wait_ended: dict[tuple[str, str], float] = {}  # when each node's failback wait ended
+        self._penalties: dict[tuple[str, str], int] = {}  # as last advertised
         self._last_loss = 0.0  # the last time packets may have been lost
 
     def _apply_config(self) -> None:
@@ -212,6 +216,9 @@ class FailbackRespected(Invariant):
             for name in configs.single - configs.altered
             if configs.systems[name].failback
         }
+        self._penalizing = [
+            name for name in self._waits if any(one.penalty for one in configs.systems[name].checks)
+        ]
 
     def reconfigured(self, machine: Machine) -> None:
         """Check only systems whose settings have never changed."""
@@ -234,7 +241,12 @@ class FailbackRespected(Invariant):
             self._thawed[machine.id] = self.world.now, known
 
     def stepped(self, now: float) -> None:
-        """Record when each node becomes active."""
+        """Record when each node becomes active, and when its penalty falls."""
+        for name, machine in product(self._penalizing, self.world.machines.values()):
+            penalty = advertised_penalty(machine, name)
+            if penalty < self._penalties.get((machine.id, name), 0):
+                self._back[machine.id, name] = now
+            self._penalties[machine.id, name] = penalty
         if self._waits and len(self._acts) < len(self.world.machines):
             for machine in self.world.machines.values():
                 node = machine.node
@@ -282,7 +294,7 @@ class FailbackRespected(Invariant):
             return
         if not _knows_incarnation(machine, self.world.machines[next_owner]):
             return
-        if machine.standing(call.system) is not EligibilityState.FIT:
+        if not unimpaired(machine, call.system):
             return
         acts = self._acts.get(machine.id, self.world.now)
         thawed, _ = self._thawed.get(machine.id, (0.0, 0))
@@ -376,10 +388,7 @@ class HealthyOwnerKept(Invariant):
             return
         if machine.node is None:
             return  # the guard is releasing on its own
-        if (
-            not releases_alone(machine, point)
-            or machine.standing(call.system) is not EligibilityState.FIT
-        ):
+        if not releases_alone(machine, point) or not unimpaired(machine, call.system):
             return
         next_owner = machine.running_node.parts.reconciler.systems[call.system].owners.get(
             call.datum

@@ -8,6 +8,7 @@ from flip.config.values import System
 from flip.exclusive.lease import kept
 from flip.programs.runner import HookCall
 from flip.simulation.blind_view import BlindView
+from flip.simulation.health import advertised_penalty
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.queues import queueing
 from flip.simulation.invariants.truth import PACE, GroundTruth
@@ -101,10 +102,20 @@ class Served(Invariant):
         if not self.truth.single((name, "")):
             return
         owners: dict[str, str] = {}
+        penalties = {
+            one.id: advertised_penalty(one, name)
+            for one in side
+            if name in one.config.me.systems
+            and one.standing(name) is EligibilityState.FIT
+            and not one.leaving
+        }
+        lowest = min(penalties.values(), default=0)
         for machine in side:
             for datum in machine.held(name):
                 if machine.standing(name) is not EligibilityState.FIT:
                     yield (name, datum), f"on ineligible node {machine.id}"
+                elif penalties.get(machine.id, 0) > lowest:
+                    yield (name, datum), f"on demoted node {machine.id}"
                 if datum in owners:
                     yield (name, datum), f"on both {owners[datum]} and {machine.id}"
                 owners[datum] = machine.id

@@ -14,8 +14,9 @@ from flip.config import Config, System
 from flip.errors import BadFault
 from flip.membership.roster import State
 from flip.programs.runner import HookCall
-from flip.reconciler.cluster_view import candidates
+from flip.reconciler.candidates import candidates
 from flip.simulation.faults import Fault, read
+from flip.simulation.health import advertised_penalty
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point, provided
@@ -352,7 +353,8 @@ class Recording(WorldObserver):
             return frozenset()
         servers = [id for id in self.config.servers_of(name) if id in self.sound.now]
         standings = {id: self._world.machines[id].standing(name) for id in servers}
-        return candidates(standings, self.config.systems[name].all_unfit).servers
+        penalties = {id: advertised_penalty(self._world.machines[id], name) for id in servers}
+        return candidates(standings, self.config.systems[name].all_unfit, penalties).servers
 
     def _mutual(self, one: Machine, two: Machine) -> bool:
         return self._world.network.mutual(one.address, two.address)

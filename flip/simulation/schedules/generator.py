@@ -20,6 +20,7 @@ from flip.simulation.schedules.lease_faults import (
     slow_guards,
     stuck,
 )
+from flip.simulation.schedules.penalties import PROBED, UPLINK, add_checks
 from flip.simulation.schedules.schedule import Schedule
 
 SHORTEST, LONGEST = 3.0, 7.0  # seconds during which faults occur
@@ -35,6 +36,7 @@ CROWDS = 0.05  # share of address schedules: hundreds of addresses
 CHANGING = 1_000_000  # first seed with configuration changes; lower seeds are unaffected by them
 CONSENSUS = 2_000_000  # first seed whose changes go through consensus
 RESTARTS = 3_000_000  # first seed with graceful restarts
+PENALTIES = 4_000_000  # first seed with several checks and penalties
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
 
 
@@ -43,7 +45,8 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
 
     From seed `CHANGING` on, the configuration also changes: by node-by-node file rollout, or from
     seed `CONSENSUS` on by consensus. From seed `RESTARTS` on, nodes also restart gracefully, and
-    only a quarter of the schedules have changes.
+    only a quarter of the schedules have changes. From seed `PENALTIES` on, the system has several
+    checks.
 
     :param servers: the cluster size; by default, two to five at random.
     """
@@ -53,12 +56,23 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
         share_lease(random.Random(f"{seed} anchors"), settings)
     if "provider" in settings and random.Random(f"{seed} crowd").random() < CROWDS:
         schedule = replace(schedule, config=crowded(schedule.config))
+    if seed >= PENALTIES:
+        schedule = _with_penalties(random.Random(f"{seed} penalties"), schedule)
     if seed >= RESTARTS:
         schedule = _with_restarts(random.Random(f"{seed} restarts"), schedule)
     if seed < CHANGING or (seed >= RESTARTS and seed % 8 > 1):
         return schedule
     changed = changing(random.Random(f"{seed} changes"), schedule, consensus=seed >= CONSENSUS)
     return replace(changed, faults=tuple(sorted(changed.faults, key=_begin)))
+
+
+def _with_penalties(rng: random.Random, schedule: Schedule) -> Schedule:
+    """Give the system several checks, and add faults of single ones."""
+    add_checks(rng, schedule.config["cluster"]["system"]["s"])
+    kinds: Kinds = {_Draw.named_check: 3, _Draw.uplink: 1}
+    draw = _Draw(rng, dict(schedule.config), schedule.duration, kinds)
+    faults = (*schedule.faults, *(draw.fault() for _ in range(rng.randint(2, 6))))
+    return replace(schedule, faults=tuple(sorted(faults, key=_begin)))
 
 
 def _with_restarts(rng: random.Random, schedule: Schedule) -> Schedule:
@@ -298,10 +312,16 @@ class _Draw:
     def refuse(self) -> str:
         return self._hook("fail-hook", ("alive", "down"))
 
-    def check(self) -> str:
+    def check(self, target: str = "s") -> str:
         kind = self._rng.choice(("fail-check", "fail-check", "hang-check", "flap-check"))
         span = self._span() if self._rng.random() < 0.5 else f"{self._at()}-{self._duration}"
-        return f"{kind} {self._one_or_all()}/s@{span}"
+        return f"{kind} {self._one_or_all()}/{target}@{span}"
+
+    def named_check(self) -> str:
+        return self.check(f"s/{self._rng.choice(PROBED)}")
+
+    def uplink(self) -> str:
+        return f"link {self._one_or_all()}/{UPLINK}@{self._span()}"
 
     def drain(self) -> str:
         return f"drain {self._holder()}/s@{self._span()}"

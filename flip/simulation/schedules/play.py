@@ -61,7 +61,7 @@ def recovery_bound(config: Config) -> float:
     systems = config.systems.values()
     waiting = max(LONGEST_PENALTY, LONGEST_PAUSE, *(system.retry_after for system in systems), 0.0)
     waiting += max((one.failback for one in systems if one.failback < math.inf), default=0.0)
-    checks = max((diagnosis_bound(one.check) for one in systems if one.check), default=0.0)
+    checks = max((diagnosis_bound(check) for one in systems for check in one.checks), default=0.0)
     hooks = 2 * max((system.hook_timeout for system in systems), default=0.0)
     delay = max((system.delay for system in systems), default=0.0)
     leases = max((3 * system.lease for system in systems if system.exclusive), default=0.0)
@@ -138,8 +138,8 @@ def _notice_delay(world: World, kinds: set[str]) -> float:
     signal = SIGNAL if kinds & {"leave", "upgrade"} else 0.0
     if kinds.isdisjoint(CHECK_FAULTS):
         return signal
-    checks = (system.check for system in world.base.systems.values())
-    return signal + SIGNAL + max((one.timeout for one in checks if one), default=0.0)
+    checks = (check for system in world.base.systems.values() for check in system.checks)
+    return signal + SIGNAL + max((one.timeout for one in checks), default=0.0)
 
 
 def _recover(world: World, invariants: Invariants) -> ScheduleResult:

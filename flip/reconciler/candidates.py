@@ -1,0 +1,96 @@
+"""The selection of the nodes that may own a system's data points, as pure functions."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+from flip.wire.claims import Phase
+from flip.wire.eligibility import NO_PENALTIES, EligibilityState
+
+
+class PlacementMode(enum.Enum):
+    """The policy for placing a system's data points, given the health of its nodes."""
+
+    DIVIDE = "divide"
+    STAY = "stay"  # owners keep their data points; unowned ones are distributed
+    RELEASE = "release"
+
+
+class Candidates(NamedTuple):
+    """The nodes that are selected for placement, and the placement mode.
+
+    :ivar servers: the nodes that may be assigned data points; if empty, owners keep theirs.
+    :ivar nobody_fit: whether every node has reported that it cannot serve.
+    """
+
+    servers: frozenset[str]
+    way: PlacementMode = PlacementMode.DIVIDE
+    nobody_fit: bool = False
+
+    @property
+    def releases(self) -> bool:
+        """True if every owner releases its data points although there is no next owner."""
+        return self.way is PlacementMode.RELEASE
+
+
+def candidates(
+    standings: Mapping[str, EligibilityState],
+    all_unfit: str,
+    penalties: Mapping[str, int] = NO_PENALTIES,
+) -> Candidates:
+    """Select the placement candidates among the nodes that are present and not leaving.
+
+    Healthy nodes are preferred, then returned ones, then drained ones; within each state,
+    those with the lowest penalty. A broken node must not become a black hole, but a cluster of
+    broken nodes must keep trying, so all nodes are candidates when all have failed. If health
+    checks or links are the cause, moving resources does not help, and `all_unfit` selects the
+    behaviour.
+
+    :param penalties: by node; a node that is not listed has none.
+    """
+    for best in (EligibilityState.FIT, EligibilityState.RETURNED, EligibilityState.DRAINED):
+        servers = frozenset(id for id, state in standings.items() if state is best)
+        if servers:
+            return Candidates(least_penalized(servers, penalties))
+    if not standings or EligibilityState.UNKNOWN in standings.values():
+        return Candidates(frozenset())  # wait for the first health check result
+    all_nodes = frozenset(standings)
+    if EligibilityState.UNFIT not in standings.values():
+        return Candidates(all_nodes, nobody_fit=True)
+    if all_unfit == "release":
+        return Candidates(frozenset(), PlacementMode.RELEASE, nobody_fit=True)
+    return Candidates(all_nodes, PlacementMode(all_unfit), nobody_fit=True)
+
+
+def least_penalized(servers: Collection[str], penalties: Mapping[str, int]) -> frozenset[str]:
+    """Return the servers that share the lowest penalty."""
+    lowest = min((penalties.get(id, 0) for id in servers), default=0)
+    return frozenset(id for id in servers if penalties.get(id, 0) == lowest)
+
+
+def stays_with(
+    claims: Mapping[str, Phase], standings: Mapping[str, EligibilityState], servers: Sequence[str]
+) -> str | None:
+    """Return the node that keeps a data point while no node is healthy; None if unclaimed.
+
+    The result depends only on gossiped state, so nodes agree as soon as their views converge; until
+    then, break before make (R2) prevents two owners. A holder is preferred, then a node that is
+    acquiring the data point, then a previous holder. A node whose `alive` hook is failing counts
+    only as a holder, so that it does not keep other nodes from trying.
+
+    :param claims: the claims on the data point, by node.
+    :param servers: the system's nodes, in order.
+    """
+    found = [
+        (_RETENTION_ORDER[claims[id]], place)
+        for place, id in enumerate(servers)
+        if id in claims
+        and id in standings
+        and (claims[id] is Phase.HELD or standings[id] is not EligibilityState.FAILING)
+    ]
+    return servers[min(found)[1]] if found else None
+
+
+_RETENTION_ORDER = {Phase.HELD: 0, Phase.TAKING: 1, Phase.RELEASING: 2, Phase.UNSURE: 3}

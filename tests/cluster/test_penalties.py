@@ -1,0 +1,252 @@
+"""Several checks, link checks and penalties in whole clusters on virtual time."""
+
+import copy
+
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    has_item,
+    less_than,
+)
+
+from flip.monitoring.status import status
+from flip.simulation.faults import read
+from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.invariants.convergence import Convergence
+from tests.cluster.case import SETTLING, holdings, larger
+from tests.cluster.test_reload import ReloadTestCase
+from tests.web.test_metrics import figures
+
+TIMING = {"interval": 500, "timeout": 400, "rise": 2, "fall": 2}
+CHECKS = [
+    {"name": "web", "tcp": "127.0.0.1:80", **TIMING},
+    {"name": "cache", "tcp": "127.0.0.1:81", "penalty": 10, **TIMING},
+    {"name": "db", "tcp": "127.0.0.1:82", "penalty": 20, **TIMING},
+    {"name": "uplink", "link": "eth1", "penalty": 15},
+]
+QUIET = 2.5  # seconds after which a check has failed or recovered, and its move is complete
+
+
+class PenaltyCase(ReloadTestCase):
+    """Three servers with one data point, which fails over in the order n0, n1, n2."""
+
+    def describe(self, **settings):
+        description = larger(3, 1)
+        settings = {"type": "failover", "check": copy.deepcopy(CHECKS), **settings}
+        description["cluster"]["system"]["ip"] |= settings
+        return description
+
+    def begin(self, **settings):
+        self.world = world = self.cluster(self.describe(**settings))
+        world.start()
+        world.run_until(Convergence(world, self.invariants.neighbours).reached, SETTLING)
+        return world
+
+    def break_checks(self, **checks):
+        """Make exactly these checks fail on the named nodes, and wait for the consequences."""
+        for id, names in checks.items():
+            self.world[id].ailing.fails = {f"ip/{name}" for name in names.split()}
+        self.world.fault(f"failing checks: {checks}")
+        self.world.run(QUIET)
+
+    def expect_owners(self, *ids):
+        found = [id for id, held in holdings(self.world).items() if held]
+        assert_that(found, equal_to([*ids]), "\n".join(self.world.history))
+
+    def events(self, id, *kinds):
+        log = self.world[id].running_node.parts.events
+        return [event for event in log.after(0) if event.kind in kinds]
+
+    def status(self, id):
+        return status(self.world[id].running_node.parts)
+
+    def failback(self, id):
+        return self.world[id].running_node.parts.reconciler.failback
+
+    def forget_hooks(self):
+        for machine in self.world.machines.values():
+            machine.runs.clear()
+
+
+class RankingTests(PenaltyCase):
+    def test_lowest_sum_serves(self):
+        world = self.begin()
+        self.break_checks(n0="cache")
+        self.expect_owners("n1")
+        self.break_checks(n0="cache db", n1="db", n2="cache")
+        self.expect_owners("n2")
+        convergence = Convergence(world, self.invariants.neighbours)
+        assert_that([*convergence.missing()], empty())
+        assert_that(self.status("n1")["data"]["ip"], has_entries(unserved=[]))
+        self.break_checks(n0="db", n2="db")
+        self.expect_owners("n0")
+
+    def test_convergence_notices_a_stale_penalty(self):
+        world = self.begin()
+        world["n0"].ailing.fails.add("ip/db")
+        missing = [*Convergence(world, self.invariants.neighbours).missing()]
+        assert_that(missing, has_item("n0 deserves a penalty of 20 for ip but reports 0"))
+
+    def test_demoted_before_unhealthy_and_drained(self):
+        self.begin()
+        self.failback("n1").drain(["ip"])
+        self.break_checks(n0="web", n2="cache db")
+        self.expect_owners("n2")
+
+    def test_all_unfit_does_not_apply(self):
+        self.begin(all_unfit="release")
+        self.break_checks(n0="db", n1="db", n2="db")
+        self.expect_owners("n0")
+
+    def test_prefer_yields(self):
+        self.begin(type="shard", data=[{"id": "d0", "prefer": "n2"}])
+        self.break_checks(n2="cache")
+        assert_that(self.world["n2"].held(), empty())
+
+    def test_demoted_node_takes_over_from_a_dead_one(self):
+        world = self.begin()
+        self.break_checks(n1="db", n2="cache")
+        view = world["n1"].running_node.parts.reconciler.cluster_view
+        assert_that(view.successors("ip", "n0"), equal_to({"n2"}))
+        world["n0"].kill()
+        world.run_until(world["n2"].held, SETTLING)
+
+    def test_replicated(self):
+        self.begin(type="replicate")
+        self.break_checks(n0="cache")
+        self.expect_owners("n1", "n2")
+        self.break_checks(n1="cache", n2="cache")
+        self.expect_owners("n0", "n1", "n2")
+
+    def test_replica_stays_until_a_better_node_holds_one(self):
+        world = self.begin(type="replicate")
+        self.break_checks(n0="db", n1="db", n2="web")
+        world["n2"].failing.add(("alive", "d0"))
+        self.forget_hooks()
+        self.break_checks(n2="")
+        assert_that(world["n0"].runs, empty())
+
+    def test_link(self):
+        world = self.begin()
+        world["n0"].stack.set_link("eth1", up=False)
+        assert_that(world.run_until(world["n1"].held, SETTLING), less_than(0.4))
+        world["n0"].stack.set_link("eth1", up=True)
+        assert_that(world.run_until(world["n0"].held, SETTLING), less_than(0.4))
+
+
+class FailbackTests(PenaltyCase):
+    def test_manual(self):
+        """A recovered node waits, but not for an owner that is worse off."""
+        self.begin(failback="manual")
+        self.break_checks(n0="cache")
+        self.break_checks(n0="")
+        self.expect_owners("n1")
+        self.break_checks(n1="db")
+        self.expect_owners("n0")
+        assert_that(self.events("n2", "taken")[-1].about.reason, equal_to("penalty"))
+        self.break_checks(n1="")
+        self.expect_owners("n0")
+
+
+class StartTests(PenaltyCase):
+    def test_start_with_a_slow_failing_check(self):
+        """A node whose penalty is not known yet attracts nothing."""
+        checks = [CHECKS[0], CHECKS[1] | {"timeout": 5000}]
+        self.world = world = self.cluster(self.describe(check=checks))
+        world["n0"].ailing.hangs.add("ip/cache")
+        world.start()
+        world.run(10)
+        self.expect_owners("n1")
+        assert_that(
+            [run for run in self.hooks(world) if run[1] == "alive"],
+            contains_exactly(("n1", "alive", "d0")),
+        )
+
+    def test_graceful_restart_keeps_the_penalty(self):
+        world = self.begin()
+        self.break_checks(n0="cache")
+        self.forget_hooks()
+        before = world["n0"].node
+        schedule_faults(world, [read(f"upgrade n0@{world.now + 0.1}")])
+        world.run(6)
+        assert_that(world["n0"].running_node is before, equal_to(False))
+        assert_that(self.hooks(world), empty())
+        assert_that(len(self.events("n1", "penalty")), equal_to(1))
+
+
+class ReconfigurationTests(PenaltyCase):
+    def change(self, check):
+        self.reload(self.world, self.describe(check=check))
+        self.world.run(QUIET)
+
+    def test_state_is_kept(self):
+        """Adding, removing, reordering and renaming checks moves nothing."""
+        world = self.begin()
+        self.break_checks(n0="cache")
+        self.forget_hooks()
+        self.change([CHECKS[1], {"name": "new", "tcp": "127.0.0.1:83"}, CHECKS[0]])
+        world["n0"].ailing.fails.add("ip/renamed")
+        self.change([CHECKS[1] | {"name": "renamed", "penalty": 30}])
+        assert_that(self.hooks(world), empty())
+        assert_that(self.status("n0")["systems"]["ip"], has_entries(penalty=30))
+
+    def test_penalty_becomes_mandatory_and_is_removed(self):
+        self.begin()
+        self.break_checks(n0="cache")
+        self.change([{"name": "cache", "tcp": "127.0.0.1:81"}])
+        assert_that(self.status("n0")["systems"]["ip"], has_entries(standing="unfit", penalty=0))
+        self.change([CHECKS[0]])
+        self.expect_owners("n0")
+
+    def test_kind_changes(self):
+        world = self.begin()
+        world["n0"].stack.set_link("eth1", up=False)
+        self.change([{"name": "web", "link": "eth1"}])
+        self.expect_owners("n1")
+        self.change([CHECKS[0]])
+        self.expect_owners("n0")
+
+
+class ReportingTests(PenaltyCase):
+    def test_failing_checks_are_named(self):
+        world = self.begin()
+        self.break_checks(n0="web db")
+        found = self.status("n0")
+        checks = [(one["name"], one["fit"]) for one in found["systems"]["ip"]["checks"]]
+        assert_that(
+            checks, equal_to([("web", False), ("cache", True), ("db", False), ("uplink", True)])
+        )
+        reason = found["systems"]["ip"]["ineligible"]
+        assert_that(reason, equal_to('the health check "web" is failing'))
+        assert_that([one["subject"] for one in found["troubles"]], equal_to(["ip/web", "ip/db"]))
+        assert_that(self.status("n1")["members"]["n0"]["systems"]["ip"], has_entries(penalty=20))
+        events = {(one.kind, one.about.subject) for one in self.events("n0", "unfit", "demoted")}
+        assert_that(events, equal_to({("unfit", "web"), ("demoted", "db")}))
+        expected = {
+            'flip_check_passing{check="db",system="ip"}': 0,
+            'flip_check_passing{check="cache",system="ip"}': 1,
+            'flip_penalty{system="ip"}': 20,
+        }
+        assert_that(figures(world, "n0"), has_entries(expected))
+
+    def test_healthy_only_when_all_checks_pass(self):
+        self.begin(check=[CHECKS[0], {"name": "api", "tcp": "127.0.0.1:81", **TIMING}])
+        self.break_checks(n0="web api")
+        self.break_checks(n0="api")
+        self.expect_owners("n1")
+        self.break_checks(n0="")
+        kinds = [one.kind for one in self.events("n0", "fit", "unfit", "check-passed")]
+        assert_that(kinds, equal_to(["fit", "unfit", "unfit", "check-passed", "fit"]))
+
+    def test_reason_for_a_move(self):
+        self.begin()
+        for failing, text in (("db", "raised the penalty of n0 to 20"), ("", "fell from 20 to 0")):
+            self.break_checks(n0=failing)
+            for id in self.world.machines:
+                move = self.events(id, "taken")[-1]
+                assert_that(move.about.reason, equal_to("penalty"))
+                assert_that(move.text, contains_string(text))

@@ -1,0 +1,132 @@
+"""HTTPS checks against a real server that uses the standard library's TLS."""
+
+import ssl
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from importlib.util import find_spec
+from pathlib import Path
+from threading import Thread
+
+from hamcrest import assert_that, contains_string, equal_to, matches_regexp, none
+from twisted.internet import reactor
+from twisted.internet.task import deferLater
+from twisted.internet.tcp import Client
+from twisted.trial.unittest import TestCase
+
+from flip.checks.http import HttpProbe
+from flip.config import Check
+from flip.errors import CheckFailed
+from tests.web.certificates import write_pem
+
+NAME = "www.example.com"
+TIMEOUT = 60.0  # seconds; never reached
+
+
+class Page(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.server.hosts.append(self.headers["Host"])
+        self.send_response(200)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+class PlainPage(Page):
+    def handle(self):
+        """Refuse the first bytes at once, as nginx does, without waiting for a line end."""
+        self.request.recv(65536)
+        self.wfile.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+
+
+class HttpsCheckTests(TestCase):
+    skip = None if find_spec("OpenSSL") else "needs pyOpenSSL"
+
+    def setUp(self):
+        self.folder = Path(self.mktemp()).absolute()
+        self.folder.mkdir()
+        self.ca = write_pem(self.folder / "ca.pem", "Test CA")
+        self.requested = []
+
+    def serve(self, page=Page, **certificate):
+        self.server = server = HTTPServer(("127.0.0.1", 0), page)
+        server.hosts, server.handle_error = [], lambda *_: None
+        if page is Page:
+            write_pem(self.folder / "server.pem", "server", **{"issuer": self.ca, **certificate})
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(self.folder / "server.pem")
+            context.sni_callback = lambda _socket, name, _context: self.requested.append(name)
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+
+    async def reason(self, **settings):
+        """Probe once; return why the check fails, or None."""
+        url = f"https://127.0.0.1:{self.server.server_port}/secret"
+        check = Check("http", url, 200, 1.0, TIMEOUT, 1, 1, **{"ca_file": "ca.pem", **settings})
+        timers = set(reactor.getDelayedCalls())
+        try:
+            await HttpProbe(reactor, check, self.folder).look()
+        except CheckFailed as error:
+            return error.details
+        finally:
+            while any(isinstance(one, Client) for one in reactor.getReaders()):
+                await deferLater(reactor, 0.01)
+            for timer in set(reactor.getDelayedCalls()) - timers:
+                if timer.getTime() > reactor.seconds() + TIMEOUT:
+                    timer.cancel()  # the limit on the connection's lifetime
+        return None
+
+    async def test_address(self):
+        self.serve()
+        assert_that(await self.reason(), none())
+        assert_that(self.requested, equal_to([None]))
+
+    async def test_host(self):
+        self.serve(host=NAME)
+        assert_that(await self.reason(host=f"{NAME}:8443"), none())
+        assert_that((self.requested, self.server.hosts), equal_to(([NAME], [f"{NAME}:8443"])))
+
+    async def test_server_name(self):
+        self.serve(host="*.example.com")
+        assert_that(await self.reason(host="inner", server_name=NAME), none())
+        assert_that((self.requested, self.server.hosts), equal_to(([NAME], ["inner"])))
+
+    async def test_without_verification(self):
+        self.serve(issuer=None, days=(-9, -2), host="other.example")
+        assert_that(await self.reason(ca_file=None, verify=False, server_name=NAME), none())
+        assert_that(self.requested, equal_to([NAME]))
+
+    async def test_wrong_name(self):
+        self.serve(host=NAME)
+        assert_that(await self.reason(), contains_string(f"is for {NAME}, not 127.0.0.1; set"))
+        assert_that(await self.reason(host="a.example"), contains_string("not a.example; set"))
+        assert_that(self.server.hosts, equal_to([]))
+
+    async def test_expired(self):
+        self.serve(days=(-9, -2))
+        expected = r"^https://127.0.0.1:\d+/\.\.\.: the certificate expired on [-\d]+ [:\d]+ UTC$"
+        assert_that(await self.reason(), matches_regexp(expected))
+
+    async def test_not_yet_valid(self):
+        self.serve(days=(2, 9))
+        assert_that(await self.reason(), contains_string("the certificate is not valid before"))
+
+    async def test_unknown_ca(self):
+        self.serve()
+        assert_that(await self.reason(ca_file=None), contains_string('unknown CA, "CN=Test CA"'))
+
+    async def test_self_signed(self):
+        self.serve(issuer=None)
+        assert_that(await self.reason(), contains_string("the certificate is self-signed"))
+        assert_that(await self.reason(ca_file="server.pem"), none())
+
+    async def test_not_tls(self):
+        self.serve(PlainPage)
+        assert_that(await self.reason(), contains_string("the server does not speak TLS"))
+
+    async def test_unusable_ca_file(self):
+        self.serve()
+        (self.folder / "text").write_text("no certificate")
+        assert_that(await self.reason(ca_file="text"), contains_string("has no certificate in PEM"))
+        assert_that(await self.reason(ca_file="gone"), contains_string("gone does not exist"))
