@@ -20,7 +20,8 @@ MAX_OBSTACLES = 20  # that are reported
 BLANKS = " \t\f\v"
 
 _COMMENT_OR_LITERAL = re.compile(r'\\.|"(?:\\.|[^"\\])*"?|[#!].*')
-_CONDITION = re.compile(r"@(?P<negated>\^?)(?P<host>[^ \t]*)[ \t]*(?P<rest>.*)")
+# @NAME@ is a template's placeholder, not a host.
+_CONDITION = re.compile(r"@(?!\w+@(?![^ \t/]))(?P<negated>\^?)(?P<host>[^ \t]*)[ \t]*(?P<rest>.*)")
 _DEFINITION = re.compile(rf"\$(?P<name>{NAME})=[ \t]*(?P<value>.*)")
 _REFERENCE = re.compile(
     rf"\$(?:\{{(?P<braced>{NAME})\}}|(?P<bare>{NAME})(?![^ \t,)])"

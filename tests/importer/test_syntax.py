@@ -122,6 +122,11 @@ class UnfinishedFileTests(SyntaxTestCase):
         for word in ("XXX.XXX.XXX.XXX", "10.0.0.x", "XXXX", "<your VIP>", "%VIP%", "__VIP__"):
             self.assert_refused(f"a {{ {word}/24 }}", f"keepalived.conf:1: {word} is a placeholder")
 
+    def test_placeholder_between_at_signs(self):
+        """At the start of a line, it must not be taken for the ID of a host."""
+        for text in ("interface @LAN1@", "@LAN1@"):
+            self.assert_refused(text, "keepalived.conf:1: @LAN1@ is a placeholder")
+
     def test_all_undefined_variables_are_named(self):
         found = self.refusal(parse, self.write('a $A {\n${B}/24\nscript "$C x"\n}'))
         expected = [
