@@ -16,6 +16,7 @@ MAX_LINE = 1024  # characters without the comment; keepalived's buffer has this 
 MAX_FILES = 256  # a file counts each time that it is included
 MAX_DEPTH = 16  # includes, loops and multi-line variables inside each other
 MAX_STEPS = 50_000  # lines and substitutions
+MAX_EXPANDED = 2 * MAX_SIZE  # characters, summed over all steps
 MAX_OBSTACLES = 20  # that are reported
 BLANKS = " \t\f\v"
 
@@ -83,7 +84,7 @@ class Preprocessor:
         self._variables: dict[str, str] = {"_HASH": "#", "_BANG": "!"}
         self._macros: dict[str, list[tuple[Location, str]]] = {}
         self._open_files: list[str] = []
-        self._files = self._size = self._steps = 0
+        self._files = self._size = self._steps = self._expanded = 0
 
     def lines(self) -> _Lines:
         """Yield each line that is in effect, with its location.
@@ -112,8 +113,7 @@ class Preprocessor:
 
     def _sequence(self, lines: _Lines, depth: int) -> _Lines:
         for location, text in lines:
-            if text:
-                yield from self._line(location, text, lines, depth)
+            yield from self._line(location, text, lines, depth)
 
     def _line(self, location: Location, text: str, following: _Lines, depth: int) -> _Lines:
         """Resolve one line. A multi-line definition takes its body from `following`."""
@@ -123,10 +123,12 @@ class Preprocessor:
                 f"includes, loops and variables are nested more than {MAX_DEPTH} levels deep; "
                 "does a variable contain itself?",
             )
-        while text:
+        while True:
             self._step(location, text)
             if condition := _CONDITION.fullmatch(text):
                 text = self._conditional(location, condition)
+            if not text:
+                return
             if definition := _DEFINITION.fullmatch(text):
                 self._define(location, definition["name"], definition["value"], following)
                 return
@@ -148,13 +150,16 @@ class Preprocessor:
             yield from self._sequence(
                 iter([(start, text[: last.start()] + first), *others]), depth + 1
             )
-        elif mistakes := list(line_mistakes(text, self._variables.keys() | self._macros.keys())):
+        elif mistakes := list(line_mistakes(text, self._is_defined)):
             for mistake in mistakes:
                 self._object(location, mistake)
         elif include := _INCLUDE.fullmatch(text):
             yield from self._include(location, include, depth + 1)
         else:
             yield location, text.removesuffix("\\")
+
+    def _is_defined(self, name: str) -> bool:
+        return name in self._variables or name in self._macros
 
     def _conditional(self, location: Location, condition: re.Match[str]) -> str:
         """Return the rest of a conditional line if it applies to this host, or else nothing."""
@@ -198,7 +203,6 @@ class Preprocessor:
             return
         self._note(location, text[:4], "a loop, replaced by its lines")
         for values in loop.rounds:
-            self._step(location, "")
             self._variables.update(values)
             yield from self._line(location, loop.body, iter(()), depth)
 
@@ -255,17 +259,19 @@ class Preprocessor:
 
     def _step(self, location: Location, text: str) -> None:
         self._steps += 1
+        self._expanded += len(text)
         if len(text) > MAX_LINE:
             raise ImportRefused.at(
                 location,
                 f"the line, with its variables, is longer than the limit of {MAX_LINE:,} "
                 "characters; shorten it",
             )
-        if self._steps > MAX_STEPS:
+        if self._steps > MAX_STEPS or self._expanded > MAX_EXPANDED:
             raise ImportRefused.at(
                 location,
-                f"exceeds the limit of {MAX_STEPS:,} lines and substitutions; "
-                "is a loop too long, or does a variable contain itself?",
+                f"exceeds the limit of {MAX_STEPS:,} lines and substitutions, or of "
+                f"{MAX_EXPANDED >> 20} MiB in them; is a loop too long, or does a variable contain "
+                "itself?",
             )
 
     def _note(self, location: Location, text: str, outcome: str) -> None:

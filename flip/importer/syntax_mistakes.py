@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Iterator
 
 from flip.importer.source import UNDECODABLE, ImportRefused, Location
 from flip.importer.syntax_loops import NAME
-from flip.importer.syntax_scripts import takes_script
+from flip.importer.syntax_scripts import SCRIPT_KEYWORD
 
 _RENDER = "fill it in, or import the file that the daemon runs with"
 
@@ -26,6 +26,7 @@ _PLACEHOLDER = re.compile(
     r"|<[A-Za-z][^<>]{0,40}>|%+[A-Z_]+%+|@[A-Za-z]\w*@|__[A-Z][A-Z_]*__"
     r")(?![^ \t\"/])"
 )
+_SCRIPT = re.compile(rf"""(?<![^ \t{{}}])({SCRIPT_KEYWORD})[ \t]+["']?([^ \t"']*).*""")
 _QUOTED = re.compile(r'"[^"]*"')
 _LOOKALIKE = re.compile(r"[^\S \t\f\v]|[\u200b\ufeff\u2018\u2019\u201c\u201d\uff03\uff5b\uff5d]")
 # Their values are never imported, and may look like anything.
@@ -47,16 +48,16 @@ def refuse_merge_markers(text: str, path: str) -> None:
 
 def template_mistakes(text: str) -> Iterator[str]:
     """Describe the Jinja, Go and ERB template tags in a line."""
+    takes_go_templates = _CONTAINER_TOOL.search(text)  # as in `docker inspect -f {{.State}}`
     for tag in _TEMPLATE.finditer(text):
-        is_format_option = _GO_TEMPLATE.match(tag[0]) and _CONTAINER_TOOL.search(text)
-        if not is_format_option:
+        if not (takes_go_templates and _GO_TEMPLATE.match(tag[0])):
             yield f"{tag[0]} is an unfilled template; {_RENDER}"
 
 
-def line_mistakes(text: str, defined: Container[str]) -> Iterator[str]:
+def line_mistakes(text: str, is_defined: Callable[[str], bool]) -> Iterator[str]:
     """Describe what is wrong with a line of keepalived.conf, after variable substitution.
 
-    :param defined: the names of the variables that have a value.
+    :param is_defined: tells whether a variable has a value.
     """
     if UNDECODABLE in text:
         yield "text outside a comment is not valid UTF-8; save the file as UTF-8"
@@ -71,28 +72,20 @@ def line_mistakes(text: str, defined: Container[str]) -> Iterator[str]:
     if tags := list(template_mistakes(text)):
         yield from tags
         return
-    for statement in re.split(r"(?<!\$)\{(?=[ \t])", _without_script_arguments(text)):
+    # A script's arguments are left out, because they may be meant for a shell.
+    for statement in re.split(r"(?<!\$)\{(?=[ \t])", _SCRIPT.sub(r"\1 \2", text)):
         keyword = next(iter(statement.split()), "")
         if _FREE_TEXT.fullmatch(keyword) and "${" not in statement:
             continue
-        for name in _VARIABLE.findall(statement):
-            yield _variable_mistake(name, defined)
+        for name in dict.fromkeys(_VARIABLE.findall(statement)):
+            yield _variable_mistake(name, is_defined(name))
         if keyword != "router_id":
             for placeholder in _PLACEHOLDER.findall(statement):
                 yield f"{placeholder} is a placeholder; {_RENDER}"
 
 
-def _without_script_arguments(text: str) -> str:
-    """Cut a line after the name of its program, if any, because a shell may read the rest."""
-    for word in re.finditer(r"[^ \t{}]+", text):
-        if takes_script(word[0]):
-            program = re.match(r"[ \t]*[\"']?([^ \t\"']*)", text[word.end() :])
-            return f"{text[: word.end()]} {program[1] if program else ''}"
-    return text
-
-
-def _variable_mistake(name: str, defined: Container[str]) -> str:
-    if name in defined:
+def _variable_mistake(name: str, defined: bool) -> str:
+    if defined:
         return (
             f"keepalived does not replace ${name} here; write ${{{name}}}, "
             "and last in its line if the value has several lines"

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from flip.importer.source import ImportRefused, Location
 
-_SCRIPT_KEYWORD = re.compile(
-    r"script|(?:startup|shutdown|\w*notify_fifo)_script|misc_path|quorum_(?:up|down)"
+SCRIPT_KEYWORD = (
+    r"script|(?:startup|shutdown|(?:vrrp_|lvs_)?notify_fifo)_script|misc_path|quorum_(?:up|down)"
     r"|notify(?:_(?:master|backup|fault|stop|deleted|master_rx_lower_pri|up|down))?"
 )
 _PIECE = re.compile(
@@ -42,11 +42,6 @@ class ScriptLine:
     argv: tuple[str, ...]
     rest: tuple[str, ...]
     needs_shell: bool
-
-
-def takes_script(keyword: str) -> bool:
-    """Tell whether the value of a keyword is a command."""
-    return _SCRIPT_KEYWORD.fullmatch(keyword) is not None
 
 
 def split_script(text: str, location: Location) -> ScriptLine:

@@ -18,6 +18,7 @@ import time
 import traceback
 from collections import Counter
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from functools import cache
 from pathlib import Path
 from random import Random
 
@@ -173,6 +174,7 @@ def main():
     extra = [(path.read_bytes(), b"") for path in args.files]
     # However many files there are, half of the cases start from the built-in clusters.
     clusters = CLUSTERS * (len(extra) // len(CLUSTERS) + 1) + extra
+    cli.command_line = cache(cli.command_line)  # building it takes longer than most cases
     end = time.monotonic() + args.seconds
     outcomes = fuzz(args.seed, lambda _: time.monotonic() < end, clusters)
     print(f"seed {args.seed}:", ", ".join(f"{n} {outcome}" for outcome, n in outcomes.items()))

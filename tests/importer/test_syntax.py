@@ -301,6 +301,10 @@ class LimitTests(SyntaxTestCase):
         self.assert_limited(f"~SEQ(I, {10**30}) x", "limit of 10,000 times")
         self.assert_limited("~SEQ(I, 9999) ~SEQ(J, 9999)", "limit of 100 lines")
 
+    def test_expanded_text(self):
+        self.patch(syntax_lines, "MAX_EXPANDED", 1000)
+        self.assert_limited("~SEQ(I, 20) " + "x" * 100, "MiB in them")
+
     def test_directives(self):
         self.patch(syntax, "MAX_DIRECTIVES", 100)
         self.assert_limited("a\n" * 101, "limit of 100 directives")
