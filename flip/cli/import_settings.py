@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import argparse
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from flip.cli.init_settings import KEY_FILE, SYSTEM_COMMENTS, TOP_COMMENTS, Comments, read_nodes
 from flip.cli.keygen import new_key
-from flip.config import Config
+from flip.config import Config, Problem
 from flip.config.hosts import host
 from flip.config.identity import UnidentifiedHost, identify, is_local
 from flip.config.loading import assemble
 from flip.config.locations import place, shown
 from flip.config.points import members_at, written_points
+from flip.config.routes import unknown_tables
 from flip.config.settings import PORT
 from flip.errors import ConfigError, HookNotFound, UnusableOption
 from flip.importer import vippy
@@ -24,6 +25,7 @@ from flip.importer.detect import FileFormat, importable_format
 from flip.importer.keepalived import conversion as keepalived
 from flip.importer.model import Conversion, ImportOptions, ReportNote
 from flip.importer.source import ImportRefused, Location, Obstacle
+from flip.kernel.table_names import table_number
 from flip.programs.hooks import find_hook
 
 CONVERTERS = {FileFormat.KEEPALIVED: keepalived.convert, FileFormat.VIPPY: vippy.convert}
@@ -61,8 +63,11 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
     try:
         config = assemble(file, {**settings, "key": new_key()}, id=id)
     except ConfigError as error:
-        raise ImportRefused(_located(error, conversion)) from None
+        raise ImportRefused(_located(error.problems, conversion)) from None
     obstacles = [*_shared_addresses(settings), *_missing_programs(conversion, here, file)]
+    if here:
+        tables = (issue.problem for issue in unknown_tables(config, table_number))
+        obstacles += _located(tables, conversion)
     if obstacles:
         raise ImportRefused(obstacles)
     if here:
@@ -132,9 +137,9 @@ def _comments(conversion: Conversion) -> Comments:
     return comments
 
 
-def _located(error: ConfigError, conversion: Conversion) -> Iterator[Obstacle]:
+def _located(problems: Iterable[Problem], conversion: Conversion) -> Iterator[Obstacle]:
     """Yield the errors in the new settings, each at the origin of its system."""
-    for problem in error.problems:
+    for problem in problems:
         origins = (
             system.origin
             for name, system in conversion.systems.items()

@@ -9,7 +9,7 @@ from typing import Any
 from flip.importer import notify, syntax
 from flip.importer.keepalived import health, matching, reading, scripts
 from flip.importer.keepalived.addressing import add_addresses
-from flip.importer.keepalived.election import AFTER_CHECK, Ranking
+from flip.importer.keepalived.election import Ranking
 from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.matching import Router
 from flip.importer.keepalived.nodes import Nodes
@@ -143,9 +143,8 @@ def _system(ledger: Ledger, plan: SystemPlan, lease: int, conversion: Conversion
         "config": {},
     }
     system = ImportedSystem(settings, tuple(plan.everywhere), origin=plan.causes[0].location)
-    system.comments[()] = "From " + " and ".join(
-        dict.fromkeys(f"{' '.join(one.words[:2])} ({one.location})" for one in plan.causes)
-    )
+    places = " and ".join(dict.fromkeys(str(one.location) for one in plan.causes))
+    system.comments[()] = f"From {plan.causes[0].keyword} at {places}."
     system.comments["order",] = _order_comment(plan, ranking)
     add_addresses(ledger, plan, system)
     settings["config"]["kernel_lease"] = lease
@@ -167,8 +166,6 @@ def _system(ledger: Ledger, plan: SystemPlan, lease: int, conversion: Conversion
         system.comments["all_unfit",] = (
             'As in keepalived, no node serves while all are unhealthy; "stay" keeps serving.'
         )
-    if penalized and failback != "auto":
-        _predict_penalties_with_failback(ledger, plan)
     if hooks := notify.settings(_notify_scripts(plan), system.servers):
         settings |= hooks
         for topic, text in notify.DIFFERENCES:
@@ -196,15 +193,6 @@ def _order_comment(plan: SystemPlan, ranking: Ranking) -> str:
         for node in ranking.order
     )
     return f"The first healthy node serves. Priorities in keepalived: {', '.join(priorities)}."
-
-
-def _predict_penalties_with_failback(ledger: Ledger, plan: SystemPlan) -> None:
-    ledger.difference(
-        AFTER_CHECK,
-        "A node that waits for failback does not take over from one that only has a penalty."
-        " keepalived decides that by the preemption settings of the waiting node.",
-        *plan.causes,
-    )
 
 
 def _notify_scripts(plan: SystemPlan) -> Iterator[notify.Scripts]:

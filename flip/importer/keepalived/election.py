@@ -122,6 +122,13 @@ class Ranking:
         mismatches = (pair.mismatch(case) for case in _failures(names) for pair in pairs)
         if example := next(filter(None, mismatches), None):
             self._ledger.difference(AFTER_CHECK, example, *self._plan.causes)
+        if names and (reluctant := [id for id in self._known if self._elections[id].delay != 0]):
+            self._ledger.difference(
+                AFTER_CHECK,
+                f"In flip, {' or '.join(reluctant)} takes over at once from an owner with a higher"
+                " penalty. In keepalived, nopreempt prevents that and preempt_delay delays it.",
+                *self._plan.causes,
+            )
         return names
 
     def penalty(self, name: str) -> int:

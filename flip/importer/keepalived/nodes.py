@@ -84,10 +84,10 @@ class Nodes:
     def _count(self) -> int:
         """Return the least number of nodes that the files imply."""
         count = max(2, len(self._files), len(self._known))
-        if len(self._files) == 1 and self._known and not self._own:
-            # Its own address may or may not be among the peers; only the user knows.
-            return max(count, len(self._known) + (not self.addresses))
-        return count
+        if len(self._files) > 1 or not self._known or self._own:
+            return count
+        # A file may list its own node among the peers. Only flags for all of them show that.
+        return count if {*self._known} <= {*self.addresses.values()} else len(self._known) + 1
 
     def _add_from_files(self) -> None:
         """Add the nodes that no flag names. Their ID is a name in their file, or their address."""

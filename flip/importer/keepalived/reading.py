@@ -270,7 +270,7 @@ class _NodeReader:
         tracked += (
             trackers.link(str(route.words["dev"]), route.directive)
             for route in routes["routes"]
-            if "dev" in route.words and "no_track" not in route.directive.words
+            if route.words.get("dev") and "no_track" not in route.directive.words
         )
         self._read_authentication(block)
         instance = Instance(

@@ -8,14 +8,14 @@ from ipaddress import ip_address
 
 from flip.config.address_provider import label_fits
 from flip.config.hosts import host, never_of_one
-from flip.config.routes import READERS
+from flip.config.route_syntax import READERS
 from flip.importer.keepalived.ledger import Ledger, quoted
 from flip.importer.syntax import Directive
 
 _WITH_VALUE = ("dev", "label", "brd", "broadcast", "scope", "peer", "preferred_lft", "track_group")
 _FLAGS = ("use_vmac", "no_track", "home", "-nodad", "mngtmpaddr", "noprefixroute", "autojoin")
 _HARMLESS = {("scope", "global"), ("no_track", ""), ("preferred_lft", "forever")}
-_ONLY_FOR_KEEPALIVED = ("no_track", "add", "append", "prepend", "inet", "inet6")
+_ONLY_FOR_KEEPALIVED = ("no_track", "add", "append", "prepend")
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,10 +150,7 @@ def read_routes(
     """
     found = []
     for item in items:
-        words = [link.real(word) for word in item.words if word not in _ONLY_FOR_KEEPALIVED]
-        if "inet6" in item.words:
-            words = ["::/0" if word in ("default", "all") else word for word in words]
-        text = " ".join(words).replace("default6", "::/0")
+        text = " ".join(link.real(word) for word in item.words if word not in _ONLY_FOR_KEEPALIVED)
         try:
             found.append(VirtualRoute(item, text, READERS[setting](text)))
         except ValueError as error:

@@ -1,0 +1,160 @@
+"""Tests for `flip import`."""
+
+from __future__ import annotations
+
+import shlex
+import socket
+from pathlib import Path
+
+from hamcrest import assert_that, contains_string, empty, equal_to, not_, starts_with
+
+from flip.cli import import_settings, init
+from flip.config import identity, load, paths
+from tests.cli.case import CommandCase
+
+NODES = "--node web1=192.0.2.1 --node web2=192.0.2.2"
+PAIR = f"{NODES} --witness 192.0.2.254"
+FILE = """
+vrrp_script service {
+    script "SCRIPT --quiet"
+}
+vrrp_instance web {
+@web1 interface eth0
+@web2 interface ens3
+@web1 priority 150
+    virtual_router_id 51
+    authentication {
+        auth_pass hunter2
+    }
+    smtp_alert
+    virtual_ipaddress {
+        192.0.2.10/24
+    }
+    virtual_routes {
+        10.0.0.0/8 via 192.0.2.254
+    }
+    track_script {
+        service
+    }
+}
+"""
+
+
+class ImportTests(CommandCase):
+    """The command, on hosts with a scripted network."""
+
+    def setUp(self):
+        super().setUp()
+        state = Path(self.mktemp()).absolute()
+        self.patch(paths.Paths, "_state_dir", lambda _: state)
+        self.patch(socket, "gethostname", lambda: "host")
+        self.patch(socket, "if_nameindex", lambda: [(1, self.interface)])
+        for module in (identity, init, import_settings):
+            self.patch(module, "is_local", lambda ip: ip == self.address)
+        self.path.write_text(FILE.replace("SCRIPT", "/bin/true"))
+        self.move_to("192.0.2.1")
+
+    def move_to(self, address, interface="eth0"):
+        """Continue on a fresh host."""
+        self.address, self.interface = address, interface
+        self.file = paths.SYSTEM_FILE = Path(self.mktemp(), "flip.json").absolute()
+
+    def run_line(self, line):
+        for stream in (self.out, self.err):
+            stream.seek(0)
+            stream.truncate()
+        return self.flip(*shlex.split(line)[1:])
+
+    def convert(self, options=PAIR):
+        return self.run_line(f"flip import {self.path} {options}")
+
+    def files(self):
+        return {path.name: path.read_text() for path in self.file.parent.glob("*")}
+
+    def assert_refused(self, options, reason, status=2):
+        before = self.files()
+        assert_that(self.convert(options), equal_to(status))
+        assert_that(self.err.getvalue(), contains_string(reason))
+        assert_that(self.files(), equal_to(before))
+        assert_that(self.out.getvalue(), empty())
+
+    def test_files(self):
+        assert_that(self.convert(), equal_to(0), self.err.getvalue())
+        files = self.files()
+        assert_that(sorted(files), equal_to(["flip.json", "flip.key", "import-report.txt"]))
+        assert_that(files["flip.json"], contains_string("// The first healthy node serves."))
+        assert_that(f"{files}{self.err.getvalue()}", not_(contains_string("hunter2")))
+        for text in (files["import-report.txt"], self.err.getvalue()):
+            assert text.index("Unsupported: smtp_alert") < text.index("Differences from")
+        assert_that(self.run_line("flip check"), equal_to(0), self.err.getvalue())
+
+    def test_other_hosts_get_the_same_files(self):
+        self.convert()
+        line, files = self.out.getvalue(), self.files()
+        del files["import-report.txt"]
+        self.move_to("192.0.2.2")
+        assert_that(self.run_line(line), equal_to(2))
+        assert_that(self.err.getvalue(), contains_string("no interface ens3, only eth0. Import"))
+        self.move_to("192.0.2.2", "ens3")
+        assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
+        assert_that(self.files(), equal_to(files))
+        assert_that(self.err.getvalue(), contains_string("Do not start flip"))
+
+    def test_a_repetition_prints_the_same_line(self):
+        self.convert()
+        line = self.out.getvalue()
+        assert_that((self.convert(), self.out.getvalue()), equal_to((0, line)))
+
+    def test_nothing_is_overwritten(self):
+        self.convert()
+        self.assert_refused(f"{PAIR} --port 2201", "already exists", 1)
+
+    def test_dry_run(self):
+        assert_that(self.convert(f"{PAIR} --dry-run"), equal_to(0))
+        assert_that(self.out.getvalue(), starts_with("// The configuration"))
+        assert_that(self.out.getvalue(), contains_string("Directives in"))
+        assert_that(self.files(), empty())
+
+    def test_arbiter(self):
+        assert_that(self.convert(f"{NODES} --arbiter third=192.0.2.3"), equal_to(0))
+        assert_that(load(self.file).servers["third"].systems, empty())
+
+    def test_a_missing_script(self):
+        """A node refuses it, by import or by the printed line; any other machine cannot know."""
+        self.path.write_text(FILE.replace("SCRIPT", "/nowhere/probe"))
+        self.assert_refused(PAIR, f"{self.path}:3: this host, web1, cannot run '/nowhere/probe'")
+        self.move_to("192.0.2.99")
+        assert_that(self.convert(), equal_to(0))
+        line = self.out.getvalue()
+        assert_that(self.err.getvalue(), contains_string("Run this on web1, web2"))
+        self.move_to("192.0.2.1")
+        assert_that(self.run_line(line), equal_to(2))
+        assert_that(self.err.getvalue(), contains_string("/nowhere/probe does not exist"))
+
+    def test_options(self):
+        for options, reason in (
+            ("", "--witness IP or --arbiter ID=IP is missing"),
+            (f"{PAIR} --arbiter third=192.0.2.3", "--witness is only for two nodes"),
+            (f"{NODES} --arbiter web1=192.0.2.3", "is also a node"),
+            (f"{NODES} --arbiter third", '--arbiter "third": expected ID=IP'),
+            (f"{NODES} --witness 192.0.2.10", "is both a VIP and the witness"),
+            (f"{NODES} --witness gateway", "witness.ping"),
+            (f"{self.path} {PAIR}", "is given twice"),
+        ):
+            self.assert_refused(options, reason)
+
+    def test_vippy(self):
+        self.path.write_text(
+            '{"version": 1, "nodes": ["web1", "web2"],'
+            ' "vips": [[{"interface": "eth0", "ip": "192.0.2.10/24"}]]}'
+        )
+        self.assert_refused("", "--witness")
+        assert_that(self.convert(), equal_to(0), self.err.getvalue())
+        assert_that(self.run_line("flip check"), equal_to(0))
+
+    def test_control_characters(self):
+        """They reach neither the terminal nor a comment."""
+        self.path = self.path.rename(self.path.with_name("a\n\x1b[2J"))
+        assert_that(self.flip("import", str(self.path), *PAIR.split()), equal_to(0))
+        assert "\x1b" not in self.err.getvalue() + "".join(self.files().values())
+        assert_that(self.run_line("flip check"), equal_to(0))

@@ -1,0 +1,414 @@
+"""Tests for the conversion of keepalived's directives."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    has_item,
+    has_key,
+    not_,
+)
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.importer import report
+from flip.importer.keepalived.conversion import convert
+from flip.importer.model import ImportOptions
+from flip.importer.source import ImportRefused
+
+NODES = {"a": "192.0.2.1", "b": "192.0.2.2"}
+WITNESS = ("192.0.2.254",)
+PAIR = ImportOptions(NODES, WITNESS)
+SCRIPT = "vrrp_script chk {;script /bin/true;};"
+
+
+def instance(lines="", *, name="V", router=1, vips="192.0.2.10", interface="eth0"):
+    """Return an instance. Here and in all files, a semicolon stands for a line break."""
+    start = f"vrrp_instance {name} {{;interface {interface};virtual_router_id {router}"
+    return f"{start};virtual_ipaddress {{;{vips};}};{lines};}};"
+
+
+def halves(lines="", *, top="", a="priority 110", b="priority 100", **options):
+    return [top + instance(f"{own};{lines}", **options) for own in (a, b)]
+
+
+def weighted(*weights, **options):
+    """Return halves that track one script for each weight."""
+    top = "".join(f"vrrp_script s{n} {{;script /bin/s{n};}};" for n in range(len(weights)))
+    entries = "".join(f"s{n} weight {weight};" for n, weight in enumerate(weights))
+    return halves(f"track_script {{;{entries}}}", top=top, **options)
+
+
+class ConversionCase(SynchronousTestCase):
+    def convert(self, *texts, options=PAIR):
+        self.directory = Path(self.mktemp())
+        self.directory.mkdir()
+        paths = [self.directory / f"{name}.conf" for name in "abc"[: len(texts)]]
+        for path, text in zip(paths, texts, strict=True):
+            path.write_text(text.replace(";", "\n"))
+        self.result = convert([*map(str, paths)], options)
+        self.report = self.plain(report.full(self.result))
+        return self.result
+
+    def plain(self, text):
+        return " ".join(text.replace(f"{self.directory}/", "").split())
+
+    def system(self, *texts, options=PAIR):
+        (self.only,) = self.convert(*texts, options=options).systems.values()
+        return self.only.settings
+
+    def refusal(self, *texts, options=PAIR):
+        return self.plain(
+            str(self.assertRaises(ImportRefused, self.convert, *texts, options=options))
+        )
+
+    def assert_reported(self, *parts):
+        for part in parts:
+            assert_that(self.report, contains_string(part))
+
+
+class ElectionTests(ConversionCase):
+    """Priorities and preemption."""
+
+    def test_order(self):
+        for a, b, order in (
+            ("priority 101", "", "ab"),
+            ("state MASTER;priority 90", "state BACKUP", "ba"),
+            ("state MASTER", "priority 254", "ab"),
+            ("", "", "ba"),  # the higher address
+        ):
+            assert_that(self.system(*halves(a=a, b=b))["order"], equal_to([*order]), (a, b))
+
+    def test_order_of_a_single_file_is_a_reported_guess(self):
+        for lines, order in (
+            ("state MASTER;priority 50", "ab"),
+            ("priority 150", "ab"),
+            ("", "ba"),
+        ):
+            assert_that(self.system(instance(lines))["order"], equal_to([*order]))
+            self.assert_reported("Confirm the order (a.conf:1) No file gives the priority of b")
+
+    def test_failback(self):
+        for a, failback in (
+            ("priority 110", None),
+            ("priority 110;nopreempt", "manual"),
+            ("priority 110;nopreempt;preempt_delay 5", "manual"),
+            ("priority 110;preempt_delay 2.5", {"after": 2500}),
+            ("priority 100", "manual"),
+            ("priority 110;state MASTER;nopreempt", None),
+            ("priority 255;preempt_delay 5", None),
+        ):
+            assert_that(self.system(*halves(a=a)).get("failback"), equal_to(failback), a)
+        self.assert_reported("Unsupported: preempt_delay 5")
+
+    def test_timing_follows_the_fastest_instance(self):
+        for seconds, timing in (("1", []), ("0.05", [100, 300]), ("4", [4000, 6000])):
+            slow = instance("advert_int 9", name="W", router=2, vips="192.0.2.11")
+            self.convert(instance(f"advert_int {seconds}") + slow)
+            assert_that([*self.result.settings.values()], equal_to(timing))
+        assert_that(self.result.systems["V"].settings["config"], has_entries(kernel_lease=12000))
+
+
+class CheckTests(ConversionCase):
+    """Tracked scripts, processes and interfaces."""
+
+    def check(self, script, lines=""):
+        top = f"vrrp_script chk {{;script {script};{lines};}};"
+        (check,) = self.system(*halves("track_script { chk }", top=top))["check"]
+        return check
+
+    def test_script(self):
+        check = self.check("\"/bin/probe -u 'a b'\"", "interval 2;fall 3")
+        timing = {"interval": 2000, "timeout": 2000, "rise": 1, "fall": 3}
+        assert_that(check, equal_to({"name": "chk", "run": ["/bin/probe", "-u", "a b"], **timing}))
+        assert_that(self.only.settings, has_entries(all_unfit="release"))
+        self.assert_reported("Script user (a.conf:2; b.conf:2) These ran as root")
+
+    def test_user(self):
+        self.check("/bin/true", "user nagios")
+        self.assert_reported("These ran as nagios,")
+
+    def test_killall_needs_no_root(self):
+        assert_that(self.check('"killall -0 a.b"'), has_entries(run=["pgrep", "-x", r"a\.b"]))
+        self.assert_reported("ProtectProc=default")
+
+    def test_dev_tcp(self):
+        assert_that(self.check('"</dev/tcp/127.0.0.1/80"'), has_entries(tcp="127.0.0.1:80"))
+
+    def test_a_pipe_is_reported(self):
+        assert_that(self.check('"ps ax | grep x"')["run"], has_item("|"))
+        self.assert_reported("Shell syntax")
+
+    def test_content_of_a_script(self):
+        script = Path(self.mktemp()).absolute()
+        script.write_text("#!/bin/sh\n# not ps\nkill -0 1 || systemctl stop keepalived\n")
+        self.check(script)
+        self.assert_reported("Scripts that control keepalived", "CAP_KILL")
+        assert_that(self.report, not_(contains_string("ProtectProc")))
+
+    def test_a_check_of_keepalived_itself_is_dropped(self):
+        top = 'vrrp_script chk {;script "killall -0 keepalived";};'
+        assert_that(self.system(*halves("track_script { chk }", top=top)), not_(has_key("check")))
+
+    def test_process(self):
+        for lines, run in (
+            ("process haproxy", ["pgrep", "-x", "haproxy"]),
+            ("process /bin/d -c x;param_match initial", ["pgrep", "-f", "^/bin/d -c x( |$)"]),
+        ):
+            top = f"vrrp_track_process p {{;{lines};}};"
+            (check,) = self.system(*halves("track_process { p }", top=top))["check"]
+            assert_that(check, has_entries(run=run))
+
+    def test_links_that_hold_no_address(self):
+        lines = "track_interface {;eth1;eth2;};virtual_routes {;blackhole 10.0.0.0/8;}"
+        settings = self.system(*halves(lines, vips="192.0.2.10 dev eth1"))
+        assert_that([check["link"] for check in settings["check"]], equal_to(["eth2", "eth0"]))
+
+    def test_weights(self):
+        """With a difference of 10, a check is kept if it can decide an election."""
+        for weights, penalties in (
+            ([-11], [11]),
+            ([11], [11]),
+            ([-10], []),
+            ([2, -3], []),
+            ([-20, -2], [20]),
+            ([-6, -6], [6, 6]),
+        ):
+            settings = self.system(*weighted(*weights))
+            found = [check["penalty"] for check in settings.get("check", ())]
+            assert_that(found, equal_to(penalties), weights)
+            assert_that(settings, not_(has_key("all_unfit")))
+
+    def test_a_dropped_weight_can_be_restored(self):
+        self.system(*weighted(2))
+        self.assert_reported("never moves the addresses", '"run": ["/bin/s0"]', '"penalty": 2}')
+
+    def test_only_real_differences_are_predicted(self):
+        self.system(*weighted(-20))
+        assert_that(self.report, not_(contains_string("Owner after")))
+        self.system(*weighted(-6, -6))
+        self.assert_reported("If s0 fails on a, flip prefers b and keepalived a")
+
+    def test_a_script_defined_below_its_use_is_ignored(self):
+        settings = self.system(instance("track_script { chk }") + SCRIPT)
+        assert_that(settings, not_(has_key("check")))
+        self.assert_reported("Nothing of this name is defined above")
+
+    def test_each_node_runs_its_own_command(self):
+        files = [
+            f"vrrp_script chk {{;script \"/bin/echo '{text}'\";}};"
+            + instance("track_script { chk }")
+            for text in ("it`s a", "$b")
+        ]
+        (check,) = self.system(*files)["check"]
+        for node, text in (("a", b"it`s a\n"), ("b", b"$b\n")):
+            output = subprocess.check_output(check["run"], env={**os.environ, "FLIP_NODE": node})
+            assert_that(output, equal_to(text))
+
+
+class AddressTests(ConversionCase):
+    """Addresses and what moves with them."""
+
+    def test_addresses(self):
+        vips = "192.0.2.10/24 label eth0:web;192.0.2.11/32 dev eth1;192.0.2.10/24"
+        settings = self.system(*halves("virtual_ipaddress_excluded { 2001:DB8::1/64 }", vips=vips))
+        data = contains_exactly(
+            {"id": "192.0.2.10/24", "config": {"label": "web"}},
+            {"id": "192.0.2.11", "config": {"interface": "eth1"}},
+            "2001:db8::1/64",
+        )
+        assert_that(settings, has_entries(data=data, config=has_entries(interface="eth0")))
+
+    def test_an_option_that_is_lost(self):
+        self.system(instance(vips="192.0.2.10/24 brd 192.0.2.7 scope global"))
+        self.assert_reported("flip adds the address without brd.")
+
+    def test_virtual_mac(self):
+        for lines, vips, mac in (
+            ("use_vmac", "192.0.2.10 dev vrrp.51", "00:00:5e:00:01:33"),
+            ("use_vmac v6", "2001:db8::1", "00:00:5e:00:02:33"),
+            ("use_vmac v 2:0:0:0:A", "192.0.2.10", "02:00:00:00:0a:33"),
+        ):
+            config = self.system(instance(lines, router=51, vips=vips))["config"]
+            assert_that(config, has_entries(virtual_mac=mac, interface="eth0"))
+
+    def test_routes_and_rules(self):
+        lines = "virtual_routes {;10.0.0.0/8 via 192.0.2.9 no_track;10.1.0.0/16 hoplimit 3;}"
+        config = self.system(instance(f"{lines};virtual_rules {{ fwmark 1 table 2 }}"))["config"]
+        assert_that(
+            config, has_entries(routes=["10.0.0.0/8 via 192.0.2.9"], rules=["fwmark 1 table 2"])
+        )
+        self.assert_reported("Confirm the route (a.conf:8)", "Unsupported: 10.1.0.0/16 hoplimit 3")
+
+    def test_announcements(self):
+        top = "global_defs {;vrrp_garp_master_refresh 60;vrrp_garp_master_delay 3;};"
+        config = self.system(top + instance("garp_master_delay 10"))["config"]
+        assert_that(config, has_entries(announce={"interval": 10000, "repeat": 60000}))
+
+    def test_per_server(self):
+        settings = self.system(
+            instance("virtual_routes { default src 192.0.2.1 }", vips="192.0.2.10;10.0.0.1 dev lo"),
+            instance(vips="10.0.0.1 dev lo;192.0.2.10", interface="ens3"),
+        )
+        own = {"interface": "eth0", "routes": ["default src 192.0.2.1"]}
+        assert_that(self.only.overrides, equal_to({"a": own, "b": {"interface": "ens3"}}))
+        assert_that(settings["data"], has_item({"id": "10.0.0.1", "config": {"interface": "lo"}}))
+
+    def test_several_interfaces_that_differ_are_detected(self):
+        files = (instance(vips=f"192.0.2.10 dev {x}0;10.0.0.1 dev {x}1") for x in "ab")
+        assert_that(self.system(*files)["data"], equal_to(["192.0.2.10", "10.0.0.1"]))
+        self.assert_reported("Confirm the interfaces")
+
+
+class MatchingTests(ConversionCase):
+    """The instances of several files, and sync groups."""
+
+    GROUP = "vrrp_sync_group G {;group { V W };notify /bin/group;};"
+
+    def second(self, lines=""):
+        return instance(lines, name="W", router=2, vips="192.0.2.11")
+
+    def test_names_do_not_matter_but_scripts_get_them(self):
+        files = (instance("notify /bin/n", name=name) for name in ("one", "two"))
+        entries = self.system(*files)["keepalived_notify"]
+        found = [(entry["name"], entry["servers"]) for entry in entries]
+        assert_that(found, equal_to([("one", ["a"]), ("two", ["b"])]))
+
+    def test_group(self):
+        file = self.GROUP + instance("notify /bin/n") + self.second()
+        settings = self.system(file, file)
+        assert_that(settings["data"], equal_to(["192.0.2.10", "192.0.2.11"]))
+        scripts = contains_exactly(has_entries(name="V"), has_entries(name="G", type="group"))
+        assert_that(settings["keepalived_notify"], scripts)
+
+    def test_an_instance_of_one_node(self):
+        systems = self.convert(instance() + self.second(), instance()).systems
+        assert_that(systems["W"].servers, equal_to(("a",)))
+        self.assert_reported("The file of b lacks this instance")
+
+    def test_disagreements_name_both_lines(self):
+        both = instance() + self.second()
+        for a, b, message in (
+            (instance(), instance(router=2), "b.conf:1: disagrees with a.conf:1 on the virtual_r"),
+            (instance(), instance(vips="192.0.2.11"), "b.conf:5: disagrees with a.conf:1 on 192"),
+            (
+                instance("use_vmac"),
+                instance(),
+                "a.conf:5: disagrees with b.conf:5 on the virtual_m",
+            ),
+            (self.GROUP + both, both, "b.conf:1: disagrees with a.conf:5 on the sync group"),
+            (both, self.GROUP + both, "b.conf:13: disagrees with a.conf:9 on the sync group"),
+            (
+                self.GROUP + instance("priority 90") + self.second("priority 110"),
+                self.GROUP + both,
+                "a.conf:5: disagrees with a.conf:13 on which node has the higher priority",
+            ),
+        ):
+            assert_that(self.refusal(a, b), contains_string(message))
+
+
+class NodeTests(ConversionCase):
+    """The nodes, from files and flags."""
+
+    def unicast(self, peer, lines=""):
+        return instance(f"unicast_peer {{ {peer} }};{lines}")
+
+    def test_all_missing_flags_and_mistakes_at_once(self):
+        message = self.refusal(instance("priority high"), options=ImportOptions())
+        for part in ("a.conf:7: expected an integer", "--node ID=IP is missing for 2", "--witness"):
+            assert_that(message, contains_string(part))
+
+    def test_peers_identify_the_files(self):
+        files = self.unicast("192.0.2.1", "priority 200"), self.unicast("192.0.2.2")
+        assert_that(self.system(*files)["order"], equal_to(["b", "a"]))
+        assert_that(self.report, not_(contains_string("Confirm")))
+        order = self.system(*files, options=ImportOptions(witness=WITNESS))["order"]
+        assert_that(order, equal_to(["192.0.2.2", "192.0.2.1"]))
+
+    def test_three_nodes_need_no_flag(self):
+        file = self.unicast("192.0.2.2;192.0.2.3", "unicast_src_ip 192.0.2.1")
+        assert_that(len(self.convert(file, options=ImportOptions()).nodes), equal_to(3))
+
+    def test_a_peer_is_not_the_node_itself(self):
+        for nodes in ({}, {"b": "192.0.2.2"}):
+            message = self.refusal(self.unicast("192.0.2.2"), options=ImportOptions(nodes, WITNESS))
+            assert_that(message, contains_string("--node ID=IP is missing for 1 node:"))
+
+    def test_own_address_from_a_flag_and_peers_from_the_file(self):
+        file = self.unicast("192.0.2.2;192.0.2.3")
+        nodes = self.convert(file, options=ImportOptions({"a": "192.0.2.1"})).nodes
+        assert_that([*nodes], equal_to(["a", "192.0.2.2", "192.0.2.3"]))
+
+    def test_a_vip_is_no_node(self):
+        nodes = self.convert(self.unicast("192.0.2.10;192.0.2.2")).nodes
+        assert_that(nodes, equal_to(NODES))
+        self.assert_reported("This is a VIP")
+
+    def test_position_is_reported(self):
+        self.convert(*halves())
+        self.assert_reported("Going by the order of --node, a.conf is for a, and b.conf is for b")
+
+    def test_a_single_file_is_for_this_host(self):
+        settings = self.system(
+            instance("priority 200"), options=ImportOptions(NODES, WITNESS, here="b")
+        )
+        assert_that(settings["order"], equal_to(["b", "a"]))
+
+    def test_conditional_lines(self):
+        for lines in ("@b priority 200;@a priority 50", "@b priority 200;@^b priority 50"):
+            assert_that(self.system(instance(lines))["order"], equal_to(["b", "a"]))
+
+    def test_the_same_node_twice(self):
+        file = self.unicast("192.0.2.2", "unicast_src_ip 192.0.2.1")
+        assert_that(self.refusal(file, file), contains_string("and so does a.conf:8"))
+
+
+class AccountTests(ConversionCase):
+    """The account of the directives."""
+
+    def test_every_directive_has_an_entry(self):
+        text = (
+            "global_defs {;router_id x;notification_email {;root;};lvs_flush;};"
+            f"{SCRIPT}vrrp_script unused {{;script /bin/x;user u;init_fail;}};stray {{;inner;}};"
+            "virtual_server 192.0.2.10 80 {;real_server 10.0.0.1 80 {;weight 1;};};"
+            + instance("state BACKUP;priority 1;priority 2;track_script {;chk;chk;};nopremt;accept")
+            + instance("track_script {;chk;};notify /bin/n", name="W", router=2, vips="")
+        )
+        expected = {at for at, line in enumerate(text.split(";"), 1) if line.strip("}")}
+        found = {entry.location.line for entry in self.convert(text).entries}
+        assert_that(expected ^ found, empty())
+        self.assert_reported("If you meant nopreempt", "flip does not manage LVS")
+
+    def test_the_password_appears_nowhere(self):
+        for lines in (
+            "authentication {;auth_type PASS;auth_pass hunter2;}",
+            "authentication { auth_type PASS auth_pass hunter2 }",
+            "authentication {;auth_pass;hunter2;}",
+            "authentification {;auth_pas hunter2;}",
+            "auth_pass=hunter2",
+            "priority 100 auth_pass hunter2",
+        ):
+            assert_that(repr(self.convert(instance(lines))), not_(contains_string("hunter2")))
+
+    def test_mistakes(self):
+        for text, message in (
+            (instance("priority 100 nopreempt"), "a.conf:7: keepalived ignores nopreempt here"),
+            (instance("priority"), "a.conf:7: priority needs a value"),
+            (instance("priority 256"), "a.conf:7: expected an integer from 1 to 255"),
+            (instance("track_script chk"), "a.conf:7: track_script needs a block"),
+            (instance(vips="192.0.2.300"), "a.conf:5: expected an IPv4 or IPv6 host address"),
+            (instance(vips="10.0.0.1 10.0.0.2"), "write one address per line"),
+            (instance() + instance(name="W"), "a.conf:13: 192.0.2.10 is also in the instance at"),
+            (instance() + instance(), 'a.conf:9: "V" is already defined at a.conf:1'),
+            (instance(vips=""), "a.conf:1: no instance has a virtual_ipaddress"),
+            ("global_defs {;}", "a.conf: has no vrrp_instance"),
+        ):
+            assert_that(self.refusal(text), contains_string(message))
