@@ -14,6 +14,7 @@ from errno import EEXIST
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+from flip.addresses.virtual_macs import macvlan_to
 from flip.config import System
 from flip.config.routes import former, no_table
 from flip.config.values import RouteOrRule
@@ -62,6 +63,7 @@ class Routes:
         self._configured: list[RouteOrRule] = []
         self._former = [one for config in configs for one in former(config)]
         self._tables: dict[str, int] = {}  # the last number that each name had on this host
+        self._macvlans: dict[Spot, str] = {}  # replaces the device, by device and gateway
         self._owned: set[Entry] = set()
         self._state = RoutingState()
         self._verified: set[Entry] = set()  # kernel entries that were in effect at the last check
@@ -88,7 +90,7 @@ class Routes:
         """Translate the configured entries whose table is known into the kernel's terms."""
         spots: dict[Entry, frozenset[Spot]] = {}
         for one in (*self._configured, *self._former):
-            if (entry := _entry(one, self._tables)) is not None:
+            if (entry := _entry(one, self._tables, self._macvlans)) is not None:
                 self._owned.update(variants(entry))
                 if one.spots:
                     spots[entry] = spots[entry] | one.spots if entry in spots else one.spots
@@ -168,6 +170,7 @@ class Routes:
         self._due, self._recheck_at = False, math.inf
         try:
             self._routing = self._routing or self._kernel.routing(self._routing_changed)
+            self._resolve_macvlans()
             failures = self._resolve_tables(self._routing) + await self._reconcile(self._routing)
         except AddressError as error:
             failures = [f"routes and rules ({error.details})"]
@@ -180,6 +183,18 @@ class Routes:
             again = self._clock.seconds() + (RETRY if failures else AGAIN)
             self._recheck_at = min(self._recheck_at, again)
         self._wait()
+
+    def _resolve_macvlans(self) -> None:
+        """Move routes to a macvlan while their gateway cannot be reached through its parent."""
+        hops = {_hop(one) for one in self._configured}
+        found = {
+            (dev, via): name
+            for dev, via in hops
+            if via and (name := macvlan_to(via, dev, self._kernel))
+        }
+        if found != self._macvlans:
+            self._macvlans = found
+            self._index()
 
     def _resolve_tables(self, routing: Routing) -> list[str]:
         """Look up the table names, and return a failure for each unknown one.
@@ -302,12 +317,21 @@ def _table_names(companions: Iterable[RouteOrRule]) -> set[str]:
     return {table for one in companions if isinstance(table := one.words["table"], str)}
 
 
-def _entry(companion: RouteOrRule, tables: Mapping[str, int]) -> Entry | None:
+def _hop(companion: RouteOrRule) -> Spot:
+    """Return the device and the gateway of a route; each is empty if it has none."""
+    return companion.words.get("dev") or "", companion.words.get("via") or ""
+
+
+def _entry(
+    companion: RouteOrRule, tables: Mapping[str, int], macvlans: Mapping[Spot, str]
+) -> Entry | None:
     """Return the kernel's form of a configured entry, or None if its table name is unknown."""
     words = dict(companion.words)
     words["table"] = tables.get(words["table"], words["table"])
     if isinstance(words["table"], str):
         return None
+    if _hop(companion) in macvlans:
+        words["dev"] = macvlans[_hop(companion)]
     if companion.setting == "routes":
         return Route(**words).normalized()
     return Rule(words.pop("from", None), words.pop("to", None), **words).normalized()

@@ -1,21 +1,35 @@
-"""Keeps the virtual MACs of held data points reachable."""
+"""Keeps the virtual MACs of held data points reachable, and the gateways behind them."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from ipaddress import ip_address, ip_network
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
 from flip.addresses.managed import ManagedAddresses
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Kernel
+from flip.kernel.interface import Address, Kernel, is_macvlan, parent_of
 from flip.log import Logger
 
 INTERVAL = 1.0  # seconds between two frames from a virtual MAC, as in VRRP
 QUIET = 60.0  # minimum seconds between two logged failures
 
 _log = Logger()
+
+
+def macvlan_to(gateway: str, parent: str, kernel: Kernel) -> str | None:
+    """Return the macvlan that a route must use, if only a VIP there is in its gateway's subnet."""
+    links = kernel.links()
+    macvlans = {name for name in filter(is_macvlan, links) if parent_of(name, links) == parent}
+    beside = {
+        one.interface
+        for one in (kernel.addresses() if macvlans else ())
+        if one.prefix < (32 if one.version == 4 else 128)
+        and ip_address(gateway) in ip_network((one.ip, one.prefix), strict=False)
+    }
+    return None if parent in beside else min(beside & macvlans, default=None)
 
 
 class VirtualMacRefresh:

@@ -1,0 +1,98 @@
+"""The provider with `virtual_mac`, over a fake kernel."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+from hamcrest import assert_that, empty, equal_to, has_item, is_not, only_contains
+
+from flip.addresses.dry_run import AddressDryRun
+from flip.addresses.virtual_macs import INTERVAL
+from flip.config.values import RouteOrRule
+from flip.kernel.interface import AddAddress, Macvlan
+from tests.addresses.case import addresses
+from tests.addresses.test_service import ONE, TWO, AddressesCase
+from tests.kernel.fake import ETH0, on
+
+CONFIG = {"interface": "eth0", "virtual_mac": "00:00:5E:00:01:33"}
+MACVLAN = Macvlan("eth0", bytes.fromhex("00005e000133"))
+NAME = "flip7f0301"  # firewall rules and macvlans of earlier runs depend on it
+HELD = [on(ONE, interface=NAME), on(TWO, interface=NAME)]
+
+
+class VirtualMacTests(AddressesCase):
+    """This node holds both addresses of a failover system."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        route = {"to": "10.9.0.0/16", "via": "10.0.0.254", "dev": "eth0", "table": 254, "metric": 0}
+        companions = (RouteOrRule("routes", route, frozenset({("eth0", ONE)})),)
+        system = addresses((ONE, TWO), type="failover", config=CONFIG, companions=companions)
+        self.build(replace(system, remove_on_start=False))
+        assert_that(sorted(self.kernel.addresses()), equal_to(HELD))
+        self.kernel.news()
+
+    def assert_restored(self) -> None:
+        self.settle()
+        puts = [(put.address, put.macvlan) for put in self.kernel.news()]
+        assert_that(sorted(puts), equal_to([(address, MACVLAN) for address in HELD]))
+
+    def test_routes(self) -> None:
+        """Routes follow an address on the macvlan."""
+        assert_that([route.dev for route in self.kernel.routes.there], equal_to(["eth0"]))
+
+    def test_gateway_only_on_macvlan(self) -> None:
+        """A route uses the macvlan for as long as the parent has no address beside its gateway."""
+        for address, device in (
+            (on("10.0.0.3", 24, NAME), NAME),
+            (on("10.0.0.4", 24), "eth0"),
+        ):
+            self.kernel.add(address)
+            self.settle()
+            assert_that([route.dev for route in self.kernel.routes.there], equal_to([device]))
+
+    def test_refreshed(self) -> None:
+        """The MAC is refreshed once per interval, however many addresses share it."""
+        self.settle(3 * INTERVAL)
+        assert_that(self.kernel.refreshed, equal_to([MACVLAN] * 3))
+
+    def test_parent_down(self) -> None:
+        """The addresses are released, not restored, and the MAC is no longer refreshed."""
+        self.others.say("flip1", incarnation=9)
+        self.kernel.link("eth0", ETH0._replace(up=False))
+        self.kernel.link(NAME, self.kernel.links()[NAME]._replace(up=False))
+        self.settle(3 * INTERVAL)
+        assert_that([self.kernel.ips(), self.kernel.refreshed], only_contains(empty()))
+        assert_that(self.notes, is_not(has_item("address-removed")))
+
+    def test_probed_on_parent(self) -> None:
+        """A probe from the virtual MAC would draw its traffic away from the owner."""
+        self.settle(5)
+        assert_that({address.interface for address in self.kernel.probed}, equal_to({"eth0"}))
+
+    def test_macvlan_deleted(self) -> None:
+        """It is created again."""
+        self.kernel.link(NAME, None)
+        self.assert_restored()
+
+    def test_macvlan_down(self) -> None:
+        """It is set up again, although its addresses are still there."""
+        self.kernel.link(NAME, self.kernel.links()[NAME]._replace(up=False))
+        self.assert_restored()
+
+    def test_macvlan_readdressed(self) -> None:
+        """It gets its MAC address back."""
+        self.kernel.link(NAME, self.kernel.links()[NAME]._replace(mac=ETH0.mac))
+        self.assert_restored()
+
+    def test_dry_run(self) -> None:
+        """A quarantined node tests a macvlan with a different MAC address."""
+        dry_run = AddressDryRun(self.kernel, lambda system, datum: ((ONE,), json.dumps(CONFIG)))
+        self.successResultOf(dry_run.run("ip", ONE))
+        self.settle()
+        (put,) = (change for change in self.kernel.news() if isinstance(change, AddAddress))
+        assert_that(
+            (put.macvlan.parent, put.macvlan.name), equal_to(("eth0", put.address.interface))
+        )
+        assert_that(put.macvlan.mac, is_not(MACVLAN.mac))

@@ -1,0 +1,172 @@
+"""The macvlan of a virtual MAC on a real kernel, managed by a user without root's other rights."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, has_entries
+
+from flip.kernel.frames import reverse_request
+from flip.kernel.interface import Macvlan
+from tests.network.namespaces import Host
+from tests.network.test_addresses import Agent, LayerTestCase
+from tests.required import require
+from tests.waiting import wait_until
+
+MAC = "00:00:5e:00:01:33"
+MACVLAN = Macvlan("eth0", bytes.fromhex(MAC.replace(":", "")))
+NAME = MACVLAN.name
+VIPS = ("10.77.0.101", "fd77::101")
+FOUR, SIX = [NAME, VIPS[0], 32], [NAME, VIPS[1], 128]
+KEEPALIVED = f"""
+vrrp_instance one {{
+    state MASTER
+    interface eth0
+    virtual_router_id 51
+    priority 255
+    use_vmac
+    virtual_ipaddress {{
+        {VIPS[0]}
+    }}
+}}
+"""
+# Sends a router advertisement for fd99::/64 from eth0 to all nodes.
+ADVERTISE = """
+import socket, struct
+sock = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
+sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+prefix = struct.pack("!BBBBIII", 3, 4, 64, 0xC0, 600, 600, 0) + b"\\xfd\\x99" + bytes(14)
+message = struct.pack("!BBHBBHII", 134, 0, 0, 64, 0, 0, 0, 0) + prefix
+sock.sendto(message, ("ff02::1", 0, 0, socket.if_nametoindex("eth0")))
+"""
+
+
+def macvlans(host: Host) -> dict[str, Any]:
+    """What iproute2 says of a host's macvlans, by name."""
+    shown = host.run("ip", "-j", "-s", "link", "show", "type", "macvlan").stdout
+    return {link["ifname"]: link for link in json.loads(shown) if link}
+
+
+class MacvlanTests(LayerTestCase):
+    """The first host has the addresses, and the second is a neighbour."""
+
+    def setUp(self) -> None:
+        require("ping")
+        super().setUp()
+        self.owner = self.agent(self.one, "net_admin", "net_raw")
+
+    def put(self, *addresses: list[Any], valid: int | None = None, by: Agent | None = None) -> None:
+        errors = (by or self.owner).ask("put_virtual", addresses, "eth0", MAC, valid)
+        assert_that(errors, equal_to([None] * len(addresses)))
+
+    def assert_reached(self, *ips: str) -> None:
+        """The neighbour resolves the addresses to the virtual MAC, and gets answers."""
+        for ip in ips:
+            self.two.run("ip", "neigh", "flush", "all")
+            self.one.run("ip", "neigh", "flush", "all")
+            self.two.run("ping", "-c1", "-w60", ip)
+            assert_that(self.two.neighbour(ip), equal_to(MAC))
+
+    def test_life(self) -> None:
+        """It exists from the first address to the last, and is repaired in between."""
+        self.one.run("sh", "-c", "echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
+        self.put(FOUR, SIX)
+        self.assert_reached(*VIPS)
+        for damage in (
+            f"ip link del {NAME}",
+            f"ip link set {NAME} down",
+            f"ip link set {NAME} address 02:00:00:00:00:09",
+            f"ip link set {NAME} down && ip link set {NAME} name other",
+        ):
+            self.one.run("sh", "-c", damage)
+            self.put(FOUR, SIX)
+            self.assert_reached(*VIPS)
+        self.owner.ask("remove", [FOUR])
+        assert_that(macvlans(self.one), contains_exactly(NAME))
+        self.one.run("ip", "addr", "add", "10.77.9.9/32", "dev", NAME)
+        self.owner.ask("remove", [SIX])
+        assert_that(macvlans(self.one), empty())
+
+    def test_subnet_stays_on_parent(self) -> None:
+        """A VIP with a prefix length does not draw the host's own traffic to the virtual MAC."""
+        self.one.run(
+            "ip", "addr", "change", f"{self.one.address}/24", "dev", "eth0", "metric", "100"
+        )
+        self.put([NAME, VIPS[0], 24])
+        route = self.one.run("ip", "route", "get", self.two.address).stdout
+        assert_that(route, contains_string(f"dev eth0 src {self.one.address}"))
+
+    def test_leftover(self) -> None:
+        """Once its addresses have expired it sends nothing, and the next start deletes it."""
+        self.put(FOUR, SIX, valid=3)
+        self.owner.close()
+        self.two.run("sh", "-c", "echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_ra")
+        witness = self.agent(self.two)
+        witness.ask("capture", "eth0")
+        wait_until(lambda: not self.one.addresses(NAME), "the addresses expire")
+        self.two.run(sys.executable, "-c", ADVERTISE)
+        wait_until(lambda: "fd99:" in str(self.one.addresses()), "eth0 configures itself")
+        assert_that(witness.ask("probe", ["eth0", self.one.address, 32]), equal_to(self.one.mac()))
+        assert_that(self.one.addresses(NAME), empty())
+        sent = [
+            one for one in map(bytes.fromhex, witness.ask("captured")) if one[6:12] == MACVLAN.mac
+        ]
+        joined = bytes((143, 4))  # an MLD report that joins a group
+        assert_that([one for one in sent if one[62:71:8] != joined], empty())
+        self.agent(self.one)
+        assert_that(macvlans(self.one), empty())
+
+    def test_refresh(self) -> None:
+        """Switches get a frame, and the parent gets back a setting that was reset."""
+        setting = "/proc/sys/net/ipv4/conf/eth0/arp_ignore"
+        self.put(FOUR)
+        self.one.run("sh", "-c", f"echo 0 >{setting}")
+        self.owner.ask("capture", "eth0")
+        self.owner.ask("refresh", "eth0", MAC)
+        assert_that(
+            self.owner.ask("captured").count(reverse_request(MACVLAN.mac).hex()), equal_to(1)
+        )
+        assert_that(self.one.run("cat", setting).stdout, equal_to("1\n"))
+
+    def test_second_owner(self) -> None:
+        """A probe finds a host with the same MAC address, and then corrects the switch."""
+        self.put(FOUR, SIX)
+        probes = [["eth0", *address[1:]] for address in (FOUR, SIX)]
+        assert_that([self.owner.ask("probe", one) for one in probes], equal_to([None, None]))
+        self.put(FOUR, SIX, by=self.agent(self.two))
+        self.owner.ask("capture", "eth0")
+        assert_that([self.owner.ask("probe", one) for one in probes], equal_to([MAC, MAC]))
+        assert_that(
+            self.owner.ask("captured").count(reverse_request(MACVLAN.mac).hex()), equal_to(2)
+        )
+
+    def test_refused(self) -> None:
+        """A parent that cannot have a macvlan is named, and nothing is left behind."""
+        name = Macvlan("lo", MACVLAN.mac).name
+        (error,) = self.owner.ask("put_virtual", [[name, VIPS[0], 32]], "lo", MAC, None)
+        assert_that(error, contains_string("the parent must be an Ethernet interface"))
+        (error,) = self.owner.ask("put_virtual", [FOUR], "eth0", MAC, 0)
+        assert_that(error, contains_string("invalid lifetime"))
+        assert_that(macvlans(self.one), empty())
+
+    def test_keepalived(self) -> None:
+        """The macvlan of a killed keepalived is taken over, not replaced."""
+        require("keepalived")
+        directory = Path(self.mktemp()).resolve()
+        directory.mkdir()
+        (directory / "conf").write_text(KEEPALIVED)
+        files = ("-f", f"{directory}/conf", "-p", f"{directory}/pid", "-r", f"{directory}/vrrp")
+        self.one.popen("keepalived", "--dont-fork", "--vrrp", *files, stderr=subprocess.DEVNULL)
+        wait_until(lambda: VIPS[0] in self.one.run("ip", "addr").stdout, "keepalived is master")
+        before = macvlans(self.one)["vrrp.51"]
+        pids = [(directory / name).read_text().strip() for name in ("pid", "vrrp")]
+        self.one.run("sh", "-c", 'kill -STOP "$@" && kill -KILL "$@"', "sh", *pids)
+        self.put(FOUR)
+        assert_that(macvlans(self.one), has_entries({NAME: has_entries(ifindex=before["ifindex"])}))
+        self.assert_reached(VIPS[0])
+        self.owner.ask("remove", [FOUR])
+        assert_that(macvlans(self.one), empty())
