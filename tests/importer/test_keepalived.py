@@ -243,9 +243,8 @@ class AddressTests(ConversionCase):
     def test_routes_and_rules(self):
         lines = "virtual_routes {;10.0.0.0/8 via 192.0.2.9 no_track;10.1.0.0/16 hoplimit 3;}"
         config = self.system(instance(f"{lines};virtual_rules {{ fwmark 1 table 2 }}"))["config"]
-        assert_that(
-            config, has_entries(routes=["10.0.0.0/8 via 192.0.2.9"], rules=["fwmark 1 table 2"])
-        )
+        rules = ["fwmark 1 table 2 priority 16384"]
+        assert_that(config, has_entries(routes=["10.0.0.0/8 via 192.0.2.9"], rules=rules))
         self.assert_reported("Confirm the route (a.conf:8)", "Unsupported: 10.1.0.0/16 hoplimit 3")
 
     def test_announcements(self):

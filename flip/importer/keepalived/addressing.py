@@ -10,6 +10,7 @@ from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.plan import SystemPlan
 from flip.importer.keepalived.reading import Instance
 from flip.importer.keepalived.resources import VirtualAddress
+from flip.importer.keepalived.routing import VirtualRoute
 from flip.importer.model import ImportedSystem
 
 ByNode = dict[str, Any]
@@ -32,10 +33,8 @@ def add_addresses(ledger: Ledger, plan: SystemPlan, system: ImportedSystem) -> N
     system.settings["data"] = data
     nodes = plan.everywhere
     _set(system, "announce", {node: _announce(own) for node, own in nodes.items()})
-    for setting in ("routes", "rules"):
-        _set(system, setting, {node: _routes(own, setting) for node, own in nodes.items()})
-    for instances in plan.instances.values():
-        _warn_of_routes(ledger, instances)
+    _set(system, "routes", {node: _routes(ledger, plan, node) for node in nodes})
+    _set(system, "rules", {node: _rules(own) for node, own in nodes.items()})
 
 
 def _place(
@@ -95,35 +94,54 @@ def _announce(instances: Sequence[Instance]) -> dict[str, int]:
     return {name: value for one in reversed(instances) for name, value in one.announce.items()}
 
 
-def _routes(instances: Sequence[Instance], setting: str) -> list[str]:
-    return [*dict.fromkeys(route.text for one in instances for route in one.routes[setting])]
+def _rules(instances: Sequence[Instance]) -> list[str]:
+    return [*dict.fromkeys(rule.text for one in instances for rule in one.routes["rules"])]
 
 
-def _warn_of_routes(ledger: Ledger, instances: Sequence[Instance]) -> None:
-    addresses = [address for one in instances for address in one.addresses.values()]
-    interface = addresses[0].interface
-    subnets = [
-        ip_network((one.ip, one.prefix), strict=False)
-        for one in addresses
-        if one.prefix and one.interface == interface
-    ]
-    for instance in instances:
-        for route in instance.routes["routes"]:
-            if "via" in route.words and "dev" not in route.words:
-                gateway = ip_address(str(route.words["via"]))
-                if not any(gateway in subnet for subnet in subnets):
-                    ledger.action(
-                        "confirm the route",
-                        "Without dev, flip installs a route on the interface of the addresses. If"
-                        " the gateway is on a different interface, add dev NAME to the route.",
-                        route.directive,
-                    )
-        for rule in instance.routes["rules"]:
-            if not {"priority", "preference", "pref"}.intersection(rule.directive.words):
-                ledger.difference(
-                    "priority of rules",
-                    "A rule without a priority comes just before the main table; keepalived"
-                    " numbers such rules downwards from 16383. If the order matters, add priority"
-                    " NUMBER.",
-                    rule.directive,
-                )
+def _routes(ledger: Ledger, plan: SystemPlan, node: str) -> list[str]:
+    instances = plan.everywhere[node]
+    vips = {ip: address for one in instances for ip, address in one.addresses.items()}
+    texts = []
+    for route in (route for one in instances for route in one.routes["routes"]):
+        text = route.text
+        if node in plan.assumed and "src" in route.words and route.words["src"] not in vips:
+            text = _with_own_source(ledger, plan, node, route)
+        if "via" in route.words and "dev" not in route.words:
+            text += _device(ledger, route, [*vips.values()])
+        texts.append(text)
+    return [*dict.fromkeys(texts)]
+
+
+def _with_own_source(ledger: Ledger, plan: SystemPlan, node: str, route: VirtualRoute) -> str:
+    """Return a route whose `src` is not a VIP, for a node that has no file."""
+    ledger.action(
+        "confirm the source address",
+        "This src is not a VIP, so each host needs its own. Where it is the address of the file's"
+        " node, the other nodes get theirs. 'flip check' warns if a host lacks the address; to be"
+        " sure, import the files of all nodes.",
+        route.directive,
+    )
+    words, own = route.text.split(), plan.addresses[node]
+    source = str(route.words["src"])
+    if source == plan.addresses[next(iter(plan.instances))] and (":" in own) == (":" in source):
+        words[words.index("src") + 1] = own
+    return " ".join(words)
+
+
+def _device(ledger: Ledger, route: VirtualRoute, vips: Sequence[VirtualAddress]) -> str:
+    """Return what to append to a route whose interface keepalived leaves to the kernel."""
+    gateway = ip_address(str(route.words["via"]))
+    near = {
+        one.interface
+        for one in vips
+        if one.prefix and gateway in ip_network((one.ip, one.prefix), strict=False)
+    }
+    if len(near) != 1:
+        ledger.action(
+            "confirm the route",
+            "Without dev, flip installs a route on the interface of the addresses. If the gateway"
+            " is on a different interface, add dev NAME to the route.",
+            route.directive,
+        )
+        return ""
+    return "" if near == {one.interface for one in vips} else f" dev {near.pop()}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from flip.config.locations import closest, shown
 from flip.importer.keepalived.vocabulary import KEYWORDS, Vocabulary
@@ -15,6 +15,8 @@ MAX_OBSTACLES = 50  # after which reading stops
 
 _PASSWORD = re.compile(r"(auth[_-]?pass).+", re.IGNORECASE | re.DOTALL)
 _NUMBER = re.compile(r"[-+]?[0-9]{1,10}(\.[0-9]{0,9})?")
+# Keywords that are also options of the entries of a list.
+_OPTIONS = {"virtual_routes": ("priority",), "virtual_rules": ("priority",)}
 _PRECEDENCE = (Disposition.NOT_NEEDED, Disposition.CONVERTED, Disposition.UNSUPPORTED)
 
 
@@ -157,7 +159,7 @@ class Block:
             else:
                 self._ledger.converted(owner, "see its entries")
             for item in owner.block or ():
-                if self._is_setting(item, 0):
+                if self._is_setting(item, 0, _OPTIONS.get(owner.keyword, ())):
                     yield item
 
     def finish(self, vocabulary: Vocabulary) -> None:
@@ -175,14 +177,17 @@ class Block:
                 advice += f" If you meant {meant}, correct it and import again."
             self._ledger.skip(directive, Disposition.UNSUPPORTED, advice)
 
-    def _is_setting(self, directive: Directive, values: int) -> bool:
-        """Return whether a directive has the form of one setting; refuse it if not."""
+    def _is_setting(self, directive: Directive, values: int, options: Container[str] = ()) -> bool:
+        """Return whether a directive has the form of one setting; refuse it if not.
+
+        :param options: the keywords that belong on its line.
+        """
         keyword, *words = directive.words
         if directive.block is not None:
             problem = f"{quoted(keyword)} takes no block; check the braces around it"
         elif len(words) < values:
             problem = f"{keyword} needs a value"
-        elif surplus := [word for word in words[values:] if word in KEYWORDS]:
+        elif surplus := [it for it in words[values:] if it in KEYWORDS and it not in options]:
             problem = f"keepalived ignores {surplus[0]} here; move it to a line of its own"
         else:
             return True

@@ -10,7 +10,8 @@ from ipaddress import ip_address
 from flip.importer import notify
 from flip.importer.keepalived import resources, trackers, vocabulary
 from flip.importer.keepalived.ledger import Block, Ledger, quoted
-from flip.importer.keepalived.resources import InstanceLink, VirtualAddress, VirtualRoute
+from flip.importer.keepalived.resources import InstanceLink, VirtualAddress
+from flip.importer.keepalived.routing import RouteReader, VirtualRoute
 from flip.importer.keepalived.trackers import Command, Tracker
 from flip.importer.model import Disposition
 from flip.importer.syntax import Directive, KeepalivedFile
@@ -116,6 +117,7 @@ class _NodeReader:
     def __init__(self, ledger: Ledger, node: NodeFile) -> None:
         self._ledger = ledger
         self._node = node
+        self._routes = RouteReader(ledger)
         self._definitions: dict[tuple[str, str], Tracker] = {}
         self._defaults: dict[str, Directive] = {}  # of global_defs
 
@@ -250,7 +252,7 @@ class _NodeReader:
         listed = (*block.items("virtual_ipaddress"), *block.items("virtual_ipaddress_excluded"))
         addresses = resources.read_addresses(ledger, listed, link)
         routes = {
-            setting: resources.read_routes(ledger, block.items(f"virtual_{setting}"), setting, link)
+            setting: self._routes.read(block.items(f"virtual_{setting}"), setting, link)
             for setting in ("routes", "rules")
         }
         tracked = [

@@ -1,21 +1,19 @@
-"""Reading of the addresses, routes and rules of an instance."""
+"""Reading of the addresses of an instance."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from ipaddress import ip_address
 
 from flip.config.address_provider import label_fits
 from flip.config.hosts import host, never_of_one
-from flip.config.route_syntax import READERS
 from flip.importer.keepalived.ledger import Ledger, quoted
 from flip.importer.syntax import Directive
 
 _WITH_VALUE = ("dev", "label", "brd", "broadcast", "scope", "peer", "preferred_lft", "track_group")
 _FLAGS = ("use_vmac", "no_track", "home", "-nodad", "mngtmpaddr", "noprefixroute", "autojoin")
 _HARMLESS = {("scope", "global"), ("no_track", ""), ("preferred_lft", "forever")}
-_ONLY_FOR_KEEPALIVED = ("no_track", "add", "append", "prepend")
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,38 +125,3 @@ def _options(ledger: Ledger, item: Directive) -> dict[str, str] | None:
             ledger.refuse(item.location, problem)
             return None
     return {"": ""} | options
-
-
-@dataclass(frozen=True, slots=True)
-class VirtualRoute:
-    """A route or rule, in flip's syntax.
-
-    :ivar words: its parsed keywords.
-    """
-
-    directive: Directive
-    text: str
-    words: Mapping[str, object]
-
-
-def read_routes(
-    ledger: Ledger, items: Iterable[Directive], setting: str, link: InstanceLink
-) -> tuple[VirtualRoute, ...]:
-    """Read the entries of `virtual_routes` or `virtual_rules`.
-
-    :param setting: "routes" or "rules".
-    """
-    found = []
-    for item in items:
-        text = " ".join(link.real(word) for word in item.words if word not in _ONLY_FOR_KEEPALIVED)
-        try:
-            found.append(VirtualRoute(item, text, READERS[setting](text)))
-        except ValueError as error:
-            ledger.unsupported(
-                item,
-                f"flip leaves this out: {error}. Correct it, or add and remove it in"
-                ' "on_acquire" and "on_release" hooks.',
-            )
-        else:
-            ledger.converted(item, f'"{setting}"')
-    return tuple(found)

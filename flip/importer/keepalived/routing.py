@@ -1,0 +1,95 @@
+"""Reading of `virtual_routes` and `virtual_rules`, into entries that flip installs alike."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from ipaddress import ip_network
+from itertools import count, pairwise
+
+from flip.config.route_syntax import READERS, RULE_WORDS, unsupported
+from flip.importer.keepalived.ledger import Ledger
+from flip.importer.keepalived.resources import InstanceLink
+from flip.importer.syntax import Directive
+
+FIRST_PRIORITY = 16384  # keepalived numbers the rules without one downwards, in each IP version
+
+_ONLY_FOR_KEEPALIVED = ("no_track", "add", "append", "prepend")
+_DEVICES = ("dev", "iif", "oif")
+
+
+@dataclass(frozen=True, slots=True)
+class VirtualRoute:
+    """A route or rule, in flip's syntax.
+
+    :ivar words: its parsed keywords.
+    """
+
+    directive: Directive
+    text: str
+    words: Mapping[str, object]
+
+
+class RouteReader:
+    """Reads the routes and rules of one node, which must be given in the order of its file."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+        self._priorities = {ipv6: count(FIRST_PRIORITY, -1) for ipv6 in (False, True)}
+
+    def read(
+        self, items: Iterable[Directive], setting: str, link: InstanceLink
+    ) -> tuple[VirtualRoute, ...]:
+        """Read the entries of one block, and report those that flip cannot use.
+
+        :param setting: "routes" or "rules".
+        """
+        return tuple(filter(None, (self._entry(item, setting, link) for item in items)))
+
+    def _entry(self, item: Directive, setting: str, link: InstanceLink) -> VirtualRoute | None:
+        terms = [*pairwise(("", *item.words))]
+        if setting == "rules" and any(key in _DEVICES and it == link.macvlan for key, it in terms):
+            self._ledger.unsupported(
+                item,
+                f"flip's macvlan is not named {link.macvlan}. Select the packets with from or to"
+                " instead, or add the rule with the name that 'ip link' shows once flip runs.",
+            )
+            return None
+        text = " ".join(self._words(item, setting, link))
+        if reason := unsupported(setting, text):
+            self._ledger.unsupported(
+                item,
+                f"flip leaves this out ({reason}). Correct it, or add and remove it in"
+                ' "on_acquire" and "on_release" hooks.',
+            )
+            return None
+        if setting == "rules" and "priority" not in (RULE_WORDS.get(it, it) for it in item.words):
+            # Among rules of equal priority the first would win, but in keepalived the last does.
+            rule = READERS[setting](text)
+            ipv6 = ":" in rule.get("from", rule.get("to"))
+            text += f" priority {next(self._priorities[ipv6])}"
+        self._ledger.converted(item, f'"{setting}"')
+        return VirtualRoute(item, text, READERS[setting](text))
+
+    def _words(self, item: Directive, setting: str, link: InstanceLink) -> Iterator[str]:
+        for before, word in pairwise(("", *item.words)):
+            if before in _DEVICES:
+                yield link.real(word)
+            elif before == "protocol":
+                self._ledger.difference(
+                    "protocol of routes and rules",
+                    "flip marks all of its routes and rules with protocol 241. Adapt the filters"
+                    " of any routing daemon that imports them.",
+                    item,
+                )
+            elif word != "protocol" and word not in _ONLY_FOR_KEEPALIVED:
+                # Linux ignores the host bits, except in an IPv4 route, which it refuses.
+                yield _without_host_bits(word) if setting == "rules" or ":" in word else word
+
+
+def _without_host_bits(word: str) -> str:
+    if "/" in word:
+        with suppress(ValueError):
+            return str(ip_network(word, strict=False))
+    return word

@@ -1,0 +1,63 @@
+"""Tests for the conversion of `virtual_routes` and `virtual_rules`."""
+
+from hamcrest import assert_that, contains_string, equal_to, has_entries, has_key, not_
+
+from tests.importer.test_keepalived import ConversionCase, instance
+
+
+class RouteTests(ConversionCase):
+    def entries(self, setting, lines, *, own="", **options):
+        text = instance(f"{own};virtual_{setting} {{;{lines};}}", **options)
+        return self.system(text)["config"].get(setting)
+
+    def test_later_rule_takes_precedence(self):
+        """Each IP version is numbered downwards, across instances."""
+        first = "virtual_rules {;fwmark 1 table 1;iif a table 2 inet6;oif a table 3 order 9;}"
+        second = "virtual_rules {;fwmark 1 table 4;}"
+        text = instance(first) + instance(second, name="W", router=2, vips="192.0.2.11")
+        systems = self.convert(text).systems.values()
+        assert_that(
+            [rule for one in systems for rule in one.settings["config"]["rules"]],
+            equal_to(
+                [
+                    "fwmark 1 table 1 priority 16384",
+                    "iif a table 2 inet6 priority 16384",
+                    "oif a table 3 order 9",
+                    "fwmark 1 table 4 priority 16383",
+                ]
+            ),
+        )
+
+    def test_host_bits(self):
+        """They are dropped where keepalived's entry took effect."""
+        rules = self.entries("rules", "from 10.0.0.1/24 fwmark 8/8 table 1 priority 5")
+        assert_that(rules, equal_to(["from 10.0.0.0/24 fwmark 8/8 table 1 priority 5"]))
+        assert_that(self.entries("routes", "fd00::1/64;10.0.0.1/24"), equal_to(["fd00::/64"]))
+        self.assert_reported("Unsupported: 10.0.0.1/24")
+
+    def test_protocol(self):
+        routes = self.entries("routes", "blackhole default protocol static")
+        assert_that(routes, equal_to(["blackhole default"]))
+        self.assert_reported("with protocol 241")
+
+    def test_macvlan(self):
+        """A route can use the parent interface, but a rule would match other packets."""
+        routes = self.entries("routes", "default dev vrrp.1", own="use_vmac")
+        assert_that(routes, equal_to(["default dev eth0"]))
+        assert_that(self.entries("rules", "iif vrrp.1 table 1", own="use_vmac"), equal_to(None))
+        self.assert_reported("flip's macvlan is not named vrrp.1")
+
+    def test_interface_of_gateway(self):
+        """keepalived leaves it to the kernel, so it follows from the gateway's subnet."""
+        vips = "192.0.2.10/24;10.0.0.1/24 dev eth1"
+        routes = self.entries("routes", "default via 10.0.0.9", vips=vips)
+        assert_that(routes, equal_to(["default via 10.0.0.9 dev eth1"]))
+        assert_that(self.report, not_(contains_string("Confirm the route")))
+
+    def test_source_on_node_without_file(self):
+        """One node's own address cannot be the source on another."""
+        lines = "virtual_routes {;10.1.0.0/16 src 192.0.2.1;10.2.0.0/16 src 192.0.2.10;}"
+        assert_that(self.system(instance(lines))["config"], not_(has_key("routes")))
+        routes = ["10.1.0.0/16 src 192.0.2.2", "10.2.0.0/16 src 192.0.2.10"]
+        assert_that(self.only.overrides["b"], has_entries(routes=routes))
+        self.assert_reported("Confirm the source address (a.conf:8)")
