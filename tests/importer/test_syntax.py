@@ -303,7 +303,7 @@ class LimitTests(SyntaxTestCase):
 
     def test_expanded_text(self):
         self.patch(syntax_lines, "MAX_EXPANDED", 1000)
-        self.assert_limited("~SEQ(I, 20) " + "x" * 100, "MiB in them")
+        self.assert_limited("~SEQ(I, 20) " + "a" * 100, "MiB in them")
 
     def test_directives(self):
         self.patch(syntax, "MAX_DIRECTIVES", 100)
