@@ -22,7 +22,9 @@ BLANKS = " \t\f\v"
 
 _COMMENT_OR_LITERAL = re.compile(r'\\.|"(?:\\.|[^"\\])*"?|[#!].*')
 # @NAME@ is a template's placeholder, not a host.
-_CONDITION = re.compile(r"@(?!\w+@(?![^ \t/]))(?P<negated>\^?)(?P<host>[^ \t]*)[ \t]*(?P<rest>.*)")
+_CONDITION = re.compile(
+    r"@(?!\w+@(?![^ \t/]))(?P<negated>\^?)(?P<host>[^ \t@]*)(?:[ \t]+|$)(?P<rest>.*)"
+)
 _DEFINITION = re.compile(rf"\$(?P<name>{NAME})=[ \t]*(?P<value>.*)")
 _REFERENCE = re.compile(
     rf"\$(?:\{{(?P<braced>{NAME})\}}|(?P<bare>{NAME})(?![^ \t,)])"

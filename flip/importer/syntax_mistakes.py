@@ -72,8 +72,7 @@ def line_mistakes(text: str, is_defined: Callable[[str], bool]) -> Iterator[str]
     if tags := list(template_mistakes(text)):
         yield from tags
         return
-    # A script's arguments are left out, because they may be meant for a shell.
-    for statement in re.split(r"(?<!\$)\{(?=[ \t])", _SCRIPT.sub(r"\1 \2", text)):
+    for statement in re.split(r"(?<!\$)\{(?=[ \t])", _SCRIPT.sub(_program_only, text)):
         keyword = next(iter(statement.split()), "")
         if _FREE_TEXT.fullmatch(keyword) and "${" not in statement:
             continue
@@ -82,6 +81,15 @@ def line_mistakes(text: str, is_defined: Callable[[str], bool]) -> Iterator[str]
         if keyword != "router_id":
             for placeholder in _PLACEHOLDER.findall(statement):
                 yield f"{placeholder} is a placeholder; {_RENDER}"
+
+
+def _program_only(script: re.Match[str]) -> str:
+    """Drop a script's arguments, which may be meant for a shell.
+
+    A `${NAME}` outside double quotes is kept, because keepalived reads its braces as a block.
+    """
+    braced = re.findall(rf"\$\{{{NAME}", _QUOTED.sub("", script[0]))
+    return " ".join((script[1], script[2], *braced))
 
 
 def _variable_mistake(name: str, defined: bool) -> str:

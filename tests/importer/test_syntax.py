@@ -127,6 +127,12 @@ class UnfinishedFileTests(SyntaxTestCase):
         for text in ("interface @LAN1@", "@LAN1@"):
             self.assert_refused(text, "keepalived.conf:1: @LAN1@ is a placeholder")
 
+    def test_placeholder_is_not_a_condition(self):
+        self.assert_refused("@VIP@/24 dev a", "keepalived.conf:1: @VIP@ is a placeholder")
+
+    def test_undefined_variable_does_not_open_a_block(self):
+        self.assert_refused("notify /bin/a ${B}", "keepalived.conf:1: $B is not defined")
+
     def test_all_undefined_variables_are_named(self):
         found = self.refusal(parse, self.write('a $A {\n${B}/24\nscript "$C x"\n}'))
         expected = [
