@@ -11,8 +11,11 @@ from twisted.python.failure import Failure
 from flip.checks.prober import LinkSource
 from flip.errors import AddressError, CheckFailed
 from flip.kernel.interface import Address, Assigned, Link, link_problem
+from flip.log import Logger
 
 RETRY = 5.0  # seconds between attempts to read the interfaces
+
+_log = Logger()
 
 
 class LinkProbe:
@@ -85,6 +88,8 @@ class LinkStates:
             return  # stopped in the meantime
         self._links, self._error, self.known = dict(source.links()), None, True
         if result is not None:
+            if not result.check(AddressError):
+                _log.failure("unexpected error reading the interfaces", result)
             source.stop()
             self._error = _unreadable(result.value)
             self._retry = self._clock.callLater(RETRY, self._open)

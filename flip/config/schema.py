@@ -20,7 +20,8 @@ _SECTIONS = (
     ("servers.ID", SERVER),
     ("cluster.system.NAME", SYSTEM),
     ("a data point", POINT),
-    ("cluster.system.NAME.check", CHECK),
+    # A misplaced "name" or "host" more likely describes a server.
+    ("cluster.system.NAME.check", [one for one in CHECK if one.name not in ("name", "host")]),
 )
 
 

@@ -238,7 +238,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
         "penalty": node.reconciler.eligibility.penalty(name),
         "check": None if worst is None else _check(node, worst),
         "checks": [
-            {"name": one.name, "kind": one.kind, "penalty": one.penalty, **_check(node, results)}
+            {**_check(node, results), "name": one.name, "kind": one.kind, "penalty": one.penalty}
             for one, results in node.health.results(name)
         ],
         "grants": lease_status.claimed(node, name),
