@@ -89,7 +89,7 @@ def _route(text: str) -> Words:
     words = _pairs("routes", text)
     if "to" not in words:
         raise ValueError("the destination is missing; begin with a network or default")
-    hosts = {word: _host(word, words[word]) for word in ("via", "src") if word in words}
+    hosts: Words = {word: _host(word, words[word]) for word in ("via", "src") if word in words}
     version = _version(words)
     first = FIRST_METRIC[version]
     route: Words = {

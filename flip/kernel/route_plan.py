@@ -147,4 +147,4 @@ def _matched_by(entry: Entry) -> list[Entry]:
         omitted = {"via": None, "src": None, "mtu": 0, "mtu_locked": False}
         omitted["onlink"] = not entry.onlink  # a deletion ignores it
     choices = [{value, omitted.get(field, value)} for field, value in entry._asdict().items()]
-    return [entry._make(values) for values in product(*choices)]
+    return [type(entry)(*values) for values in product(*choices)]

@@ -190,7 +190,7 @@ class _Fields:
         return os.fsdecode(bytes(self.found[kind]).rstrip(b"\0")) if kind in self.found else None
 
     def metric(self, kind: int) -> int:
-        nested = attributes(self.found.get(METRICS, b""))
+        nested = attributes(self.found[METRICS]) if METRICS in self.found else {}
         return unpack(NUMBER, nested[kind])[0] if kind in nested else 0
 
     def network(self, kind: int, length: int) -> str:

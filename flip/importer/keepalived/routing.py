@@ -67,7 +67,7 @@ class RouteReader:
         if setting == "rules" and "priority" not in (RULE_WORDS.get(it, it) for it in item.words):
             # Among rules of equal priority the first would win, but in keepalived the last does.
             rule = READERS[setting](text)
-            ipv6 = ":" in rule.get("from", rule.get("to"))
+            ipv6 = ":" in rule["from" if "from" in rule else "to"]
             text += f" priority {next(self._priorities[ipv6])}"
         self._ledger.converted(item, f'"{setting}"')
         return VirtualRoute(item, text, READERS[setting](text))
