@@ -168,12 +168,11 @@ def _check(
             f"flip.service does not use {config.path}. Install the file where the unit expects it,"
             " or use --start-flip and --stop-flip."
         )
-    points = scope.points(addresses)
     if args.old or not args.run_scripts:  # a missing program must not block the way back
         hooks = or_exit(lambda: find_hooks(config, os.environ.get("PATH", os.defpath)))
-        check_scripts(hooks, () if args.run_scripts else {system for system, _ in points})
+        check_scripts(hooks, () if args.run_scripts else {name for name, _ in scope.vips.values()})
     scope.check_absent_servers()
-    return bool(args.old) and scope.check_placement(points)
+    return bool(args.old) and scope.check_placement(scope.points(addresses))
 
 
 def _set_boot(old: ManagedDaemon, new: ManagedDaemon) -> int:

@@ -49,22 +49,26 @@ PLACEHOLDER = "127.127.255.254"
 TABLE = "netdev flip_cutover"  # in nftables
 
 
-def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourResponder:
+def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourResponder | None:
     """Keep addresses, their routes and their virtual MACs working until `cleanup` is closed.
+
+    Without addresses, only create the interface, by which scripts recognize a cutover.
 
     :raises CutoverFailed: this host lacks something that is needed.
     :raises AddressError: netlink fails.
     """
     kernel = cleanup.enter_context(BlockingRequests(HostSockets()))
+    _add_to_device(kernel, addresses, cleanup)
+    remove_copies(kernel)
+    if not addresses:
+        return None
     table = listed()
     parents = dict(kernel.listing(all_links(), _macvlan_parent))
     by_number = {link.number: link for link in table.links.values()}
     links = {table.links[address.interface] for address in addresses}
     below = {link.name: by_number[parents.get(link.number, link.number)] for link in links}
-    _add_to_device(kernel, addresses, cleanup)
     for link in set(below.values()):
         _keep_ipv4(kernel, table, link, addresses, cleanup)
-    remove_copies(kernel)
     cleanup.callback(remove_copies, kernel)
     add_copies(kernel, addresses, {link.number: below[link.name].number for link in links})
     macs = {

@@ -12,6 +12,7 @@ import socket
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from textwrap import shorten
 
 import msgspec
 
@@ -81,7 +82,7 @@ class CutoverPeers:
     def tell(self, step: int, failure: str | None = None) -> None:
         """Publish a completed step, or a failure, at once."""
         self.own.step = step
-        self.own.failure = self.own.failure or (failure and failure[:LONGEST_FAILURE])
+        self.own.failure = self.own.failure or (failure and shorten(failure, LONGEST_FAILURE))
         self._send()
 
     def exchange(self) -> None:

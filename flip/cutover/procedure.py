@@ -7,7 +7,6 @@ is the same procedure with the daemons exchanged.
 
 from __future__ import annotations
 
-import math
 import os
 import select
 import shlex
@@ -34,7 +33,6 @@ MET, HELD, STANDBYS_STOPPED, STOPPED, OWNERS_STARTED, STARTED, DONE = range(1, 8
 ROLLBACK = 10
 MEETING = 600.0  # seconds to wait for the command on the other hosts
 PRESENT = 2.0  # seconds within which a waiting command must have been heard
-APPEARING = 10.0  # seconds between the end of a start command and the daemon's first sign of life
 SETTLING = 2.0  # seconds for the daemons' routes and scripts, and for a late handover to show
 LINGERING = 0.5  # seconds for which the last state is repeated, in case a datagram is lost
 SHOWN = 1000  # bytes of a failed command's output
@@ -127,8 +125,8 @@ class Cutover:
         self._complete(MET)
         if set(self._scope.present()) != set(self._addresses):
             raise CutoverFailed("The VIPs have moved since this command started. Run it again.")
+        self._responder = hold(self._addresses, cleanup)
         if self._addresses:
-            self._responder = hold(self._addresses, cleanup)
             self._say(f"Keeping {few([one.ip for one in self._addresses])} up.")
         self._complete(HELD)
 
@@ -195,7 +193,7 @@ class Cutover:
         if (failure := self._run(daemon.start)) is not None:
             raise CutoverFailed(failure)
         absent = f"{daemon.name} does not run after '{shlex.join(daemon.start)}'"
-        self._await(lambda: None if daemon.is_running() else absent, APPEARING, abortable=False)
+        self._await(lambda: None if daemon.is_running() else absent)
 
     def _needs_standbys(self, daemon: ManagedDaemon) -> bool:
         return not self._first and daemon.needs_peers(self._points)
@@ -236,17 +234,14 @@ class Cutover:
             printed = " ".join(output.read().decode(errors="replace").split()).removesuffix(".")
         return f"'{shown}' exited with status {process.returncode}: {printed or 'no output'}."
 
-    def _await(
-        self, awaited: Callable[[], str | None], limit: float = math.inf, *, abortable: bool = True
-    ) -> None:
+    def _await(self, awaited: Callable[[], str | None], *, abortable: bool = True) -> None:
         """Wait until `awaited` returns None; at the timeout, fail with what it returns."""
-        limit = min(limit, self._timeout)
-        deadline = time.monotonic() + limit
+        deadline = time.monotonic() + self._timeout
         while (reason := awaited()) is not None:
             if abortable:
                 self._check_aborted()
             if time.monotonic() >= deadline:
-                raise CutoverFailed(f"After {limit:g} s, {reason}.")
+                raise CutoverFailed(f"After {self._timeout:g} s, {reason}.")
             self._pause(2 * REPEAT)
 
     def _complete(self, step: int) -> None:

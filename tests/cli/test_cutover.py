@@ -85,7 +85,7 @@ class RefusalTests(CommandCase):
         self.refused("flip runs on b", "--without=b")
 
     def test_scripts(self):
-        """A script that could stop the service needs the guard, except on a standby."""
+        """A script that could stop the service needs the guard, also on a standby."""
         script = Path(self.mktemp()).absolute()
         script.write_text("#!/bin/sh\nsystemctl stop haproxy\n")
         script.chmod(0o755)
@@ -93,7 +93,6 @@ class RefusalTests(CommandCase):
         self.refused(f"stop and start: {script}.")
         self.accepted("--run-scripts")
         self.addresses.clear()
-        self.accepted()
-        self.addresses.append(on(VIP))
+        assert_that(self.check(), equal_to(1))
         script.write_text(f"#!/bin/sh\n{preflight.GUARD}\nsystemctl stop haproxy\n")
         self.accepted()

@@ -46,9 +46,7 @@ class CutoverTests(CutoverCase):
         """IPv6, a route, a rule, a kernel lease, and a script that would stop HAProxy."""
         lab = CutoverLab(self)
         script = lab.directory / "stop-haproxy"
-        on_a = f"ip address | grep -q {lab.hosts['a'].address}/"
-        stop = f"if {on_a}; then kill $(cat {lab.path('a', 'haproxy.pid')}); fi"
-        script.write_text(f"#!/bin/sh\n{GUARD}\n{stop}\n")
+        script.write_text(f"#!/bin/sh\n{GUARD}\nkill $(cat {lab.directory}/*haproxy.pid)\n")
         script.chmod(0o755)
         route = ROUTE.format(gateway=lab.client.address)
         lab.system["data"].append(VIP6)
