@@ -296,7 +296,7 @@ class Routes:
             or (
                 entry.dev not in changed
                 and entry.src not in sources
-                and changed.isdisjoint(self._spots.get(entry, ()))
+                and sources.isdisjoint(ip for _, ip in self._spots.get(entry, ()))
             )
         ]
         if removed:

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterable
 
 from flip.errors import AddressError
-from flip.kernel.interface import Address
+from flip.kernel.interface import Address, is_macvlan
 from flip.kernel.rtnetlink import RequestResult
 
 CAPABILITIES = (
@@ -89,7 +89,8 @@ def _reason(address: Address, verdict: RequestResult) -> str:
         case errno.EPERM:
             return f"CAP_NET_ADMIN is missing: {CAPABILITIES}"
         case errno.EACCES if address.version == 6:
-            return f"IPv6 is disabled on {name} (sysctl -w net.ipv6.conf.{name}.disable_ipv6=0)"
+            conf = "default" if is_macvlan(name) else name
+            return f"IPv6 is disabled on {name} (sysctl -w net.ipv6.conf.{conf}.disable_ipv6=0)"
         case errno.ENODEV:
             return f"{name} no longer exists"
         case errno.ENOBUFS | errno.ENOMEM:

@@ -17,7 +17,7 @@ from flip.kernel.interface import (
     is_macvlan,
 )
 from flip.kernel.rtnetlink import Request, RequestResult
-from flip.kernel.scope import lacking_for_macvlan
+from flip.kernel.scope import lacking_for_macvlan, lost_ipv6
 from flip.kernel.table import Table
 from flip.kernel.watch import KernelWatch
 from flip.log import Logger
@@ -54,10 +54,16 @@ class Macvlans:
             for one in changes
             if isinstance(one, AddAddress) and one.macvlan is not None
         }
+        if not puts:
+            return {}
         self._added.update(puts)
-        errors = {}
+        errors, with_ipv6 = {}, {puts[address] for address in puts if address.version == 6}
+        self._watch.drain()
         for macvlan in dict.fromkeys(puts.values()):
             try:
+                if macvlan in with_ipv6:  # keepalived disables it, and netlink cannot enable it
+                    names = [macvlan.name, *(link.name for link in self._rivals(macvlan))]
+                    await self._delete(filter(lost_ipv6, names))
                 await self._ensure(macvlan)
             except AddressError as error:
                 errors[macvlan.name] = error
@@ -89,7 +95,6 @@ class Macvlans:
             await self._require(f"configure {name}", requests.set_ipv4(link.number, settings))
 
     async def _ensure(self, macvlan: Macvlan) -> None:
-        self._watch.drain()
         links, name = self._table.links, macvlan.name
         parent, link = links.get(macvlan.parent), links.get(name)
         if parent is None:
@@ -100,12 +105,7 @@ class Macvlans:
         if link is not None and configured and link.mac == macvlan.mac and link.up >= parent.up:
             return
         await self.configure_parent(parent.name)
-        # Linux lets only one macvlan of a parent be up with a given address.
-        rivals = [
-            one
-            for one in links.values()
-            if (one.lower, one.mac) == (parent.number, macvlan.mac) and one.name != name
-        ]
+        rivals = self._rivals(macvlan)
         if link is None and rivals:
             await self._adopt(max(rivals, key=lambda one: one.up), macvlan)
         elif link is None:
@@ -114,6 +114,17 @@ class Macvlans:
             await self._delete(one.name for one in rivals if one.up)
         if name in links:  # otherwise a notification was lost, and the addresses are retried
             await self._configure(links[name], macvlan)
+
+    def _rivals(self, macvlan: Macvlan) -> list[Link]:
+        """Return the other macvlans with the same parent and MAC address; only one can be up."""
+        parent = self._table.links.get(macvlan.parent)
+        return [
+            link
+            for link in self._table.links.values()
+            if parent is not None
+            and (link.lower, link.mac) == (parent.number, macvlan.mac)
+            and link.name != macvlan.name
+        ]
 
     async def _adopt(self, link: Link, macvlan: Macvlan) -> None:
         """Rename a macvlan that already has the MAC address, so that its traffic keeps flowing."""

@@ -1,8 +1,8 @@
-"""The per-interface sysctls that determine how flip adds an IPv4 address."""
+"""The per-interface sysctls that determine how flip adds an address."""
 
 from __future__ import annotations
 
-CONF = "/proc/sys/net/ipv4/conf"
+CONF, CONF6 = "/proc/sys/net/ipv4/conf", "/proc/sys/net/ipv6/conf"
 NOT_OF_THE_HOST = 3  # arp_ignore value: do not answer for addresses of scope "host"
 
 
@@ -30,13 +30,19 @@ def lacking_for_macvlan(parent: str) -> dict[str, int]:
     return lacking
 
 
+def lost_ipv6(interface: str) -> bool:
+    """Return whether IPv6 is disabled on an interface, although a new one would have it."""
+    own, default = (_setting(name, "disable_ipv6", 0, ipv6=True) for name in (interface, "default"))
+    return bool(own) and not default
+
+
 def _arp_ignore(name: str) -> int:
     return _setting(name, "arp_ignore", 0)
 
 
-def _setting(name: str, setting: str, unknown: int) -> int:
+def _setting(name: str, setting: str, unknown: int, *, ipv6: bool = False) -> int:
     try:
-        with open(f"{CONF}/{name}/{setting}", "rb", buffering=0) as file:
+        with open(f"{CONF6 if ipv6 else CONF}/{name}/{setting}", "rb", buffering=0) as file:
             return int(file.read(32))
     except (OSError, ValueError):
         return unknown

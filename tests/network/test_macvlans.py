@@ -154,7 +154,7 @@ class MacvlanTests(LayerTestCase):
         assert_that(macvlans(self.one), empty())
 
     def test_keepalived(self) -> None:
-        """The macvlan of a killed keepalived is taken over, not replaced."""
+        """The macvlan of a killed keepalived is taken over, and replaced only to enable IPv6."""
         require("keepalived")
         directory = Path(self.mktemp()).resolve()
         directory.mkdir()
@@ -168,5 +168,7 @@ class MacvlanTests(LayerTestCase):
         self.put(FOUR)
         assert_that(macvlans(self.one), has_entries({NAME: has_entries(ifindex=before["ifindex"])}))
         self.assert_reached(VIPS[0])
-        self.owner.ask("remove", [FOUR])
+        self.put(FOUR, SIX)
+        self.assert_reached(*VIPS)
+        self.owner.ask("remove", [FOUR, SIX])
         assert_that(macvlans(self.one), empty())
