@@ -9,8 +9,10 @@ from hamcrest import (
     assert_that,
     contains_exactly,
     contains_inanyorder,
+    contains_string,
     empty,
     equal_to,
+    has_item,
     is_not,
     none,
     starts_with,
@@ -20,6 +22,8 @@ from hypothesis import strategies as st
 
 from flip.config import Check
 from flip.config.checks import host_and_port
+from flip.errors import ConfigError
+from flip.programs.hooks import find_hooks
 from tests.config.case import ConfigurationCase
 
 PLACE = "cluster.system.ip.check"
@@ -196,6 +200,27 @@ class SeveralChecksTests(ConfigurationCase):
         ):
             self.systems["ip"]["check"] = check
             assert_that(self.problems(), contains_exactly(starts_with(f"{PLACE}.{name}: {reason}")))
+
+    def test_missing_interface(self) -> None:
+        """An interface may appear later, so its absence is only a warning."""
+        self.systems["ip"]["check"] = [{"name": "a", "link": "nosuch0"}]
+        warning = f'{PLACE}[0].link: this host has no interface "nosuch0"'
+        assert_that(map(str, self.load().warnings), has_item(starts_with(warning)))
+
+    def test_unusable_ca_file(self) -> None:
+        """The file is looked for beside the configuration, before any check runs."""
+        self.systems["ip"]["check"] = {"http": "https://a/", "ca_file": "ca.pem"}
+        config = self.load()
+        expected = f"{PLACE}.ca_file: {config.path.parent / 'ca.pem'} cannot be read"
+        error = self.assertRaises(ConfigError, find_hooks, config, "")
+        assert_that(str(error), contains_string(expected))
+
+    def test_penalties_must_fit_a_record(self) -> None:
+        """Peers drop a record whose `standings` are too long."""
+        for number in range(30):
+            check = {"link": "eth1", "penalty": 1}
+            self.systems[f"{number:064}"] = self.systems["ip"] | {"check": check}
+        assert_that(self.problems(), has_item(contains_string("too many systems have penalties")))
 
     def test_digest(self) -> None:
         """A node that ignores penalties must not seem to compute the same placement."""

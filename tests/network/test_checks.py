@@ -55,3 +55,29 @@ class ServiceTests(SynchronousTestCase):
         for id in cluster.hosts:
             self.assertNotIn(TRACEBACK, cluster.logged(id))
             self.assertNotIn("is down", cluster.logged(id))
+
+
+class LinkTests(SynchronousTestCase):
+    """Link checks follow the events of the real kernel."""
+
+    skip = unavailable()
+
+    def test_carrier_and_removal(self) -> None:
+        """A lost carrier and a missing interface each demote a node, until they are repaired."""
+        cluster = LanCluster(**FAST | {"ping_timeout": 3000})
+        self.addCleanup(cluster.close)
+        cluster.system["check"] = [{"name": "uplink", "link": "up0", "penalty": 10}]
+        cluster.__enter__()  # the interface is missing everywhere, so no node is worse off
+        for id in HOME:
+            cluster.hosts[id].run("ip", "link", "add", "up0", "up", "type", "veth", "peer", "far0")
+        cluster.hosts["flip"].run("ip", "link", "set", "far0", "up")
+        cluster.await_addresses({"flip": {ONE, TWO}, "flip1": set()})
+        self.assertEqual(cluster.status("flip1")["systems"]["ip"]["penalty"], 10)
+        cluster.hosts["flip1"].run("ip", "link", "set", "far0", "up")
+        cluster.await_home()
+        cluster.hosts["flip"].run("ip", "link", "delete", "up0")
+        cluster.await_addresses({"flip": set(), "flip1": {ONE, TWO}})
+        (check,) = cluster.status("flip")["systems"]["ip"]["checks"]
+        self.assertEqual(check["reason"], "there is no interface up0")
+        for id in cluster.hosts:
+            self.assertNotIn(TRACEBACK, cluster.logged(id))
