@@ -290,6 +290,13 @@ class ShowTests(SynchronousTestCase):
             self.shown(), has_item("ip health check (unhealthy for 9.0 s): 10.0.0.9:80: refused")
         )
 
+    def test_named_checks(self) -> None:
+        """A failing check is shown with its name and its penalty."""
+        check = {"fit": False, "for": 9.0, "reason": "refused", "name": "db", "penalty": 20}
+        self.status["systems"]["ip"]["checks"] = [check]
+        expected = 'ip health check "db" (penalty 20 for 9.0 s): refused'
+        assert_that(self.shown(), has_item(expected))
+
     def test_arbiter(self) -> None:
         """A node without systems says so."""
         self.status["systems"] = {}

@@ -33,7 +33,7 @@ from flip.simulation.scaling import configured
 from flip.simulation.schedules import Schedule, play
 from flip.simulation.schedules.campaign import CHUNK, Progress, campaign, rehearse
 from flip.simulation.schedules.changing import CHANGES
-from flip.simulation.schedules.generator import CHANGING, CONSENSUS, generate
+from flip.simulation.schedules.generator import CHANGING, CONSENSUS, PENALTIES, generate
 from flip.simulation.schedules.shrinking import broken, shrink
 from flip.simulation.world import Violation
 from tests.matchers import has_items
@@ -368,7 +368,7 @@ for _path in FILES:
     _add(RegressionTests, "replay", _path, _path.stem)
 for _rule in DIRECTED:
     _add(RegressionTests, "direct", _rule, f"without_{_rule}")
-for _begin, _count in ((0, SAMPLE), (CHANGING, SAMPLE // 4)):
+for _begin, _count in ((0, SAMPLE), (CHANGING, SAMPLE // 4), (PENALTIES, 8)):
     for _first in range(_begin, _begin + _count, CHUNK):
         _seeds = range(_first, min(_first + CHUNK, _begin + _count))
         _add(RandomTests, "sample", _seeds, f"sample_from_{_first}")
