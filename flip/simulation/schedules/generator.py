@@ -37,6 +37,8 @@ CHANGING = 1_000_000  # first seed with configuration changes; lower seeds are u
 CONSENSUS = 2_000_000  # first seed whose changes go through consensus
 RESTARTS = 3_000_000  # first seed with graceful restarts
 PENALTIES = 4_000_000  # first seed with several checks and penalties
+DEMOTIONS = 0.5  # share of those: one node stays demoted after the other faults have ended
+DEMOTED = 15.0  # seconds; longer than the cluster may take to move its data points
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
 
 
@@ -72,7 +74,11 @@ def _with_penalties(rng: random.Random, schedule: Schedule) -> Schedule:
     kinds: Kinds = {_Draw.named_check: 3, _Draw.uplink: 1}
     draw = _Draw(rng, dict(schedule.config), schedule.duration, kinds)
     faults = (*schedule.faults, *(draw.fault() for _ in range(rng.randint(2, 6))))
-    return replace(schedule, faults=tuple(sorted(faults, key=_begin)))
+    duration = schedule.duration
+    if rng.random() < DEMOTIONS:
+        duration += DEMOTED
+        faults += (f"fail-check n1/s/minor@{schedule.duration}-{duration}",)
+    return replace(schedule, duration=duration, faults=tuple(sorted(faults, key=_begin)))
 
 
 def _with_restarts(rng: random.Random, schedule: Schedule) -> Schedule:
