@@ -105,9 +105,9 @@ class HealthCheck:
         if check == before:
             return
         self.condition = self.condition._replace(successes=0, failures=0)
-        self._apply()
-        if check.name != before.name:
+        if check.name != before.name:  # first, or peers would see the penalty twice
             self._eligibility.penalize(self._system, before.name, 0)
+        self._apply()
         if (check.kind == "link") != (before.kind == "link"):
             self.stop()
             self._stopped = False
