@@ -8,7 +8,7 @@ from flip.checks.link import LinkProbe
 from flip.config import Config
 from flip.errors import CheckFailed
 from flip.simulation.distributions import Uniform
-from flip.simulation.faults.checks import affects
+from flip.simulation.health import affects
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor

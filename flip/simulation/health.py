@@ -2,22 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import NamedTuple
 
 from flip.config import Check
-from flip.simulation.faults.checks import affects
 from flip.simulation.machine import Machine
 from flip.wire.eligibility import EligibilityState, penalties
 
 
-class Health(NamedTuple):
+class TrueHealth(NamedTuple):
     """The consequences of a set of failing checks."""
 
     unhealthy: bool
     penalty: int
 
 
-def true_health(machine: Machine, system: str) -> tuple[Health, Health]:
+def affects(faulty: Collection[str], system: str, check: Check) -> bool:
+    """Return whether a check is among `faulty`, which has SYSTEM and SYSTEM/CHECK entries.
+
+    Link checks are never affected, because they follow the state of their interface.
+    """
+    return check.kind != "link" and (system in faulty or f"{system}/{check.name}" in faulty)
+
+
+def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     """Return the best and the worst health that the current faults justify.
 
     The two differ only while a check flaps.
@@ -27,9 +35,9 @@ def true_health(machine: Machine, system: str) -> tuple[Health, Health]:
     flapping = [check for check in checks if affects(machine.ailing.flaps, system, check)]
     connected = machine.placement.connected(system)
 
-    def health(failed: set[Check]) -> Health:
+    def health(failed: set[Check]) -> TrueHealth:
         unhealthy = not connected or any(not check.penalty for check in failed)
-        return Health(unhealthy, sum(check.penalty for check in failed))
+        return TrueHealth(unhealthy, sum(check.penalty for check in failed))
 
     return health({*failing}), health({*failing, *flapping})
 

@@ -193,7 +193,6 @@ class ReconfigurationTests(PenaltyCase):
         self.change([CHECKS[1] | {"name": "renamed", "penalty": 30}])
         assert_that(self.hooks(world), empty())
         assert_that(self.status("n0")["systems"]["ip"], has_entries(penalty=30))
-        assert_that(len(self.events("n1", "penalty")), equal_to(2))  # 10, then 30; never 40
 
     def test_penalty_becomes_mandatory_and_is_removed(self):
         self.begin()

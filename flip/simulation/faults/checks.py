@@ -3,23 +3,15 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
-from flip.config import Check, Config
+from flip.config import Config
 from flip.simulation.faults.scoped import Scoped
 
 if TYPE_CHECKING:
     from flip.simulation.machine import Machine
-
-
-def affects(faulty: Collection[str], system: str, check: Check) -> bool:
-    """Return whether a check is among `faulty`, which has SYSTEM and SYSTEM/CHECK entries.
-
-    Link checks are never affected, because they follow the state of their interface.
-    """
-    return check.kind != "link" and (system in faulty or f"{system}/{check.name}" in faulty)
 
 
 @dataclass(frozen=True)
