@@ -145,7 +145,8 @@ class Failback:
             return  # the first updates after a stall are stale
         self._settled = True
         for system in sorted(self._returning):
-            self._return(system)
+            if not self._awaits(system):
+                self._return(system)
         for system, incumbents in list(self._incumbents.items()):
             if not self._eligibility.excluded(RETURNED, system):
                 del self._incumbents[system]
@@ -188,7 +189,7 @@ class Failback:
         seconds = self._systems[system].failback
         if not seconds:
             return
-        if not self._membership.settled:
+        if not self._membership.settled or self._awaits(system):
             self._incumbents.pop(system, None)
             self._returning.add(system)
             self._keep_out(system, math.inf)
@@ -209,6 +210,16 @@ class Failback:
         elif system in self._returning:
             self._eligibility.admit(RETURNED, system)
         self._returning.discard(system)
+
+    def _awaits(self, system: str) -> bool:
+        """Return whether peers may be serving, and none has sent its record since startup.
+
+        With a witness, a node is ready once its peer answers a ping, which may precede the sync.
+        """
+        if system not in self._undecided or not self._cluster_view.may_serve(system):
+            return False
+        roster = self._membership.roster
+        return all(roster[id].record is None for id in roster.others)
 
     def _as_healthy(self, system: str, peers: frozenset[str]) -> frozenset[str]:
         """Return the peers whose penalty is not higher than this node's."""

@@ -167,6 +167,18 @@ class StartTests(FailbackCase):
         self.act()
         assert_that(self.word(), equal_to(EligibilityState.FIT))
 
+    def test_ready_before_any_record(self) -> None:
+        """A node that a witness makes ready before the sync decides when a record arrives."""
+        for phase, status, state in (
+            (Phase.HELD, Status.ACTIVE, EligibilityState.RETURNED),
+            (Phase.UNSURE, Status.JOINING, EligibilityState.FIT),
+        ):
+            self.build(failback=math.inf, hear=None)
+            self.act()
+            self.others.say("flip1", {"ip": {"b": phase}}, status=status)
+            self.wait()
+            assert_that(self.word(), equal_to(state))
+
     def test_settles_again(self) -> None:
         """To settle once more is not to start."""
         self.act()
