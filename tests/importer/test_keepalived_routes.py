@@ -32,8 +32,16 @@ class RouteTests(ConversionCase):
         """They are dropped where keepalived's entry took effect."""
         rules = self.entries("rules", "from 10.0.0.1/24 fwmark 8/8 table 1 priority 5")
         assert_that(rules, equal_to(["from 10.0.0.0/24 fwmark 8/8 table 1 priority 5"]))
-        assert_that(self.entries("routes", "fd00::1/64;10.0.0.1/24"), equal_to(["fd00::/64"]))
+        assert_that(
+            self.entries("routes", "fd00::1/64;10.0.0.1/24"), equal_to(["fd00::/64 metric 1024"])
+        )
         self.assert_reported("Unsupported: 10.0.0.1/24")
+
+    def test_ipv6_metric(self):
+        """An IPv6 route keeps the kernel's default, where flip would choose 1."""
+        lines = "fd01::/64;fd02::/64 metric 5;fd03::/64 priority 6;10.0.0.0/8"
+        routes = ["fd01::/64 metric 1024", *lines.split(";")[1:]]
+        assert_that(self.entries("routes", lines), equal_to(routes))
 
     def test_protocol(self):
         routes = self.entries("routes", "blackhole default protocol static")

@@ -8,12 +8,13 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from itertools import count, pairwise
 
-from flip.config.route_syntax import READERS, RULE_WORDS, unsupported
+from flip.config.route_syntax import READERS, ROUTE_WORDS, RULE_WORDS, unsupported
 from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.resources import InstanceLink
 from flip.importer.syntax import Directive
 
 FIRST_PRIORITY = 16384  # keepalived numbers the rules without one downwards, in each IP version
+IPV6_METRIC = 1024  # Linux gives it to keepalived's IPv6 routes; flip's default is 1
 
 _ONLY_FOR_KEEPALIVED = ("no_track", "add", "append", "prepend")
 _DEVICES = ("dev", "iif", "oif")
@@ -69,6 +70,9 @@ class RouteReader:
             rule = READERS[setting](text)
             ipv6 = ":" in rule["from" if "from" in rule else "to"]
             text += f" priority {next(self._priorities[ipv6])}"
+        if setting == "routes" and "metric" not in (ROUTE_WORDS.get(it, it) for it in item.words):
+            ipv6 = ":" in READERS[setting](text)["to"]
+            text += f" metric {IPV6_METRIC}" if ipv6 else ""
         self._ledger.converted(item, f'"{setting}"')
         return VirtualRoute(item, text, READERS[setting](text))
 
