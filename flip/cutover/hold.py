@@ -9,14 +9,12 @@ connection.
 from __future__ import annotations
 
 import fcntl
-import json
-import shutil
 import socket
 import struct
-import subprocess
 from collections.abc import Collection, Iterable
 from contextlib import ExitStack
 
+from flip.cutover.firewall import bypass
 from flip.cutover.responder import NeighbourResponder
 from flip.cutover.routes import add_copies, remove_copies
 from flip.errors import CutoverFailed
@@ -46,7 +44,6 @@ SET_INTERFACE, TUN = 0x400454CA, 0x0001  # TUNSETIFF, IFF_TUN
 OTHER_NAMESPACE = 37  # IFLA_LINK_NETNSID
 # Linux deletes all IPv4 routes through an interface together with its last address.
 PLACEHOLDER = "127.127.255.254"
-TABLE = "netdev flip_cutover"  # in nftables
 
 
 def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourResponder | None:
@@ -82,7 +79,7 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourRespond
         raise CutoverFailed(f"Cannot listen to ARP and neighbour discovery: {error}.") from error
     macvlans = [(link, below[link.name]) for link in links if below[link.name] != link]
     if macvlans:
-        _bypass(macvlans, cleanup)
+        bypass(macvlans, cleanup)
     return responder
 
 
@@ -144,30 +141,3 @@ def _macvlan_parent(message: Message) -> tuple[int, int] | None:
     link = read_new_link(message)
     outside = OTHER_NAMESPACE in attributes(message.payload[LINK_HEADER.size :])
     return None if link is None or link.lower is None or outside else (link.number, link.lower)
-
-
-def _bypass(macvlans: Iterable[tuple[Link, Link]], cleanup: ExitStack) -> None:
-    """Readdress the frames for virtual MACs to the parent, which then accepts them itself.
-
-    Two macvlans cannot have one MAC address at the same time, so there is a gap between them.
-    """
-    if shutil.which("nft") is None:
-        raise CutoverFailed("Keeping a virtual MAC needs the program nft. Install nftables.")
-    chains = "".join(
-        f"chain virtual_mac_{link.number} {{\n"
-        f"type filter hook ingress device {json.dumps(parent.name)} priority 0\n"
-        f"ether daddr {link.mac.hex(':')} ether daddr set {parent.mac.hex(':')}"
-        " meta pkttype set host\n}\n"
-        for link, parent in macvlans
-    )
-    delete = f"table {TABLE}\ndelete table {TABLE}\n"  # succeeds whether or not it exists
-    _nft(f"{delete}table {TABLE} {{\n{chains}}}\n")
-    cleanup.callback(_nft, delete)
-
-
-def _nft(script: str) -> None:
-    done = subprocess.run(
-        ("nft", "-f", "-"), input=script, capture_output=True, text=True, start_new_session=True
-    )
-    if done.returncode:
-        raise CutoverFailed(f"nft cannot change the table {TABLE}: {done.stderr.strip()}")

@@ -19,6 +19,7 @@ from ipaddress import ip_address
 from tempfile import TemporaryFile
 
 from flip.cutover.daemons import FlipDaemon, ManagedDaemon
+from flip.cutover.firewall import mute
 from flip.cutover.hold import hold, remove
 from flip.cutover.peers import REPEAT, CutoverPeers
 from flip.cutover.preflight import CutoverScope
@@ -134,12 +135,15 @@ class Cutover:
         owner = bool(self._addresses)
         if not owner:
             self._stop(old)
-        self._complete(STANDBYS_STOPPED)
-        if owner:
-            self._stop(old)
-        self._complete(STOPPED)
+        with ExitStack() as muted:
+            if owner and any(state.owner for state in self._peers.states.values()):
+                self._mute(muted)
+            self._complete(STANDBYS_STOPPED)
+            if owner:
+                self._stop(old)
+            self._complete(STOPPED)
         if self._responder is not None:
-            self._responder.announce()  # another owner may have taken over just before it stopped
+            self._responder.announce()  # in case another owner could not be muted
         if owner:
             self._start(new)
             self._await(lambda: None if self._needs_standbys(new) else self._awaited(new))
@@ -151,6 +155,15 @@ class Cutover:
         self._pause(SETTLING)
         self._await(lambda: self._awaited(new))
         self._complete(DONE)
+
+    def _mute(self, cleanup: ExitStack) -> None:
+        """Keep this host from attracting the traffic of the other owners, if it is able to."""
+        ips = self._scope.vips.keys() - {address.ip for address in self._addresses}
+        links = [link for link in listed().links.values() if link.announces and link.port is None]
+        try:
+            mute(ips, links, cleanup)
+        except CutoverFailed as error:
+            self._say(f"{error.details} The other hosts' VIPs may be interrupted briefly.")
 
     def _roll_back(self, reason: str) -> None:
         self._offset = ROLLBACK

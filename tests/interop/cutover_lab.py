@@ -48,6 +48,7 @@ class CutoverLab:
     """The hosts a, b and perhaps c, in the order of their priority. The client is the witness.
 
     :ivar system: flip's settings for the VIPs, and `settings` all of its file.
+    :ivar slow: the hosts whose stop commands take effect late.
     """
 
     def __init__(self, case, count=2):
@@ -56,6 +57,7 @@ class CutoverLab:
         self.directory = Path(cleanup.enter_context(TemporaryDirectory(prefix="flip-cutover-")))
         *hosts, self.client = cleanup.enter_context(Lan(count + 1, alone=False)).hosts
         self.hosts = dict(zip("abc", hosts, strict=False))
+        self.slow = set()
         self.system = {
             "provider": "address",
             "type": "failover",
@@ -105,12 +107,12 @@ class CutoverLab:
             "flip": f"{BIN}/twistd -n --pidfile= flip -c {self.path(id, 'flip.json')}",
             "other": f"keepalived -n -l -G -P -f {conf} -p {main} -r {child}",
         }
-        options = {}
+        options, pause = {}, "sleep 2; " if id in self.slow else ""
         for role, command in daemons.items():
             pid, log = self.path(id, f"{role}.pid"), self.path(id, f"{role}.log")
             start = START.format(pid=pid, command=command, log=log)
             options[f"--start-{role}"] = shlex.join(["sh", "-c", start])
-            options[f"--stop-{role}"] = shlex.join(["sh", "-c", f"kill $(cat {pid})"])
+            options[f"--stop-{role}"] = shlex.join(["sh", "-c", f"{pause}kill $(cat {pid})"])
         return options
 
     def flip(self, id, *words):

@@ -36,7 +36,7 @@ class ScenarioTests(CutoverCase):
         self.assert_undisturbed(clients)
 
     def test_two_owners(self):
-        """Each host is the master of one instance."""
+        """Each host is the master of one instance, and b is slow to stop its daemon."""
         lab, second = CutoverLab(self), "10.77.0.101"
         lab.system |= {"type": "shard", "data": [f"{VIP}/24", second]}
         lab.start()
@@ -48,6 +48,7 @@ class ScenarioTests(CutoverCase):
                 )
             lab.hosts[id].run("kill", "-HUP", lab.path(id, "other.pid").read_text().strip())
         wait_until(lambda: second in lab.ips("b") and second not in lab.ips("a"), "b serves")
+        lab.slow.add("b")
         self.there_and_back(lab, (VIP, second))
 
     def test_hangup(self):

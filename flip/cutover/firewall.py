@@ -1,0 +1,70 @@
+"""The temporary nftables rules of a cutover. Each table is deleted when `cleanup` is closed."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from collections.abc import Collection, Iterable
+from contextlib import ExitStack
+
+from flip.errors import CutoverFailed
+from flip.kernel.interface import Link
+
+
+def bypass(macvlans: Iterable[tuple[Link, Link]], cleanup: ExitStack) -> None:
+    """Readdress the frames for each macvlan to its parent, which then accepts them itself.
+
+    Two macvlans cannot have one MAC address at the same time, so there is a gap between them.
+
+    :raises CutoverFailed: nft is missing or fails.
+    """
+    chains = "".join(
+        _chain(
+            link,
+            f'ingress device "{parent.name}"',
+            f"ether daddr {link.mac.hex(':')} ether daddr set {parent.mac.hex(':')}"
+            " meta pkttype set host",
+        )
+        for link, parent in macvlans
+    )
+    _install("flip_cutover", chains, "Keeping a virtual MAC", cleanup)
+
+
+def mute(ips: Collection[str], links: Iterable[Link], cleanup: ExitStack) -> None:
+    """Drop what this host announces or answers for other hosts' VIPs; this needs Linux 5.16.
+
+    A daemon takes over the VIPs of a peer that stops a moment earlier. As long as the neighbours do
+    not learn of that, they keep sending to the peer, where the VIPs still work.
+
+    :raises CutoverFailed: nft is missing or fails.
+    """
+    by_match = {
+        "arp saddr ip": [ip for ip in ips if ":" not in ip],
+        "meta l4proto icmpv6 ip6 saddr": [ip for ip in ips if ":" in ip],
+    }
+    rules = [f"{match} {{ {', '.join(some)} }} drop" for match, some in by_match.items() if some]
+    chains = "".join(_chain(link, f'egress device "{link.name}"', *rules) for link in links)
+    _install("flip_cutover_mute", chains, "Stopping several owners at once", cleanup)
+
+
+def _chain(link: Link, hook: str, *rules: str) -> str:
+    lines = (f"chain link_{link.number} {{", f"type filter hook {hook} priority 0", *rules, "}\n")
+    return "\n".join(lines)
+
+
+def _install(name: str, chains: str, purpose: str, cleanup: ExitStack) -> None:
+    if shutil.which("nft") is None:
+        raise CutoverFailed(f"{purpose} needs the program nft, from the package nftables.")
+    table = f"table netdev {name}"
+    delete = f"{table}\ndelete {table}\n"  # succeeds whether or not it exists
+    _nft(f"{delete}{table} {{\n{chains}}}\n", name)
+    cleanup.callback(_nft, delete, name)
+
+
+def _nft(script: str, table: str) -> None:
+    done = subprocess.run(
+        ("nft", "-f", "-"), input=script, capture_output=True, text=True, start_new_session=True
+    )
+    if done.returncode:
+        reason = done.stderr.strip().partition("\n")[0]
+        raise CutoverFailed(f"nft cannot change the table {table}: {reason}.")
