@@ -5,7 +5,15 @@ from __future__ import annotations
 from hamcrest import assert_that, equal_to
 
 from flip.membership.roster import State
-from flip.simulation.report.recording import FaultMark, HookChange, Recording, Sharing, View
+from flip.simulation.faults.language import read
+from flip.simulation.report.recording import (
+    FaultMark,
+    HookChange,
+    PenaltyChange,
+    Recording,
+    Sharing,
+    View,
+)
 from flip.simulation.report.series import Series
 from flip.simulation.report.timeline import Tone, timeline
 from tests.cluster.case import ONE, TWO, ClusterTestCase, larger
@@ -133,6 +141,26 @@ class TimelineTests(ClusterTestCase):
             line.text for line in timeline(recording) if "start" in line.text or "exit" in line.text
         ]
         assert_that(told, equal_to(["flip1, flip, flip2 start", "flip2 exits unexpectedly"]))
+
+    def test_graceful_restart(self) -> None:
+        """The exit of ``flip restart`` is expected, and the node remains a live owner."""
+        world = self.cluster(seed=2)
+        recording = Recording(world)
+        world.start()
+        world.run(10)
+        read("upgrade flip1@10").befall(world["flip1"])
+        world.run(10)
+        told = [line.text for line in timeline(recording) if "exit" in line.text]
+        assert_that(told, equal_to(["flip1 exits for a graceful restart"]))
+        held = [one.now for (id, _), one in recording.live.items() if id == "flip1"]
+        assert_that(held[-1:], equal_to([True]))
+
+    def test_penalty(self) -> None:
+        """A penalty is told with its amount, and so is its end."""
+        change = PenaltyChange(5, "flip", "ip", 10)
+        self.recording.penalties += [change, change._replace(at=9, penalty=0)]
+        expected = "5.00 s: flip has a penalty of 10 for ip", "9.00 s: flip has no penalty for ip"
+        assert_that(self.told(), contains_exactly(*expected))
 
 
 class CrowdTests(ClusterTestCase):

@@ -16,7 +16,7 @@ class NodeFailure:
     """A failure of one node while others stayed sound; durations are in seconds.
 
     :ivar at: the time of the failure, on the world's clock.
-    :ivar how: "killed", "left", "frozen" or "cut off".
+    :ivar how: "killed", "left", "restarted", "frozen" or "cut off".
     :ivar lasted: the time until the node was sound again; None if it never recovered.
     :ivar suspected: the time until a sound node knew of the first failure vote against it.
     :ivar down: the time until the first sound node saw it as down or left.

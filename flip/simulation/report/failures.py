@@ -94,7 +94,9 @@ class _Replay:
         for id in sorted(before - sound):
             self._returning.pop(id, None)
             if sound:  # otherwise no sound node is left to detect the failure
-                failure = NodeFailure(id, at, HOW[self._recording.life[id].at(at)])
+                restarted = (at, id) in self._recording.restarts
+                how = "restarted" if restarted else HOW[self._recording.life[id].at(at)]
+                failure = NodeFailure(id, at, how)
                 self._open[id] = failure
                 self.failures.append(failure)
         for id in sorted(sound - before):

@@ -113,6 +113,15 @@ class EligibilityChange(NamedTuple):
     standing: EligibilityState
 
 
+class PenaltyChange(NamedTuple):
+    """A change in the sum of the penalties that a node advertises for a system."""
+
+    at: float
+    id: str
+    system: str
+    penalty: int
+
+
 class Lapse(NamedTuple):
     """The expiry of a data point's address in a machine's kernel."""
 
@@ -135,6 +144,7 @@ class Recording(WorldObserver):
     :ivar configs: the newest configuration that is active on any machine.
     :ivar points: every data point that was ever configured, with the latest version of its system.
     :ivar life: by machine, the state of its process.
+    :ivar restarts: the time and machine of each exit that is part of a graceful restart.
     :ivar has_quorum: by machine, whether its node believes that it has quorum.
     :ivar sound: the IDs of the machines whose process is running, is not leaving, and actually has
         direct two-way connectivity to a quorum. A witness counts as one more node, as does each
@@ -143,7 +153,8 @@ class Recording(WorldObserver):
         their advertised eligibility states: the eligible nodes, if there are any.
     :ivar served: by machine and data point, true from the start of `alive` to the end of `down`.
     :ivar live: like `served`, but true only while the resource is certainly active: from the
-        success of `alive` until `down` starts or the process exits, except while a link is down.
+        success of `alive` until `down` starts or the process exits other than for a graceful
+        restart, except while a link is down.
     :ivar answering: like `live`, but as a client sees it, so the process need not still run.
     :ivar asked: by single-owner data point, the machine that receives its traffic: the last one to
         announce it or to complete `alive`.
@@ -163,6 +174,8 @@ class Recording(WorldObserver):
         self.hooks: list[HookChange] = []
         self.links: list[LinkMark] = []
         self.words: list[EligibilityChange] = []
+        self.penalties: list[PenaltyChange] = []
+        self.restarts: set[tuple[float, str]] = set()
         self.lapses: list[Lapse] = []
         self.life = {id: Series(ProcessState.STOPPED) for id in ids}
         self.has_quorum = {id: Series(False) for id in ids}
@@ -183,6 +196,8 @@ class Recording(WorldObserver):
         # like `_confirmed_live`, but survives process exit
         self._activated: set[tuple[str, Point]] = set()
         self._by_hooks: set[str] = set()
+        self._restarting: set[str] = set()
+        self._advertised: Counter[tuple[str, str]] = Counter()  # penalties by machine and system
         self._apply_config(world.base)
         self._network_changes = -1
         self._confirmed: Counter[str] = Counter()  # by machine: nodes confirmed down by an operator
@@ -238,12 +253,26 @@ class Recording(WorldObserver):
         self._network_changes = -1
         if machine.node is not None and self.life[machine.id].now is ProcessState.STOPPED:
             machine.node.parts.membership.on_touch(partial(self._record_quorum, machine))
+            machine.node.parts.membership.roster.subscribe(lambda _: self._record_penalty(machine))
+        if machine.node is None and machine.id in self._restarting:
+            self._restarting.remove(machine.id)
+            self.restarts.add((now, machine.id))
+        elif machine.node is not None and machine.leaving and machine.node.restart.deadline:
+            self._restarting.add(machine.id)
         self.life[machine.id].set(now, _life(machine))
-        if machine.node is None:
+        if machine.node is None and (now, machine.id) not in self.restarts:
             for id, point in [*self._confirmed_live]:
                 if id == machine.id:  # the next process must confirm the resource again
                     self._set_confirmed_live(machine, point, False)
         self._record_quorum(machine)
+
+    def _record_penalty(self, machine: Machine) -> None:
+        for system in machine.config.me.systems if machine.node is not None else ():
+            penalty = advertised_penalty(machine, system)
+            if penalty != self._advertised[machine.id, system]:
+                self._advertised[machine.id, system] = penalty
+                self.penalties.append(PenaltyChange(self._world.now, machine.id, system, penalty))
+                self._network_changes = -1
 
     def _record_quorum(self, machine: Machine) -> None:
         in_touch = machine.node is not None and machine.node.parts.membership.in_touch

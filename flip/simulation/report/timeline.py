@@ -57,6 +57,7 @@ class Line(NamedTuple):
 
 STARTS = Verb("starts", "start")
 LEFT = Verb("has left", "have left")
+RESTARTS = Verb("exits for a graceful restart", "exit for a graceful restart")
 ENDS = Verb("exits unexpectedly", "exit unexpectedly", Tone.BAD)
 TOUCH = Verb("has quorum", "have quorum", Tone.GOOD)
 NO_TOUCH = Verb("loses quorum", "lose quorum", Tone.BAD)
@@ -85,6 +86,8 @@ SAYS = {
         "awaits the first health check of {what}", "await the first health check of {what}"
     ),
 }
+PENALTY = Verb("has a penalty of {what}", "have a penalty of {what}", Tone.BAD)
+NO_PENALTY = Verb("has no penalty for {what}", "have no penalty for {what}", Tone.GOOD)
 FAILS = {
     "alive": Verb(
         "cannot acquire {what}: alive failed", "cannot acquire {what}: alive failed", Tone.BAD
@@ -189,13 +192,22 @@ def _events(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
             yield answer.at, answer.id, TAKES, ()
         else:
             yield answer.at, answer.id, REFUSES, (answer.refusal,)
-    for word in recording.words:
-        yield word.at, word.id, SAYS[word.standing], (word.system,)
+    yield from _of_eligibility(recording)
     for point, sharing in recording.sharing.items():
         for interval, how in sharing.spans(recording.end):
             if how is not Sharing.NONE and interval.length >= BRIEF:
                 owners = recording.owners(point, interval.begin)
                 yield interval.begin, naming.point(point), SHARED[how], tuple(owners)
+
+
+def _of_eligibility(recording: Recording) -> Iterator[_RawEvent]:
+    for word in recording.words:
+        yield word.at, word.id, SAYS[word.standing], (word.system,)
+    for at, id, system, penalty in recording.penalties:
+        if penalty:
+            yield at, id, PENALTY, (f"{penalty} for {system}",)
+        else:
+            yield at, id, NO_PENALTY, (system,)
 
 
 def _lasting(views: Iterable[View]) -> Iterator[View]:
@@ -218,6 +230,8 @@ def _of_processes(recording: Recording) -> Iterator[_RawEvent]:
         for at, life in series.changes[1:]:
             if before is ProcessState.STOPPED:
                 yield at, id, STARTS, ()
+            elif (at, id) in recording.restarts:
+                yield at, id, RESTARTS, ()
             elif (
                 before is ProcessState.LEAVING and life is ProcessState.STOPPED and at not in killed
             ):
