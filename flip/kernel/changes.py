@@ -39,7 +39,7 @@ class Changes:
     it, however many batches the addition takes.
 
     :param now: returns the time in seconds.
-    :ivar macvlans: the interfaces that changes create and delete.
+    :param macvlans: the interfaces that changes create and delete.
     """
 
     def __init__(
@@ -50,8 +50,10 @@ class Changes:
         watch: KernelWatch,
         exchange: KernelRequests,
         farewell: ConnectionResetter,
+        *,
+        macvlans: Macvlans,
     ) -> None:
-        self.macvlans = Macvlans(table, watch, exchange)
+        self._macvlans = macvlans
         self._now = now
         self._table = table
         self._watch = watch
@@ -89,7 +91,7 @@ class Changes:
     async def _apply(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         with suppress(AddressError):  # if netlink is down, the removal fails too
             await self._resetter.bid(changes)
-        unusable = await self.macvlans.prepare(changes)
+        unusable = await self._macvlans.prepare(changes)
         results: _Results = []
         while len(results) < len(changes):
             results += await self._next(changes, len(results))
@@ -97,7 +99,7 @@ class Changes:
             await self._roll_back(changes, results)
         await self._retire_anchors()
         with suppress(AddressError):  # the addresses are gone, and the next start deletes the rest
-            await self.macvlans.retire({change.address.interface for change in changes})
+            await self._macvlans.retire({change.address.interface for change in changes})
         for at, change in enumerate(changes if unusable else ()):
             if isinstance(change, AddAddress):
                 results[at] = _worse(results[at], unusable.get(change.address.interface))

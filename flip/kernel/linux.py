@@ -27,6 +27,8 @@ from flip.kernel.interface import (
     RemoveAddress,
     Renewal,
 )
+from flip.kernel.macvlan_deletion import MacvlanDeleter
+from flip.kernel.macvlans import Macvlans
 from flip.kernel.neighbours import cached_ips
 from flip.kernel.packets import Packets
 from flip.kernel.plans import misplaced
@@ -69,8 +71,16 @@ class LinuxKernel:
         self._watch = KernelWatch(reactor, pace, self._table, self._exchange, self._sockets.netlink)
         connections = TcpConnections(self._sockets.diagnosis)
         resetter = ConnectionResetter(self._table, self._exchange, connections, pace)
+        self._deleter = MacvlanDeleter(reactor, self._table.links, lambda: self._sockets.netlink(0))
+        self._macvlans = Macvlans(self._table, self._watch, self._exchange, self._deleter)
         self._changes = Changes(
-            reactor.seconds, pace, self._table, self._watch, self._exchange, resetter
+            reactor.seconds,
+            pace,
+            self._table,
+            self._watch,
+            self._exchange,
+            resetter,
+            macvlans=self._macvlans,
         )
         self._packets = Packets(reactor, pace)
         self._gateways = Gateways(reactor.seconds)
@@ -89,7 +99,7 @@ class LinuxKernel:
             await self._watch.open()
             if not complaint:
                 self._open_packets()
-                await self._changes.macvlans.remove_leftovers()
+                await self._macvlans.remove_leftovers()
         except AddressError:
             self.stop()
             if not complaint:
@@ -100,7 +110,7 @@ class LinuxKernel:
         self._notifier.open()
 
     def stop(self) -> None:
-        """Close the sockets."""
+        """Close the sockets, and delete the macvlans that are no longer needed."""
         self._notifier.close()
         self._watch.close()
         self._exchange.close()
@@ -109,6 +119,7 @@ class LinuxKernel:
             reader.close()
         self._readers.clear()
         self._packets.close()
+        self._deleter.flush()
 
     def apply(
         self, changes: Sequence[AddAddress | RemoveAddress]
@@ -142,7 +153,7 @@ class LinuxKernel:
 
     async def _refresh(self, macvlan: Macvlan) -> None:
         await self._packets.send([(macvlan.name, reverse_request(macvlan.mac))])
-        await self._changes.macvlans.configure_parent(macvlan.parent)
+        await self._macvlans.configure_parent(macvlan.parent)
 
     def probe(self, address: Address) -> Deferred[str | None]:
         """Probe once for another host that has an address."""
@@ -163,8 +174,10 @@ class LinuxKernel:
         mac = await answered
         if mac is not None:
             shared = Macvlan(link.name, bytes.fromhex(mac.replace(":", "")))
-            if shared.name in self._table.links:  # the reply has led switches to the other host
-                await self._refresh(shared)
+            if shared.name in self._table.links and any(
+                one.interface == shared.name for one in self._table.addresses
+            ):
+                await self._refresh(shared)  # the reply has led switches to the other host
         return mac
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:

@@ -6,7 +6,7 @@ import errno
 from collections.abc import Iterable, Sequence
 
 from flip.errors import AddressError
-from flip.kernel import macvlan_requests as requests
+from flip.kernel import macvlan_requests
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import (
     AddAddress,
@@ -16,6 +16,7 @@ from flip.kernel.interface import (
     RemoveAddress,
     is_macvlan,
 )
+from flip.kernel.macvlan_deletion import MacvlanDeleter
 from flip.kernel.rtnetlink import Request, RequestResult
 from flip.kernel.scope import lacking_for_macvlan, lost_ipv6
 from flip.kernel.table import Table
@@ -38,7 +39,10 @@ _log = Logger()
 class Macvlans:
     """The macvlans that carry this process's addresses; `flip.kernel.changes` drives it."""
 
-    def __init__(self, table: Table, watch: KernelWatch, exchange: KernelRequests) -> None:
+    def __init__(
+        self, table: Table, watch: KernelWatch, exchange: KernelRequests, deleter: MacvlanDeleter
+    ) -> None:
+        self._deleter = deleter
         self._table = table
         self._watch = watch
         self._exchange = exchange
@@ -58,8 +62,11 @@ class Macvlans:
             return {}
         self._added.update(puts)
         errors, with_ipv6 = {}, {puts[address] for address in puts if address.version == 6}
+        macvlans = dict.fromkeys(puts.values())
+        for macvlan in macvlans:
+            await self._deleter.keep(macvlan.name)
         self._watch.drain()
-        for macvlan in dict.fromkeys(puts.values()):
+        for macvlan in macvlans:
             try:
                 if macvlan in with_ipv6:  # keepalived disables it, and netlink cannot enable it
                     names = [macvlan.name, *(link.name for link in self._rivals(macvlan))]
@@ -72,13 +79,17 @@ class Macvlans:
     async def retire(self, interfaces: Iterable[str]) -> None:
         """Delete those of the interfaces that are flip's macvlans and have none of its addresses.
 
-        Other addresses do not keep a macvlan, because the next owner needs its MAC address.
+        An empty one is silent, and is deleted later. One with other addresses is deleted at once,
+        because it would compete with the next owner for its MAC address.
         """
         if names := set(filter(is_macvlan, interfaces)):
             there = self._table.addresses
             self._added &= there.keys()
             used = {one.interface for one in there if there[one].marked or one in self._added}
-            await self._delete(names - used)
+            occupied = {one.interface for one in there}
+            for name in sorted(names - occupied):
+                self._deleter.schedule(name)
+            await self._delete((names & occupied) - used)
 
     async def remove_leftovers(self) -> None:
         """Delete flip's macvlans that have no address at all, such as those of a killed process."""
@@ -92,7 +103,9 @@ class Macvlans:
         """
         link = self._table.links.get(name)
         if link is not None and (settings := lacking_for_macvlan(name)):
-            await self._require(f"configure {name}", requests.set_ipv4(link.number, settings))
+            await self._require(
+                f"configure {name}", macvlan_requests.set_ipv4(link.number, settings)
+            )
 
     async def _ensure(self, macvlan: Macvlan) -> None:
         links, name = self._table.links, macvlan.name
@@ -109,7 +122,9 @@ class Macvlans:
         if link is None and rivals:
             await self._adopt(max(rivals, key=lambda one: one.up), macvlan)
         elif link is None:
-            await self._require(f"create {macvlan}", requests.create(macvlan, parent.number))
+            await self._require(
+                f"create {macvlan}", macvlan_requests.create(macvlan, parent.number)
+            )
         elif not link.up:
             await self._delete(one.name for one in rivals if one.up)
         if name in links:  # otherwise a notification was lost, and the addresses are retried
@@ -129,15 +144,15 @@ class Macvlans:
     async def _adopt(self, link: Link, macvlan: Macvlan) -> None:
         """Rename a macvlan that already has the MAC address, so that its traffic keeps flowing."""
         _log.info("taking over {name} as {macvlan}", name=link.name, macvlan=str(macvlan))
-        rename = requests.rename(link.number, macvlan.name)
+        rename = macvlan_requests.rename(link.number, macvlan.name)
         (result,) = await self._send(rename)
         if result.errno:
-            down = requests.set_up(link.number, up=False)
+            down = macvlan_requests.set_up(link.number, up=False)
             await self._require(f"rename {link.name} to {macvlan.name}", down, rename)
 
     async def _configure(self, link: Link, macvlan: Macvlan) -> None:
         """Apply the settings of a macvlan, and only then set it up."""
-        results = await self._send(*requests.silence_ipv6(link.number))
+        results = await self._send(*macvlan_requests.silence_ipv6(link.number))
         failed = next((result for result in results if result.errno), None)
         if failed is not None and failed.errno != errno.EAFNOSUPPORT:  # a host without IPv6
             _log.warn(
@@ -146,9 +161,12 @@ class Macvlans:
                 name=link.name,
                 error=str(failed),
             )
-        changes = [requests.set_ipv4(link.number, SETTINGS), requests.set_up(link.number, up=True)]
+        changes = [
+            macvlan_requests.set_ipv4(link.number, SETTINGS),
+            macvlan_requests.set_up(link.number, up=True),
+        ]
         if link.mac != macvlan.mac:
-            changes.insert(0, requests.set_mac(link.number, macvlan.mac))
+            changes.insert(0, macvlan_requests.set_mac(link.number, macvlan.mac))
         await self._require(f"set up {macvlan}", *changes)
         self._configured[link.name] = link.number
 
@@ -157,7 +175,7 @@ class Macvlans:
             link = self._table.links.get(name)
             if link is not None and link.lower is not None:
                 self._configured.pop(name, None)
-                (result,) = await self._send(requests.delete(link.number))
+                (result,) = await self._send(macvlan_requests.delete(link.number))
                 if result.errno not in (0, errno.ENODEV):
                     _log.error("cannot delete {name}: {error}", name=name, error=str(result))
 

@@ -125,6 +125,11 @@ class Session(LineOnlyReceiver):
         changes = [AddAddress(Address(*address), valid, macvlan=macvlan) for address in addresses]
         return texts(await self.kernel.apply(changes))
 
+    async def do_remove_and_list(self, addresses: list[list[Any]]) -> list[str]:
+        """Return the interfaces that exist at the moment when the removal is reported."""
+        await self.do_remove(addresses)
+        return [name for _, name in socket.if_nameindex()]
+
     async def do_refresh(self, parent: str, mac: str) -> None:
         await self.kernel.refresh(Macvlan(parent, bytes.fromhex(mac.replace(":", ""))))
 

@@ -8,7 +8,15 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, has_entries
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    has_item,
+)
 
 from flip.kernel.frames import reverse_request
 from flip.kernel.interface import Macvlan
@@ -70,6 +78,18 @@ class MacvlanTests(LayerTestCase):
             self.one.run("ip", "neigh", "flush", "all")
             self.two.run("ping", "-c1", "-w60", ip)
             assert_that(self.two.neighbour(ip), equal_to(MAC))
+
+    def await_deletion(self) -> None:
+        wait_until(lambda: not macvlans(self.one), "the macvlan is deleted")
+
+    def test_release(self) -> None:
+        """A removal does not wait for the deletion, and the addresses can return at any time."""
+        self.put(FOUR, SIX)
+        assert_that(self.owner.ask("remove_and_list", [FOUR, SIX]), has_item(NAME))
+        self.put(FOUR, SIX)
+        self.assert_reached(*VIPS)
+        self.owner.ask("remove", [FOUR, SIX])
+        self.await_deletion()
 
     def test_life(self) -> None:
         """It exists from the first address to the last, and is repaired in between."""
@@ -151,7 +171,7 @@ class MacvlanTests(LayerTestCase):
         assert_that(error, contains_string("the parent must be an Ethernet interface"))
         (error,) = self.owner.ask("put_virtual", [FOUR], "eth0", MAC, 0)
         assert_that(error, contains_string("invalid lifetime"))
-        assert_that(macvlans(self.one), empty())
+        self.await_deletion()
 
     def test_keepalived(self) -> None:
         """The macvlan of a killed keepalived is taken over, and replaced only to enable IPv6."""
@@ -171,4 +191,4 @@ class MacvlanTests(LayerTestCase):
         self.put(FOUR, SIX)
         self.assert_reached(*VIPS)
         self.owner.ask("remove", [FOUR, SIX])
-        assert_that(macvlans(self.one), empty())
+        self.await_deletion()
