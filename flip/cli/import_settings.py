@@ -128,7 +128,9 @@ def _settings(conversion: Conversion, options: ImportOptions, port: int) -> dict
 
 
 def _comments(conversion: Conversion) -> Comments:
-    comments = {**TOP_COMMENTS, **{(name,): text for name, text in conversion.comments.items()}}
+    comments = dict(TOP_COMMENTS)
+    for name, text in conversion.comments.items():
+        comments[name,] = text
     lease = ("config", "kernel_lease")
     for number, (name, system) in enumerate(conversion.systems.items()):
         explained = {} if number else {lease: SYSTEM_COMMENTS[lease]}

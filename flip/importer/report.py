@@ -45,7 +45,7 @@ def full(conversion: Conversion) -> str:
     entries = sorted(
         conversion.entries, key=lambda one: (position[one.location.file], one.location.line)
     )
-    lines = []
+    lines: list[str] = []
     for file, own in groupby(entries, key=lambda entry: entry.location.file):
         lines += ("", escape_line(f"Directives in {file}"), *map(_row, own))
     return summary(conversion) + "\n".join(lines) + "\n"

@@ -197,6 +197,19 @@ class CheckTests(ConversionCase):
         self.system(*weighted(-6, -6))
         self.assert_reported("If s0 fails on a, flip prefers b and keepalived a")
 
+    def test_weights_without_preemption(self):
+        settings = self.system(*weighted(-20, a="priority 110;nopreempt", b="nopreempt"))
+        assert_that(settings, not_(has_key("check")))
+        self.system(*weighted(-20, a="priority 110;nopreempt"))
+        self.assert_reported("In flip, a takes over at once", "the same penalty as a standby")
+
+    def test_weights_that_keepalived_ignores(self):
+        """In a sync group, a script with a weight does not count, and a link loses its weight."""
+        top = f"{SCRIPT}vrrp_sync_group G {{;group {{ V }};}};"
+        lines = "track_script { chk weight -20 };track_interface { eth1 weight -20 }"
+        settings = self.system(*halves(lines, top=top))
+        assert_that(settings["check"], equal_to([{"name": "eth1", "link": "eth1"}]))
+
     def test_a_script_defined_below_its_use_is_ignored(self):
         settings = self.system(instance("track_script { chk }") + SCRIPT)
         assert_that(settings, not_(has_key("check")))

@@ -97,8 +97,10 @@ def _leave_out(ledger: Ledger, plan: SystemPlan) -> None:
     for node in plan.instances:
         for owner in plan.owners(node):
             ledger.unsupported(owner.directive, f"This has no address. {_WITHOUT_ADDRESS}.")
-            for one in (*owner.trackers, *owner.commands.values()):
-                ledger.unsupported(one.directive, "")
+            for tracker in owner.trackers:
+                ledger.unsupported(tracker.directive, "")
+            for command in owner.commands.values():
+                ledger.unsupported(command.directive, "")
 
 
 def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Election]) -> int:
@@ -188,11 +190,11 @@ def _system(ledger: Ledger, plan: SystemPlan, lease: int, conversion: Conversion
 
 
 def _order_comment(plan: SystemPlan, ranking: Ranking) -> str:
-    priorities = (
+    priorities = ", ".join(
         f"{node} {ranking.priority(node) if node in plan.instances else 'unknown'}"
         for node in ranking.order
     )
-    return f"The first healthy node serves. Priorities in keepalived: {', '.join(priorities)}."
+    return f"The first healthy node serves. keepalived's priorities, if healthy: {priorities}."
 
 
 def _notify_scripts(plan: SystemPlan) -> Iterator[notify.Scripts]:

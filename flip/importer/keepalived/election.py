@@ -80,8 +80,8 @@ class Ranking:
         if len(self.order) > 2:
             difference(
                 AFTER_CRASH,
-                "If the owner fails while a node that has returned waits for failback, flip prefers"
-                " a node that was never away; keepalived prefers the higher priority.",
+                "If the owner fails while a node waits for failback, a third node can hold the"
+                " addresses for a moment before the waiting node takes over.",
                 *plan.causes,
             )
         if delay is None:
@@ -122,6 +122,14 @@ class Ranking:
         mismatches = (pair.mismatch(case) for case in _failures(names) for pair in pairs)
         if example := next(filter(None, mismatches), None):
             self._ledger.difference(AFTER_CHECK, example, *self._plan.causes)
+        if names and any(self._delay(pair.better, pair.worse) is None for pair in pairs):
+            self._ledger.difference(
+                AFTER_CHECK,
+                "When a failed check gives the owner the same penalty as a standby, flip prefers"
+                f" the order {', '.join(self.order)}; keepalived leaves the addresses where they"
+                " are.",
+                *self._plan.causes,
+            )
         if names and (reluctant := [id for id in self._known if self._elections[id].delay != 0]):
             self._ledger.difference(
                 AFTER_CHECK,
