@@ -22,13 +22,13 @@ from flip.config.settings import PORT
 from flip.errors import ConfigError, HookNotFound, UnusableOption
 from flip.importer import vippy
 from flip.importer.detect import FileFormat, importable_format
-from flip.importer.keepalived import conversion as keepalived
+from flip.importer.keepalived.conversion import convert
 from flip.importer.model import Conversion, ImportOptions, ReportNote
 from flip.importer.source import ImportRefused, Location, Obstacle
 from flip.kernel.table_names import table_number
 from flip.programs.hooks import find_hook
 
-CONVERTERS = {FileFormat.KEEPALIVED: keepalived.convert, FileFormat.VIPPY: vippy.convert}
+CONVERTERS = {FileFormat.KEEPALIVED: convert, FileFormat.VIPPY: vippy.convert}
 
 
 @dataclass(frozen=True, slots=True)
