@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import flip.importer.keepalived.conversion
 from flip.cli.init_settings import KEY_FILE, SYSTEM_COMMENTS, TOP_COMMENTS, Comments, read_nodes
 from flip.cli.keygen import new_key
 from flip.config import Config, Problem
@@ -22,13 +23,15 @@ from flip.config.settings import PORT
 from flip.errors import ConfigError, HookNotFound, UnusableOption
 from flip.importer import vippy
 from flip.importer.detect import FileFormat, importable_format
-from flip.importer.keepalived.conversion import convert
 from flip.importer.model import Conversion, ImportOptions, ReportNote
 from flip.importer.source import ImportRefused, Location, Obstacle
 from flip.kernel.table_names import table_number
 from flip.programs.hooks import find_hook
 
-CONVERTERS = {FileFormat.KEEPALIVED: convert, FileFormat.VIPPY: vippy.convert}
+CONVERTERS = {
+    FileFormat.KEEPALIVED: flip.importer.keepalived.conversion.convert,
+    FileFormat.VIPPY: vippy.convert,
+}
 
 
 @dataclass(frozen=True, slots=True)
