@@ -204,11 +204,11 @@ class CheckTests(ConversionCase):
         self.assert_reported("In flip, a takes over at once", "the same penalty as a standby")
 
     def test_weights_that_keepalived_ignores(self):
-        """In a sync group, a script with a weight does not count, and a link loses its weight."""
+        """In a sync group, a script with a weight does not count, but a link does."""
         top = f"{SCRIPT}vrrp_sync_group G {{;group {{ V }};}};"
         lines = "track_script { chk weight -20 };track_interface { eth1 weight -20 }"
         settings = self.system(*halves(lines, top=top))
-        assert_that(settings["check"], equal_to([{"name": "eth1", "link": "eth1"}]))
+        assert_that(settings["check"], equal_to([{"name": "eth1", "link": "eth1", "penalty": 20}]))
 
     def test_a_script_defined_below_its_use_is_ignored(self):
         settings = self.system(instance("track_script { chk }") + SCRIPT)

@@ -101,6 +101,7 @@ PAIR = {
     "group_1": Setup(f"{A_FIRST};{tracking('service')}", "abaaabaa-"),
     "group_2": Setup(A_FIRST, "abaaabaa-", address="fd77::{}/64"),
     "ignored_weight": Setup(f"{A_FIRST};{tracking('service weight -20')}", "abaaaaaaa"),
+    "link_weight": Setup(f"{A_FIRST};{tracking('svc weight -20', kind='interface')}", "abaaabaaa"),
     "unicast": Setup(f"{A_FIRST};unicast_peer {{;@a 10.77.0.2;@b 10.77.0.1;}}", "abaaaaaaa"),
     "vmac": Setup(f"{A_FIRST};use_vmac;{tracking('service')}", "abaaabaa-"),
 }
@@ -109,6 +110,11 @@ vrrp_sync_group dual_stack {
     group {
         group_1
         group_2
+    }
+}
+vrrp_sync_group weighted {
+    group {
+        link_weight
     }
 }
 vrrp_sync_group alone {

@@ -226,19 +226,19 @@ class _NodeReader:
     def _without_ignored_weights(self, instance: Instance) -> Instance:
         """Apply keepalived's restrictions on weights in sync groups and at priority 255."""
         grouped = instance.group is not None and not instance.group.member_weights
-        if not grouped and instance.election.priority != OWNER:
+        is_owner = instance.election.priority == OWNER
+        if not (grouped or is_owner):
             return instance
         kept = []
         for tracker in instance.trackers:
-            if not tracker.weight:
+            # In a group, keepalived claims to ignore the weight of a link too, but applies it.
+            if not tracker.weight or not (is_owner or tracker.command):
                 kept.append(tracker)
-            elif grouped and "link" in tracker.check:
-                kept.append(replace(tracker, weight=0))
             else:
-                where = "on an instance of a sync group" if grouped else f"at priority {OWNER}"
+                where = f"at priority {OWNER}" if is_owner else "on an instance of a sync group"
                 self._ledger.unsupported(
                     tracker.directive,
-                    f"keepalived ignores a tracker with a weight {where}, so flip does not run it."
+                    f"keepalived ignores this, with its weight, {where}, so flip does not run it."
                     " To make a failure move the addresses, remove the weight and import again.",
                 )
         return replace(instance, trackers=tuple(kept))
