@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
-from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any
 
 from flip.config.checks import CHECK
+from flip.config.conformance import conforms, is_address
 from flip.config.locations import JsonPath, ValidationIssue, closest, meant, place, shown
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
@@ -27,14 +27,19 @@ _SECTIONS = (
 
 def faults(value: Any) -> Iterator[ValidationIssue]:
     """Yield every schema violation in a JSON value."""
-    for error in _validator().iter_errors(value):
-        yield from _faults(error)
+    if not conforms(value, _schema()):
+        for error in _validator().iter_errors(value):
+            yield from _faults(error)
 
 
 def fits(value: Any, schema: dict[str, Any]) -> bool:
     """Return whether a value conforms to the schema of a setting."""
-    found: bool = _validator().evolve(schema=schema).is_valid(value)
-    return found
+    return conforms(value, schema)
+
+
+@cache
+def _schema() -> dict[str, Any]:
+    return schema()
 
 
 @cache
@@ -43,15 +48,10 @@ def _validator() -> Any:
     from jsonschema import Draft202012Validator, FormatChecker, validators
 
     checker = FormatChecker(formats=())
-    checker.checks("ip", raises=ValueError)(_is_address)
+    checker.checks("ip")(is_address)
     extend: Any = validators.extend  # untyped
     keywords = {"items": _items, "uniqueItems": _unique}
-    return extend(Draft202012Validator, keywords)(schema(), format_checker=checker)
-
-
-def _is_address(value: Any) -> bool:
-    """Check the "ip" format; raise ValueError for a string that is not an IP address."""
-    return not isinstance(value, str) or bool(ip_address(value))
+    return extend(Draft202012Validator, keywords)(_schema(), format_checker=checker)
 
 
 def _items(validator: Any, asked: Any, value: Any, _schema: Any) -> Iterator[ValidationError]:

@@ -1,0 +1,60 @@
+"""`flip.config.conformance` agrees with jsonschema."""
+
+from hamcrest import assert_that, equal_to
+from hypothesis import given
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.config.address_settings import CONFIG
+from flip.config.conformance import _KEYWORDS, conforms
+from flip.config.schema import _validator
+from flip.config.settings import schema
+
+
+def subschemas(one):
+    """Yield a schema and all that it contains."""
+    if isinstance(one, dict):
+        yield one
+        single = [
+            one.get(name) for name in ("items", "not", "additionalProperties", "propertyNames")
+        ]
+        many = [*one.get("anyOf", ()), *one.get("prefixItems", ())]
+        for inner in (*single, *many, *one.get("properties", {}).values()):
+            yield from subschemas(inner)
+
+
+SCHEMAS = [one for top in (schema(), *(each.schema for each in CONFIG)) for one in subschemas(top)]
+NAMES = sorted({name for one in SCHEMAS for name in one.get("properties", ())})
+EDGES = [
+    *(None, True, False, 0, 1, 1.0, 1.5, -1, float("inf"), float("nan")),
+    *("", " ", ".", "a", "a\n", "a\0", "auto", "::1", "10.0.0.1", "h:1", "http://h", "x" * 65),
+    *([], [""], ["a"], ["a", "a"], ["a", ""], [1], [*"abcdefghijklmnop"], {}, {"": {}}, {"a": {}}),
+]
+VALUES = st.recursive(
+    st.sampled_from(EDGES),
+    lambda inner: (
+        st.lists(inner, max_size=3) | st.dictionaries(st.sampled_from(NAMES), inner, max_size=3)
+    ),
+    max_leaves=6,
+)
+
+
+class ConformanceTests(SynchronousTestCase):
+    def assert_agrees(self, value, one):
+        expected = _validator().evolve(schema=one).is_valid(value)
+        assert_that(conforms(value, one), equal_to(expected), f"{value!r} in {one}")
+
+    def test_every_keyword_is_implemented(self):
+        assert_that({name for one in SCHEMAS for name in one} - _KEYWORDS.keys(), equal_to(set()))
+
+    def test_edges(self):
+        for one in SCHEMAS:
+            limits = [one[name] for name in ("minimum", "maximum") if name in one]
+            for value in (*EDGES, *(limit + step for limit in limits for step in (-1, 0, 1))):
+                self.assert_agrees(value, one)
+
+    @given(VALUES)
+    def test_nested_values(self, value):
+        for one in SCHEMAS:
+            if one.keys() & {"properties", "items", "anyOf"}:
+                self.assert_agrees(value, one)
