@@ -566,6 +566,8 @@ RENAMED = {
     "flip.web.connection.Endless": "StreamingResponse",
     "flip.web.connection.Reading": "ApiRequest",
     "flip.web.response.Sparing": "TimedCache",
+    "flip.tap.Daemon": "flip.daemon.Daemon",
+    "flip.tap.use_monotonic_clock": "flip.process.reactor.use_monotonic_clock",
     "flip.wire.messages.CouncilAnswer": "ConsensusResponse",
     "flip.wire.messages.CouncilQuestion": "ConsensusRequest",
     "flip.wire.messages.Matter": "RequestType",
@@ -709,21 +711,40 @@ def _module_of(path: str) -> str:
 
 
 def _add_aliases(module: ModuleType, paths: Sequence[str]) -> None:
+    elsewhere: dict[str, str] = {}  # imported on first use
     for path in paths:
         parent, _, old = path.rpartition(".")
         new = RENAMED.get(path, old)
         owner: object = module
         if parent != _module_of(path):
             owner = getattr(module, RENAMED.get(parent, parent.rpartition(".")[2]))
-        if "." in new:
-            home, _, name = new.rpartition(".")
-            setattr(owner, old, getattr(importlib.import_module(home), name))
+        if "." in new and owner is module and not hasattr(module, "__path__"):
+            elsewhere[old] = new
+        elif "." in new:
+            setattr(owner, old, _resolve(new))
         elif path in ARGUMENTS:
             setattr(owner, old, _accepting(ARGUMENTS[path], getattr(owner, new)))
         elif owner is module or callable(getattr(owner, new, None)):
             setattr(owner, old, getattr(owner, new))
         else:
             setattr(owner, old, _forwarding(new))
+
+    def moved(name: str) -> object:
+        if name not in elsewhere:
+            return fallback(name)
+        return _resolve(elsewhere[name])
+
+    def missing(name: str) -> object:
+        raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+
+    if elsewhere:
+        fallback = vars(module).get("__getattr__", missing)
+        vars(module)["__getattr__"] = moved
+
+
+def _resolve(path: str) -> object:
+    home, _, name = path.rpartition(".")
+    return getattr(importlib.import_module(home), name)
 
 
 def _accepting(keywords: dict[str, str], function: Callable[..., object]) -> Callable[..., object]:
