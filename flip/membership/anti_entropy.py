@@ -8,6 +8,7 @@ from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.membership.dissemination import SMALL
 from flip.membership.health import Health
 from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Member, Roster
@@ -35,6 +36,8 @@ class AntiEntropy:
         exchange is retried after one interval.
     :param begin: starts an exchange with a peer, unless one is in progress.
     :param failing: returns the peers whose last exchange failed.
+    :param busy: returns whether an exchange is in progress. In a large cluster, exchanges then
+        follow one another, so that they slow down when the nodes do.
     """
 
     def __init__(
@@ -49,6 +52,7 @@ class AntiEntropy:
         begin: Callable[[str], None],
         *,
         failing: Callable[[], Collection[str]],
+        busy: Callable[[], bool] = lambda: False,
     ) -> None:
         self._clock = clock
         self._rng = rng
@@ -59,8 +63,9 @@ class AntiEntropy:
         self._interval = interval
         self._begin = begin
         self._failing = failing
+        self._busy = busy
         self._tried: dict[str, float] = {}
-        self._asked = float("-inf")
+        self._asked = self._began = float("-inf")
         self._fetches: dict[str, tuple[tuple[int, int], float]] = {}
 
     def switch(self, interval: float) -> None:
@@ -71,11 +76,17 @@ class AntiEntropy:
         """Handle an ack from `peer`, which may be needed for the initial sync with a quorum."""
         if self._digests.agrees(peer):
             self._quorum_tracker.synced(peer)
-        elif not self._quorum_tracker.settled and not self._quorum_tracker.in_sync(peer):
+        elif not (
+            self._large or self._quorum_tracker.settled or self._quorum_tracker.in_sync(peer)
+        ):
             self._try(peer)
 
     def look(self) -> None:
         """Start the exchanges that are due: for divergence, lost quorum, retries and claims."""
+        if self._large:
+            if self._busy() and self._now - self._began < self._pause:
+                return
+            self._continue_initial_sync()
         signs, patience = self._quorum_tracker.last_sign, 2 * self._interval
         overdue = [
             (since, peer)
@@ -100,6 +111,15 @@ class AntiEntropy:
             # The claims of an absent member do not count, and may never have reached any peer.
             if self._roster.present(member.id):
                 self.fetch(member, member.id)
+
+    def _continue_initial_sync(self) -> None:
+        peers = [peer for peer in self._quorum_tracker.to_sync() if self._may_try(peer)]
+        if peers and self._now - self._began >= self._health.backoff:
+            self._try(self._rng.choice(peers))
+
+    @property
+    def _large(self) -> bool:
+        return len(self._roster.others) > SMALL
 
     def fetch(self, member: Member, source: str) -> None:
         """Fetch a member's claims, preferably from `source`, which just sent its record."""
@@ -133,7 +153,7 @@ class AntiEntropy:
 
     def _try(self, peer: str) -> None:
         if self._may_try(peer):
-            self._tried[peer] = self._now
+            self._tried[peer] = self._began = self._now
             self._begin(peer)
 
     @property

@@ -12,22 +12,26 @@ import random
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
 
 from flip.config import Config
 from flip.log import Logger
 from flip.membership.health import Health
 from flip.membership.member import WITNESS
-from flip.membership.probe import TRIES, Probe, Verdict
+from flip.membership.probe import ENOUGH, TRIES, Probe, Verdict
 from flip.membership.quorum import QuorumTracker
-from flip.membership.repeat import repeating
 from flip.membership.restart_grace import RestartGrace
 from flip.membership.roster import Change, Roster, State
+from flip.membership.rounds import RoundTimer
+from flip.membership.shedding import LoadShedding
 from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
 from flip.wire.messages import RESTART_GRACE
 
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 OTHERS = 3  # upper limit on the peers that must respond before a voter trusts its own network
+PROMPT = 60  # an ack is not overdue before this fraction of the timeout has passed
+ROUND_TRIPS = 4  # nor before this many smoothed round-trip times
 
 _log = Logger()
 
@@ -53,6 +57,7 @@ class Detector:
     :param timeout: the probe timeout in seconds, before the local health multiplier.
     :param judged: called after every probe result and every step.
     :param ask_witness: pings the witnesses, if any are configured.
+    :param shifted: called when the rotation continues at a different phase.
     """
 
     def __init__(
@@ -69,6 +74,7 @@ class Detector:
         timeout: float,
         judged: Callable[[], None],
         ask_witness: Callable[[], None] | None = None,
+        shifted: Callable[[], None] = lambda: None,
     ) -> None:
         self._clock = clock
         self._rng = rng
@@ -76,20 +82,19 @@ class Detector:
         self._quorum_tracker = quorum_tracker
         self._health = health
         self._questions = questions
-        self._interval = interval
         self._per_interval = per_interval
         self._timeout = timeout
         self._judged = judged
         self._ask_witness = ask_witness
+        self._load = LoadShedding(clock, roster, quorum_tracker, health)
         self._probes: dict[str, Probe] = {}
         self._rotation: list[str] = []
         self._early_votes: dict[str, float] = {}
-        self._resting: IDelayedCall | None = None
         self._reprobed: dict[str, float] = {}
         self._again: set[str] = set()  # due in the rotation while their probe had no tries left
         self._limiter = ProbeRateLimiter(clock, self._probe)
         self._sweep = Sweep(rng, self._candidates, self._limiter.add)
-        self._loop = repeating(clock, self._step, "the probe rotation")
+        self._rounds = RoundTimer(clock, roster, interval, self._step, shifted)
         # One probe follows the exemption, and its verdict is due when the grace period ends.
         self.grace = RestartGrace(
             clock, lambda: max(0.0, RESTART_GRACE - self._timeout), self._grace_changed
@@ -98,7 +103,7 @@ class Detector:
 
     def start(self) -> None:
         """Probe every peer once, then continue in rotation."""
-        self._loop.start(self._interval, now=False)
+        self._rounds.start()
         self.probe_soon(self._roster.others)
 
     def switch(
@@ -113,11 +118,7 @@ class Detector:
         self._per_interval = per_interval
         self._timeout = timeout
         self._ask_witness = ask_witness
-        if interval != self._interval:
-            self._interval = interval
-            if self._loop.running:
-                self._loop.stop()
-                self._loop.start(interval, now=False)
+        self._rounds.switch(interval)
         for id in self._probes.keys() - {member.id for member in self._roster}:
             self._probes[id].stop()
         self._rotation = [id for id in self._rotation if id in self._roster]
@@ -128,7 +129,7 @@ class Detector:
     def rest(self, seconds: float) -> None:
         """Suspend probing for `seconds`, then resume the rotation without an initial full round."""
         self._stop_probing()
-        self._resting = self._clock.callLater(seconds, lambda: self._loop.start(self._interval))
+        self._rounds.restart_in(seconds)
 
     def stop(self) -> None:
         """Stop the rotation and abort all probes without a verdict."""
@@ -136,17 +137,14 @@ class Detector:
         self._stop_probing()
 
     def _stop_probing(self) -> None:
-        if self._resting is not None and self._resting.active():
-            self._resting.cancel()
-        if self._loop.running:
-            self._loop.stop()
+        self._rounds.stop()
         self._limiter.stop()
         for probe in list(self._probes.values()):
             probe.stop()
 
     def probe_soon(self, members: Iterable[str]) -> None:
         """Probe members outside the rotation, as soon as the rate limit allows."""
-        if self._loop.running:
+        if self._rounds.running:
             self._limiter.add(members)
 
     def slow_down(self) -> None:
@@ -174,7 +172,8 @@ class Detector:
     def ask_somebody(self) -> None:
         """Ping one random peer that is not known to be reachable, regardless of the rotation."""
         others = self._not_left(self._roster.others)
-        silent = [id for id in others if not self._quorum_tracker.reachable.get(id)]
+        reachable = self._quorum_tracker.reachable
+        silent = [id for id in others if not (reachable.get(id) or self._load.is_unknown(id))]
         if silent and self._limiter.take():
             id = self._rng.choice(silent)
             running = self._probes.get(id)
@@ -191,9 +190,19 @@ class Detector:
         else:
             self.probe_soon((id,))
 
+    def pinged_by(self, id: str) -> None:
+        """Keep this node's rounds apart from those of its peers, if each round covers them all."""
+        if 1 < len(self._roster.others) <= self._per_interval:
+            self._rounds.stagger(id)
+
     def _step(self) -> None:
-        for id in self._next(self._per_interval):
-            if not self._probe(id) and id in self._probes and self._probes[id].exhausted:
+        count = self._per_interval // (self._health.stretch if self._load.sheds else 1)
+        for id in self._next(max(1, count)):
+            if (
+                not self._probe(id, in_rotation=True)
+                and id in self._probes
+                and self._probes[id].exhausted
+            ):
                 self._again.add(id)
         self._judged()
 
@@ -202,6 +211,8 @@ class Detector:
 
         Members that are down stay in the rotation so that partitions heal; those that left do not.
         """
+        if len(self._roster.others) <= count:
+            return self._not_left(self._roster.others)
         chosen: list[str] = []
         passed = 0
         for id in self._rotation:
@@ -223,7 +234,7 @@ class Detector:
         left = self._roster.left
         return [id for id in members if id not in left]
 
-    def _probe(self, id: str) -> bool:
+    def _probe(self, id: str, *, in_rotation: bool = False) -> bool:
         if id in self._probes or id not in self._roster or self._roster.state(id) is State.LEFT:
             return False
         if id in self.grace:
@@ -237,12 +248,27 @@ class Detector:
             ping=self._questions.ping,
             ask_others=self._ask_others,
             doubt=self._doubt,
+            overdue=self._overdue(id),
+            alert=in_rotation,
+            once=self._load.is_unknown(id)
+            and (self._load.hesitates(id, self._timeout) or not self._quorum_tracker.in_touch),
         )
         self._probes[id] = probe
-        probe.start().addCallback(self._ended, probe).addErrback(
-            lambda failure: _log.failure("unexpected error at the end of a probe", failure)
-        )
+        probe.start().addCallback(self._ended, probe).addErrback(_log_failure)
         return True
+
+    def _overdue(self, id: str) -> float:
+        """Return the seconds after which a missing ack is worth an extra try, or infinity.
+
+        Every voter needs a probe of its own, so a failover waits for the last of them. If the
+        helpers include all other voters, an early indirect probe starts theirs almost at once.
+        """
+        tracker = self._quorum_tracker
+        if self._health.score or not 1 < len(self._roster.others) <= HELPERS + 1:
+            return math.inf
+        if not tracker.reachable.get(id) or id not in tracker.round_trip:
+            return math.inf
+        return max(self._timeout / PROMPT, ROUND_TRIPS * tracker.round_trip[id])
 
     def asked_about(self, id: str) -> None:
         """Probe `id`, which a peer cannot reach, unless it is already unreachable or absent.
@@ -257,6 +283,10 @@ class Detector:
         if self._ask_witness is not None:
             # A vote resulting from this probe needs a witness reply from the probe's second half.
             self._ask_witness()
+        if self._load.is_unknown(probe.target):
+            return  # a peer that could reach it would have gossiped its record
+        if self._load.sheds and probe.tries != TRIES - 1:
+            return  # the ack is probably queued here
         if not self._roster.present(probe.target):
             return  # already down by quorum: the member has to respond directly to return
         absent, reachable = self._roster.absent, self._quorum_tracker.reachable
@@ -278,13 +308,15 @@ class Detector:
             self._health.improve()
         elif verdict is Verdict.MISSED:
             self._missed(probe)
-        elif self._loop.running:
+        elif self._rounds.running:
             self.probe_soon((probe.target,))
         if probe.target in self._again:
             self._again.discard(probe.target)
             self.probe_soon((probe.target,))
         self._sweep.ended(probe.target, missed=verdict is Verdict.MISSED)
-        self._judged()
+        # An ack cannot change the quorum or the readiness of a node that has both.
+        if verdict is not Verdict.ANSWERED or not self._quorum_tracker.settled:
+            self._judged()
 
     def _missed(self, probe: Probe) -> None:
         if probe.nacks_due and not probe.helped and self._quorum_tracker.in_touch:
@@ -298,7 +330,10 @@ class Detector:
         # A witness reply from early in the probe proves nothing: a link shared by the witness and
         # the target may have failed since.
         witnessed = self._quorum_tracker.witnessed(probe.midway)
-        if in_touch and self._hears_others(probe.began, probe.target, witnessed):
+        evidence = in_touch and probe.tries >= ENOUGH
+        if evidence and self._load.hesitates(probe.target, self._timeout):
+            self.probe_soon((probe.target,))
+        elif evidence and self._hears_others(probe.began, probe.target, witnessed):
             self._vote(probe.target, probe.accused, witnessed)
         elif self._quorum_tracker.in_touch and not in_touch:
             self.probe_soon((probe.target,))
@@ -334,7 +369,7 @@ class Detector:
         if change.state is State.LEFT:
             self._quorum_tracker.parted(change.member)
             self._sweep.ended(change.member, missed=False)
-        if change.new_votes - {self._roster.me}:
+        if change.new_votes - {self._roster.me} and self._roster.me not in change.votes:
             self._reprobe(change.member)
         record, before = change.record, change.record_before
         risen = record is not None and (before is None or record.incarnation > before.incarnation)
@@ -374,11 +409,19 @@ class Detector:
         now = self._clock.seconds()
         if now - self._early_votes.get(suspect, -self._timeout) < self._timeout:
             return
-        recently = now - self._timeout - self._interval
+        recently = now - self._timeout - self._rounds.interval
         witnessed = self._quorum_tracker.witnessed(recently)
-        if self._quorum_tracker.in_touch and self._hears_others(recently, suspect, witnessed):
+        if (
+            self._quorum_tracker.in_touch
+            and not self._load.sheds
+            and self._hears_others(recently, suspect, witnessed)
+        ):
             self._early_votes[suspect] = now
             self._vote(suspect, self._roster[suspect].incarnation, witnessed)
+
+
+def _log_failure(failure: Failure) -> None:
+    _log.failure("unexpected error at the end of a probe", failure)
 
 
 def rotation(config: Config) -> float:

@@ -168,6 +168,7 @@ class GossipBatcher:
     """Coalesces the changes of one event-loop iteration into a single gossip push.
 
     :param gossip: sends the queued updates to one peer.
+    :param backoff: returns the minimum seconds between pushes in a large cluster.
     """
 
     def __init__(
@@ -176,11 +177,13 @@ class GossipBatcher:
         rng: random.Random,
         roster: Roster,
         gossip: Callable[[str], None],
+        backoff: Callable[[], float] = lambda: 0.0,
     ) -> None:
         self._clock = clock
         self._rng = rng
         self._roster = roster
         self._gossip = gossip
+        self._backoff = backoff
         self._concerned: set[str] = set()
         self._last = float("-inf")
         self._next: IDelayedCall | None = None
@@ -194,6 +197,8 @@ class GossipBatcher:
         """
         self._concerned |= concerned
         pause = RELAY_PAUSE if relayed else 0.0
+        if len(self._roster.others) > SMALL:
+            pause = max(pause, self._backoff())
         wait = max(0.0, self._last + pause - self._clock.seconds())
         if self._next is None:
             self._next = self._clock.callLater(wait, self._push)

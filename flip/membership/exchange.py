@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.membership.datagram import GossipProtocol
@@ -49,6 +50,7 @@ class Exchange:
     :param keeps_up: returns whether this node has the capacity to run indirect probes.
     :param asked_about: called with the target of an indirect probe that a peer requested.
     :param sign_of_life: called with a member that pings this node but is not known to be reachable.
+    :param pinged: called with the sender of every ping.
     :param acked: called with a member that has just sent this node a valid ack.
     """
 
@@ -65,6 +67,7 @@ class Exchange:
         asked_about: Callable[[str], None],
         sign_of_life: Callable[[str], None],
         acked: Callable[[str], None],
+        pinged: Callable[[str], None] = lambda member: None,
     ) -> None:
         self._clock = clock
         self._rng = rng
@@ -76,6 +79,8 @@ class Exchange:
         self._asked_about = asked_about
         self._sign_of_life = sign_of_life
         self._acked = acked
+        self._pinged = pinged
+        self._consulted: set[Probe] = set()
         self._requests: dict[int, _Request] = {}
         self._indirect_probes: dict[int, _IndirectProbe] = {}
         self._indirect_counts: Counter[str] = Counter()
@@ -101,6 +106,33 @@ class Exchange:
         for nonce in probe.nonces:
             self._requests.pop(nonce, None)
 
+    def consult(self, member: str) -> Deferred[object]:
+        """Return a Deferred that fires when `member` acks a ping with this node's current record.
+
+        It also fires after a fifth of `ping_timeout`, because a slower link fails its probes, and
+        at once if the member has recently been reachable only indirectly.
+        """
+        direct = self._quorum_tracker.last_ack.get(member)
+        latest = self._quorum_tracker.last_word.get(member, 0.0)
+        if direct is None or latest - direct > self._timeout:
+            return succeed(None)
+        ping = Probe(
+            self._clock,
+            member,
+            0,
+            self._timeout / 5,
+            ping=self.ping,
+            ask_others=lambda probe: None,
+            doubt=lambda probe: None,
+        )
+        self._consulted.add(ping)
+
+        def over(verdict: object) -> None:
+            self._consulted.discard(ping)
+            self.forget(ping)
+
+        return ping.start().addCallback(over)
+
     def switch(self, timeout: float) -> None:
         """Apply a new timeout, and cancel indirect probes for members no longer in the roster."""
         self._timeout = timeout
@@ -111,6 +143,8 @@ class Exchange:
 
     def stop(self) -> None:
         """Discard all outstanding pings and indirect probes."""
+        for ping in list(self._consulted):
+            ping.stop()
         self._requests.clear()
         for indirect in self._indirect_probes.values():
             indirect.timer.cancel()
@@ -131,6 +165,7 @@ class Exchange:
         )
         if not self._quorum_tracker.reachable.get(sender):
             self._sign_of_life(sender)
+        self._pinged(sender)
 
     def _ack_received(self, sender: str, ack: Ack) -> None:
         indirect = self._indirect_probes.get(ack.nonce)

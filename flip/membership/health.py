@@ -7,10 +7,12 @@ IV-A.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.config import Config
 from flip.durations import Durations
 from flip.log import Logger
 from flip.membership.repeat import repeating
@@ -19,6 +21,7 @@ WORST = 3
 LATE = 0.1  # seconds of timer lag above which this node counts as slow
 CALM = 2.0  # seconds without lag before successful probes lower the score again
 LONGEST_CALM = 16.0  # seconds; the upper limit of that period, which doubles on repeated lag
+BACKOFF = 0.25  # seconds, per unit of the multiplier
 
 _log = Logger()
 
@@ -44,6 +47,11 @@ class Health:
     def keeps_up(self) -> bool:
         """True if the event loop has not lagged recently."""
         return self._seconds() - self._late >= self._calm
+
+    @property
+    def backoff(self) -> float:
+        """The seconds over which a node of a large cluster coalesces work; 0 unless it lags."""
+        return 0.0 if self.keeps_up else BACKOFF * self.stretch
 
     def worsen(self, reason: str) -> None:
         """Raise the score after a failure that this node itself may have caused."""
@@ -80,7 +88,7 @@ class LagMonitor:
 
     :param period: seconds between ticks.
     :param late: called when a tick is more than `LATE` late, with the seconds since the previous
-        tick, which is an upper bound on the stall.
+        tick or `check`, which is an upper bound on the stall.
     :ivar lateness: the lag of every tick.
     """
 
@@ -89,8 +97,8 @@ class LagMonitor:
         self._clock = clock
         self._period = period
         self._late = late
-        self._last = 0.0
-        self._loop = repeating(clock, self.check, "the event loop lag monitor")
+        self._last = self._due = 0.0
+        self._loop = repeating(clock, self._tick, "the event loop lag monitor")
 
     def switch(self, period: float) -> None:
         """Apply a new period."""
@@ -102,9 +110,16 @@ class LagMonitor:
             if running:
                 self.start()
 
+    def align(self) -> None:
+        """Restart the timer, so that it shares its wake-ups with one that starts now."""
+        if self._loop.running:
+            self._tick()
+            self._loop.reset()
+
     def start(self) -> None:
         """Start the timer."""
         self._last = self._clock.seconds()
+        self._due = self._last + self._period
         self._loop.start(self._period, now=False)
 
     def stop(self) -> None:
@@ -116,6 +131,22 @@ class LagMonitor:
         """Check for a stall now, because after one the socket may be read before the next tick."""
         now = self._clock.seconds()
         silence, self._last = now - self._last, now
-        self.lateness.add(max(0.0, silence - self._period))
-        if self._loop.running and silence > self._period + LATE:
+        if now - self._due > LATE and self._loop.running:
+            self.lateness.add(now - self._due)
+            self._due = now + self._period
             self._late(silence)
+
+    def _tick(self) -> None:
+        now = self._clock.seconds()
+        if now - self._due <= LATE:
+            self.lateness.add(max(0.0, now - self._due))
+        self.check()
+        self._due = now + self._period
+
+
+def lag_period(config: Config) -> float:
+    """Return the seconds between stall checks, chosen to coincide with the probe rounds."""
+    interval, longest = config.gossip_interval, min(1.0, config.ping_timeout * 2 / 3)
+    if interval <= longest:
+        return interval * math.floor(longest / interval)
+    return interval / math.ceil(interval / longest)

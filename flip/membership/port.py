@@ -6,11 +6,9 @@ import errno
 import socket
 import sys
 from collections import deque
-from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from twisted.internet import tcp
-from twisted.internet.defer import maybeDeferred
 from twisted.internet.error import ConnectionDone
 from twisted.internet.interfaces import IDelayedCall, IListeningPort, IReactorFDSet
 from twisted.internet.protocol import DatagramProtocol, Factory
@@ -66,38 +64,34 @@ class GossipPort(Port):
 
     def doRead(self) -> None:
         """Process pending datagrams for one `TURN`."""
-        # An exception while handling a datagram must not close the port.
-        maybeDeferred(self._read).addErrback(
-            lambda failure: _log.failure("unexpected error while receiving a datagram", failure)
-        )
+        try:
+            self._read()
+        except Exception:  # noqa: BLE001 - it must not close the port
+            _log.failure("unexpected error while receiving a datagram")
 
     def _read(self) -> None:
-        self._waiting.extend(self._arrivals())
+        waiting, protocol = self._waiting, self.protocol
         began = now = self._seconds()
+        try:
+            while len(waiting) < BURST:
+                waiting.append(Arrival(now, *self.socket.recvfrom(LARGEST)))
+        except BlockingIOError:
+            pass
+        except OSError as error:
+            protocol.receive_failed(error)
         handled = 0
         try:
-            while self._waiting and (handled < LEAST or now - began < TURN):
-                arrival = self._waiting.popleft()
-                if now - arrival.at < STALE:
+            while waiting and (handled < LEAST or now - began < TURN):
+                arrived, datagram, address = waiting.popleft()
+                if now - arrived < STALE:
                     handled += 1
-                    self.protocol.datagramReceived(arrival.datagram, arrival.address)
+                    protocol.datagramReceived(datagram, address)
                 else:
-                    self.protocol.passed_over()
+                    protocol.passed_over()
                 now = self._seconds()
         finally:
-            if self._waiting and self._rest is None:
+            if waiting and self._rest is None:
                 self._rest = self.reactor.callLater(0, self._resume)  # type: ignore[attr-defined]
-
-    def _arrivals(self) -> Iterator[Arrival]:
-        for _ in range(BURST - len(self._waiting)):
-            try:
-                datagram, address = self.socket.recvfrom(LARGEST)
-            except BlockingIOError:
-                return
-            except OSError as error:
-                self.protocol.receive_failed(error)
-                return
-            yield Arrival(self._seconds(), datagram, address)
 
     def _resume(self) -> None:
         self._rest = None

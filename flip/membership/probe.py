@@ -8,11 +8,11 @@ give 0.13 false positives per ten minutes and six give 7e-6 (modelled).
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Callable
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
-from twisted.internet.task import LoopingCall
 
 from flip.log import Logger
 from flip.membership.health import LATE
@@ -38,6 +38,9 @@ class Probe:
     :param ping: sends one direct ping.
     :param ask_others: requests an indirect probe from some peers.
     :param doubt: called once, when a third of the duration has passed without an ack.
+    :param overdue: seconds after which an ack is overdue; the probe then makes an extra try.
+    :param alert: whether that try includes indirect probes, which alert the helpers.
+    :param once: send a single ping, because a miss cannot lead to a vote.
     """
 
     def __init__(
@@ -50,6 +53,9 @@ class Probe:
         ping: Callable[[Probe], None],
         ask_others: Callable[[Probe], None],
         doubt: Callable[[Probe], None],
+        overdue: float = math.inf,
+        alert: bool = False,
+        once: bool = False,
     ) -> None:
         self.target = target
         self.accused = accused
@@ -65,9 +71,13 @@ class Probe:
         self._verdict: Deferred[Verdict] = Deferred()
         self.began = clock.seconds()
         self._ends = self.began + duration
-        self._deadline: IDelayedCall | None = None
-        self._retry = LoopingCall(self._try)
-        self._retry.clock = clock
+        self._pause = duration / TRIES
+        self._slot = 0  # the multiple of `_pause` for which the timer is set
+        self._faulty = False  # a try raised an exception
+        self._overdue = overdue
+        self._alert = alert
+        self._once = once
+        self._timer: IDelayedCall | None = None
 
     @property
     def midway(self) -> float:
@@ -81,11 +91,13 @@ class Probe:
 
     def start(self) -> Deferred[Verdict]:
         """Send the first ping; return a Deferred that fires with the verdict and never fails."""
-        duration = self._ends - self.began
-        self._deadline = self._clock.callLater(duration, self._expire)
-        self._retry.start(duration / TRIES).addErrback(
-            lambda failure: _log.failure("unexpected error stopped a probe's retries", failure)
-        )
+        if self._once:
+            self._slot = TRIES
+        if self._overdue < self._pause:
+            self._timer = self._clock.callLater(self._overdue, self._extra_try)
+        else:
+            self._schedule()
+        self._attempt(self._try)
         return self._verdict
 
     def nudge(self) -> None:
@@ -106,6 +118,34 @@ class Probe:
         """Abort the probe without a verdict about the target."""
         self._end(Verdict.UNJUDGED)
 
+    def _schedule(self) -> None:
+        """Set the timer to the next try or the deadline; tries missed in a stall are skipped."""
+        now = self._clock.seconds()
+        self._slot = max(self._slot, int((now - self.began) / self._pause)) + 1
+        if self._slot < TRIES:
+            due = self.began + self._slot * self._pause
+            self._timer = self._clock.callLater(max(0.0, due - now), self._retry)
+        else:
+            self._timer = self._clock.callLater(max(0.0, self._ends - now), self._expire)
+
+    def _attempt(self, send: Callable[[], None]) -> None:
+        try:
+            send()
+        except Exception:  # noqa: BLE001
+            self._faulty = True
+            _log.failure("unexpected error in a probe")
+
+    def _retry(self) -> None:
+        self._schedule()
+        if not self._faulty and self._clock.seconds() < self._ends:
+            self._attempt(self._try)
+
+    def _extra_try(self) -> None:
+        self._schedule()
+        self._attempt(self.ping)
+        if self._alert and not self._verdict.called:
+            self._attempt(lambda: self._ask_others(self))
+
     def _try(self) -> None:
         self.tries += 1
         self._nudged = False
@@ -114,24 +154,19 @@ class Probe:
             if self.tries == DIRECT_ONLY + 1:
                 self._doubt(self)
             self._ask_others(self)
-        if self.tries == TRIES:
-            self._retry.stop()
 
     def _expire(self) -> None:
         # A local stall that overran the deadline or skipped tries says nothing about the target.
         # Acks may be waiting in the socket, which the reactor reads before the next zero-delay
         # call.
-        if self._retry.running:
-            self._retry.stop()
         late = self._clock.seconds() - self._ends > LATE
-        verdict = Verdict.UNJUDGED if late or self.tries < ENOUGH else Verdict.MISSED
-        self._deadline = self._clock.callLater(0, self._end, verdict)
+        valid = not (late or self._faulty) and (self._once or self.tries >= ENOUGH)
+        verdict = Verdict.MISSED if valid else Verdict.UNJUDGED
+        self._timer = self._clock.callLater(0, self._end, verdict)
 
     def _end(self, verdict: Verdict) -> None:
-        if self._deadline is not None and self._deadline.active():
-            self._deadline.cancel()
-        self._deadline = None
-        if self._retry.running:
-            self._retry.stop()
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+        self._timer = None
         if not self._verdict.called:
             self._verdict.callback(verdict)

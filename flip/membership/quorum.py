@@ -13,6 +13,8 @@ from collections.abc import Callable
 from flip.durations import Durations
 from flip.membership.roster import Roster, State
 
+SMOOTHING = 8  # samples, as in TCP (RFC 6298)
+
 Reached = Callable[[float], bool]
 
 
@@ -26,6 +28,7 @@ class QuorumTracker:
     :param witness: returns whether a witness recently replied to a ping sent since the given time;
         None without witnesses. A witness counts as one more reachable member.
     :ivar round_trips: round-trip times of direct pings.
+    :ivar round_trip: each member's smoothed round-trip time.
     """
 
     def __init__(
@@ -36,6 +39,7 @@ class QuorumTracker:
         witness: Reached | None = None,
     ) -> None:
         self.round_trips = Durations()
+        self.round_trip: dict[str, float] = {}
         self._roster = roster
         self._grace = grace
         self._seconds = seconds
@@ -50,7 +54,7 @@ class QuorumTracker:
         self.last_ack: dict[str, float] = {}  # direct ack to a ping
         self.last_sign: dict[str, float] = {}  # any direct reply
         self.last_word: dict[str, float] = {}  # direct or indirect ack to a ping
-        self._silent: set[str] = set()  # members whose last probe failed
+        self.silent_since: dict[str, float] = {}  # the first of consecutive missed probes
         self._reached: list[Callable[[str], None]] = []
         self._missed: dict[str, float] = {}  # time of the first failed probe begun with quorum
         self._synced: dict[str, float] = {}
@@ -61,11 +65,10 @@ class QuorumTracker:
         self._witness = witness
         for known in (
             self.reachable, self.last_ack, self.last_sign, self.last_word, self._missed,
-            self._synced,
+            self._synced, self.round_trip, self.silent_since,
         ):  # fmt: skip
             for id in known.keys() - {member.id for member in self._roster}:
                 del known[id]
-        self._silent = {id for id in self._silent if id in self._roster}
 
     def begin_epoch(self) -> None:
         """Treat all evidence as stale, after startup or a long stall."""
@@ -78,7 +81,10 @@ class QuorumTracker:
 
     def acked(self, member: str, sent: float) -> None:
         """Record a direct ack from `member` to a ping sent at `sent`."""
-        self.round_trips.add(self._seconds() - sent)
+        sample = self._seconds() - sent
+        self.round_trips.add(sample)
+        smoothed = self.round_trip.get(member, sample)
+        self.round_trip[member] = smoothed + (sample - smoothed) / SMOOTHING
         self.last_ack[member] = max(sent, self.last_ack.get(member, sent))
         self.signed(member, sent)
         self.vouched(member, sent)
@@ -89,7 +95,7 @@ class QuorumTracker:
         self._missed.pop(member, None)
         if self.reachable.get(member) is not True:
             self.reachable[member] = True
-            self._silent.discard(member)
+            self.silent_since.pop(member, None)
             for observer in self._reached:
                 observer(member)
 
@@ -100,14 +106,14 @@ class QuorumTracker:
     def missed(self, member: str, began: float) -> None:
         """Record the failure of a probe of `member` that started at `began`."""
         self.reachable[member] = False
-        self._silent.add(member)
+        self.silent_since.setdefault(member, self._seconds())
         if self.in_touch and began >= self.in_touch_since:
             self._missed.setdefault(member, self._seconds())
 
     def parted(self, member: str) -> None:
         """Forget the reachability of a member that left."""
         self.reachable.pop(member, None)
-        self._silent.discard(member)
+        self.silent_since.pop(member, None)
         self._missed.pop(member, None)
 
     def synced(self, member: str) -> None:
@@ -117,6 +123,15 @@ class QuorumTracker:
     def in_sync(self, member: str) -> bool:
         """Return whether this node has synchronized with `member` in this epoch."""
         return self._synced.get(member, -1.0) >= self.epoch
+
+    def to_sync(self) -> list[str]:
+        """Return the peers that could complete the initial sync, while more of them are needed."""
+        if self.settled or not self.in_touch:
+            return []
+        if self._has_synced(self.needed(witnessed=self.witnessed(self.epoch))):
+            return []
+        fresh = (id for id, sent in self.last_ack.items() if sent >= self.epoch)
+        return [id for id in fresh if self.reachable.get(id) and not self.in_sync(id)]
 
     def signs_since(self, since: float, other_than: str) -> int:
         """Count the members, except `other_than`, that replied to a request sent since `since`."""
@@ -132,7 +147,7 @@ class QuorumTracker:
         # A member that an operator confirmed down cannot be active in another partition. This node
         # always reaches itself, even after announcing that it left.
         known = self._roster.confirmed | {self._roster.me}
-        return (self._silent | self._roster.left) - known
+        return (self.silent_since.keys() | self._roster.left) - known
 
     def unheard(self) -> list[str]:
         """Return the peers that have not acknowledged a ping in this epoch and have not left."""
@@ -185,9 +200,12 @@ class QuorumTracker:
         fresh = {id for id, sent in self.last_ack.items() if sent >= self.epoch} | confirmed
         return len(fresh) >= needed - 1
 
+    def _has_synced(self, needed: int) -> bool:
+        synced = {id for id, at in self._synced.items() if at >= self.epoch}
+        return len(synced | self._roster.confirmed) >= needed - 1
+
     def _has_settled(self, needed: int) -> bool:
-        synced = self._roster.confirmed | set(filter(self.in_sync, self._synced))
-        return len(synced) >= needed - 1 and all(self._wait_is_over(id) for id in self.unheard())
+        return self._has_synced(needed) and all(map(self._wait_is_over, self.unheard()))
 
     def _wait_is_over(self, id: str) -> bool:
         if id in self._roster.confirmed:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import LoopingCall
 
@@ -20,10 +19,11 @@ def repeating(clock: IReactorTime, call: Callable[[], None], name: str) -> Loopi
     rest of the node keeps running.
     """
 
-    def round_() -> Deferred[None]:
-        return maybeDeferred(call).addErrback(
-            lambda failure: _log.failure("unexpected error in {name}", failure, name=name)
-        )
+    def round_() -> None:
+        try:
+            call()
+        except Exception:  # noqa: BLE001
+            _log.failure("unexpected error in {name}", name=name)
 
     loop = LoopingCall(round_)
     loop.clock = clock

@@ -11,7 +11,7 @@ from types import MappingProxyType
 from typing import Any
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, maybeDeferred, succeed
+from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.config import Config
 from flip.log import Logger
@@ -21,11 +21,10 @@ from flip.membership.datagram import GossipProtocol, news_room
 from flip.membership.detector import Detector
 from flip.membership.dissemination import Dissemination, GossipBatcher
 from flip.membership.exchange import Exchange
-from flip.membership.health import Health, LagMonitor
+from flip.membership.health import Health, LagMonitor, lag_period
 from flip.membership.listening import NodeSockets
 from flip.membership.member import OPERATOR, spoken
 from flip.membership.own_record import OwnRecord
-from flip.membership.probe import Probe
 from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Change, Claims, Roster
 from flip.membership.sync import Sync
@@ -69,9 +68,9 @@ class Membership(Service):
         self._raised = raised
         self._quorum_observers: list[Callable[[], None]] = []
         self._doubled_observers: list[Callable[[bool], None]] = []
-        self._consulted: set[Probe] = set()
         addresses = _addresses(config)
         self.health = Health(reactor.seconds)
+        self.lag_monitor = LagMonitor(reactor, lag_period(config), self._late)
         self.roster = Roster(config.id, config.servers, config.quorum, _lists(config))
         self.witness = Witnesses.of(config, reactor, rng, echo, self.judge)
         reached = self.witness.reached if self.witness else None
@@ -94,6 +93,7 @@ class Membership(Service):
             asked_about=lambda member: self.detector.asked_about(member),
             sign_of_life=lambda member: self.detector.sign_of_life(member),
             acked=self._acked,
+            pinged=self._pinged,
         )
         self.detector = Detector(
             reactor,
@@ -107,6 +107,7 @@ class Membership(Service):
             timeout=config.ping_timeout,
             judged=self.judge,
             ask_witness=self.witness.ask if self.witness else None,
+            shifted=self.lag_monitor.align,
         )
         self.sync = Sync(
             reactor,
@@ -130,10 +131,12 @@ class Membership(Service):
             config.gossip_interval,
             self._exchange_states,
             failing=lambda: self.sync.errors,
+            busy=lambda: self.sync.busy,
         )
-        self.push = GossipBatcher(reactor, rng, self.roster, self.protocol.gossip)
+        self.push = GossipBatcher(
+            reactor, rng, self.roster, self.protocol.gossip, lambda: self.health.backoff
+        )
         self._search = PeerSearch(reactor, self.detector.ask_somebody)
-        self.lag_monitor = LagMonitor(reactor, _lag_period(config), self._late)
         self.roster.subscribe(self._changed)
         # A faulty peer may have driven the journal's incarnation up to the limit.
         birth = min(birth, INCARNATIONS - 1)
@@ -256,7 +259,7 @@ class Membership(Service):
             ask_witness=witness.ask if witness else None,
         )
         self._anti_entropy.switch(config.gossip_interval)
-        self.lag_monitor.switch(_lag_period(config))
+        self.lag_monitor.switch(lag_period(config))
 
     def switched(self) -> None:
         """Notify observers and peers, once the whole node has applied the new configuration."""
@@ -297,8 +300,6 @@ class Membership(Service):
         if self.witness is not None:
             self.witness.stop()
         self._search.stop()
-        for ping in list(self._consulted):
-            ping.stop()
         self._exchange.stop()
         self.sync.stop()
         self.protocol.mute = True
@@ -317,36 +318,17 @@ class Membership(Service):
         self._push(concerned)
 
     def consult(self, member: str) -> Deferred[object]:
-        """Return a Deferred that fires when `member` acks a ping with this node's current record.
-
-        It also fires after a fifth of `ping_timeout`, because a slower link fails its probes, and
-        at once if the member has recently been reachable only indirectly.
-        """
-        direct = self.quorum_tracker.last_ack.get(member)
-        latest = self.quorum_tracker.last_word.get(member, 0.0)
-        if direct is None or latest - direct > self._config.ping_timeout:
-            return succeed(None)
-        ping = Probe(
-            self._reactor,
-            member,
-            0,
-            self._config.ping_timeout / 5,
-            ping=self._exchange.ping,
-            ask_others=lambda probe: None,
-            doubt=lambda probe: None,
-        )
-        self._consulted.add(ping)
-
-        def over(verdict: object) -> None:
-            self._consulted.discard(ping)
-            self._exchange.forget(ping)
-
-        return ping.start().addCallback(over)
+        """Wait until `member` has this node's current record; see `Exchange.consult`."""
+        return self._exchange.consult(member)
 
     def push_to_all(self) -> None:
         """Push queued updates to every peer immediately."""
         for peer in self.roster.others:
             self.protocol.gossip(peer)
+
+    def _pinged(self, peer: str) -> None:
+        self.lag_monitor.check()
+        self.detector.pinged_by(peer)
 
     def _acked(self, peer: str) -> None:
         self._anti_entropy.acked(peer)
@@ -438,11 +420,6 @@ def _lists(config: Config) -> dict[bytes, tuple[str, ...]]:
 
 def _addresses(config: Config) -> dict[str, tuple[str, int]]:
     return {id: (server.ip, server.port) for id, server in config.servers.items()}
-
-
-def _lag_period(config: Config) -> float:
-    """Return the seconds between stall checks."""
-    return min(0.5, config.ping_timeout / 4)
 
 
 def _call_each(observers: list[Callable[[], None]]) -> None:

@@ -13,10 +13,9 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
-from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint
 from twisted.internet.error import ConnectError
 from twisted.internet.interfaces import IAddress, IReactorTCP, IReactorTime, ITCPTransport
-from twisted.internet.protocol import Factory, connectionDone
+from twisted.internet.protocol import ClientCreator, Factory, connectionDone
 from twisted.internet.task import deferLater
 from twisted.protocols.basic import Int32StringReceiver
 from twisted.python.failure import Failure
@@ -56,18 +55,6 @@ TIME_LIMIT = 10.0  # seconds for a whole exchange, regardless of progress
 LAST, MORE = b"\x00", b"\x01"
 
 _log = Logger()
-
-
-class _OneShot(Factory):
-    """A factory for a single connection that does not log its start and stop."""
-
-    noisy = False
-
-    def __init__(self, protocol: SyncProtocol) -> None:
-        self._protocol = protocol
-
-    def buildProtocol(self, addr: IAddress | None) -> SyncProtocol:
-        return self._protocol
 
 
 class Sync(Factory):
@@ -115,6 +102,11 @@ class Sync(Factory):
         self._running: dict[str, Deferred[None]] = {}
         self._accepted: dict[SyncProtocol, Address] = {}  # oldest first
         self._stopped = False
+
+    @property
+    def busy(self) -> bool:
+        """True while a state exchange that this node started is in progress."""
+        return bool(self._running)
 
     def begin(self, peer: str) -> None:
         """Start a state exchange with `peer`, unless one is in progress."""
@@ -240,10 +232,9 @@ class Sync(Factory):
         if address is None:  # the peer joined in a revision that this node has not applied yet
             raise SyncFailed(f"({peer} is not in this node's active configuration)")
         host, port = address
-        endpoint_type = TCP6ClientEndpoint if ":" in host else TCP4ClientEndpoint
-        endpoint = endpoint_type(self._reactor, host, port, timeout=TIME_LIMIT)
-        protocol = SyncProtocol(self._clock, self._seal)
-        await endpoint.connect(_OneShot(protocol))
+        # Not an endpoint, because importing those loads pyOpenSSL.
+        creator = ClientCreator(self._reactor, SyncProtocol, self._clock, self._seal)
+        protocol: SyncProtocol = await creator.connectTCP(host, port, timeout=TIME_LIMIT)
         protocol.send(peer, message)
         sender, answer = await protocol.message
         protocol.close()

@@ -25,7 +25,7 @@ from flip.membership.repeat import repeating
 FIRST = 5
 RATE = 200  # probes per second, so that a hundred simultaneous failures cause no storm
 BURST = 20  # probes at once, so that small clusters never wait
-SLOWEST = 1  # minimum probes per second
+SLOWEST = 5  # minimum probes per second
 RISE = 2  # probes per second regained for each second without lag
 PERIOD = 0.05  # seconds; 20 small datagrams per second, sent only by nodes without quorum
 

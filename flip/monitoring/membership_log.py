@@ -12,7 +12,7 @@ from flip.membership.service import Membership
 from flip.wire.eligibility import EligibilityState, penalty_changes, standing
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
-VOTES_TOLD = 8  # failure votes per member that are logged singly; then only each doubling
+VOTES_TOLD = 8  # the largest quorum for which every vote is logged
 LABELS = {EligibilityState.FIT: "healthy", EligibilityState.UNFIT: "unhealthy"}
 
 _log = Logger()
@@ -71,8 +71,8 @@ class MembershipLogger:
     def _report_votes(self, change: Change) -> None:
         votes, before = len(change.votes), len(change.votes - change.new_votes)
         suspected = change.state is State.PROBABLY_DOWN
-        # In a large cluster hundreds of nodes vote; a line for each would flood the log.
-        if votes.bit_length() == before.bit_length() and before >= VOTES_TOLD and suspected:
+        # In a large cluster every node votes, and an event costs more than ten votes.
+        if suspected and before and self._config.quorum > VOTES_TOLD:
             return
         voters = spoken(change.votes)
         if len(voters) > 2 * VOTES_TOLD:

@@ -10,12 +10,16 @@ from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.claims import Claims, Phase, differing
 
 PAUSE = 0.05  # seconds
+PASSES = 4  # pauses between passes for which a node that is backing off batches its releases
+ACQUIRED = {(Phase.TAKING, Phase.HELD)}
+CLEANED_UP = {(Phase.UNSURE, Phase.RELEASING), (Phase.UNSURE, None), (Phase.RELEASING, None)}
 
 
 class ClaimBatcher:
     """Batches the one claim update that no peer waits for: from taking to held.
 
-    Publishing an update costs each node about as much as running a short hook.
+    Publishing an update costs each node about as much as running a short hook. While a node of a
+    large cluster backs off, it also batches its releases, which at worst delays the next owners.
     """
 
     def __init__(self, clock: IReactorTime, turn: PassScheduler) -> None:
@@ -31,12 +35,14 @@ class ClaimBatcher:
         """
         if not crowded:
             return True
+        backoff = self._turn.pause()
         if self._pause is None or not self._pause.active():
             if claims != told:
-                self._pause = self._clock.callLater(PAUSE, self._turn.ask)
+                self._pause = self._clock.callLater(max(PAUSE, PASSES * backoff), self._turn.ask)
             return True
+        batched = ACQUIRED | CLEANED_UP if backoff else ACQUIRED
         return told.keys() != claims.keys() or any(
-            name not in crowded or (told[name].get(one), now.get(one)) != (Phase.TAKING, Phase.HELD)
+            name not in crowded or (told[name].get(one), now.get(one)) not in batched
             for name, now in claims.items()
             for one in differing(told[name], now)
         )

@@ -22,18 +22,33 @@ class PassScheduler:
     """Schedules reconciliation passes, coalescing concurrent requests.
 
     :param take: runs one pass.
+    :param pause: returns the minimum seconds between two passes.
     """
 
-    def __init__(self, clock: IReactorTime, take: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        clock: IReactorTime,
+        take: Callable[[], None],
+        pause: Callable[[], float] = lambda: 0.0,
+    ) -> None:
+        self.pause = pause
+        self._last = -math.inf
         self._clock = clock
         self._take = take
         self._call: IDelayedCall | None = None
         self._stopped = False
 
     def ask(self) -> None:
-        """Schedule a pass for the next event-loop iteration, unless one is pending."""
+        """Schedule a pass as soon as the pause allows, unless one is pending."""
         if self._call is None and not self._stopped:
-            self._call = self._clock.callLater(0, self._begin)
+            wait = max(0.0, self._last + self.pause() - self._clock.seconds())
+            self._call = self._clock.callLater(wait, self._begin)
+
+    def hurry(self) -> None:
+        """Schedule a pass for the next event-loop iteration, regardless of the pause."""
+        self.ask()
+        if self._call is not None and self._call.getTime() > self._clock.seconds():
+            self._call.reset(0)
 
     def stop(self) -> None:
         """Cancel the pending pass, and ignore further requests."""
@@ -43,7 +58,7 @@ class PassScheduler:
             self._call = None
 
     def _begin(self) -> None:
-        self._call = None
+        self._call, self._last = None, self._clock.seconds()
         self._take()
 
 
@@ -126,6 +141,10 @@ class HookQueue:
         """The number of running and queued hooks."""
         return self._running + len(self._queued)
 
+    def exceeds(self, count: int) -> bool:
+        """Return whether more than `count` hooks are outstanding, or any while passes back off."""
+        return self.outstanding > (0 if self._turn.pause() else count)
+
     @property
     def full(self) -> bool:
         """True if all slots are in use; a pass is scheduled when one is freed."""
@@ -152,7 +171,7 @@ class HookQueue:
             if self._running + len(gathered) >= limit and urgency is not HookPriority.LAPSED:
                 return
             if self._clock.seconds() - since > TURN:
-                self._turn.ask()
+                self._turn.hurry()
                 return
             urgency, _, datum = heapq.heappop(self._heap)
             if self._queued.get(datum) == urgency:  # otherwise requeued at a higher priority
@@ -184,7 +203,10 @@ class HookQueue:
             limit = self._taken.pop(slot)
             if limit is not None and limit.active():
                 limit.cancel()
-        self._turn.ask()
+        if self._heap:
+            self._turn.hurry()
+        else:
+            self._turn.ask()
 
 
 def limit(system: System) -> int:

@@ -39,7 +39,7 @@ from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.system import SystemReconciler
-from flip.reconciler.timing import propagation_time, readiness_timing
+from flip.reconciler.timing import pass_pause, propagation_time, readiness_timing
 from flip.reconciler.transition import Hooks, interim, outlives
 from flip.wire.claims import Phase
 from flip.wire.messages import Record
@@ -71,7 +71,9 @@ class Reconciler:
         self._journal = journal
         self._runner = runner
         self._grants = grants
-        self._turn = PassScheduler(clock, self._take_turn)
+        self._turn = PassScheduler(
+            clock, self._take_turn, lambda: pass_pause(self._config, membership)
+        )
         self._claim_batcher = ClaimBatcher(clock, self._turn)
         self._stopped = self._in_touch = self._all_due = False
         self._ticket: RestartTicket | None = None

@@ -10,7 +10,7 @@ from flip.config import System
 from flip.config.declarations import ONE_OWNER
 from flip.exclusive.permit import Permit
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
-from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.cluster_view import SERVING, ClusterView
 from flip.reconciler.decision import Situation, Step, decide
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.resource_table import Holding
@@ -40,6 +40,8 @@ class Situations:
         permitted, heard = self.permit.permitted(datum), self.conflict_check.over(name, datum)
         if not self._uniform:
             return decide(self._situation(datum, holding, permitted, heard))
+        if permitted and self._waits(datum, holding):
+            return Step.REST
         likeness = (  # every per-data-point input of `_situation`
             holding.phase,
             holding.started,
@@ -58,6 +60,16 @@ class Situations:
         if step is None:
             step = self._steps[likeness] = decide(self._situation(datum, holding, permitted, heard))
         return step
+
+    def _waits(self, datum: str, holding: Holding) -> bool:
+        """Recognize, without summarizing all rivals, an unsure claim that must wait for readiness.
+
+        When a new cluster starts, every node has such a claim on every data point.
+        """
+        if self.acting or self.ending or holding.phase is not Phase.UNSURE:
+            return False
+        claims = self.cluster_view.claimants(self.system.name, datum)
+        return holding.error is None and set(claims.values()).isdisjoint(SERVING)
 
     @cached_property
     def _uniform(self) -> bool:

@@ -151,8 +151,8 @@ class SystemReconciler:
 
     @property
     def crowded(self) -> bool:
-        """True if more than `MANY` hook processes are running or queued."""
-        return self.system.provider is None and self._hook_queue.outstanding > MANY
+        """True if enough hook processes are running or queued to batch the claim updates."""
+        return self.system.provider is None and self._hook_queue.exceeds(MANY)
 
     def claims(self) -> Mapping[str, Phase]:
         """Return this node's claims in this system."""

@@ -40,6 +40,7 @@ class Connector:
         self._factory = factory
         self._target = target
         self._over = False
+        self._stream: Stream | None = None
         self._retry = SYN_RETRY
         self._timeout = reactor.callLater(timeout, self.fail, TimeoutError())
         factory.doStart()
@@ -78,6 +79,7 @@ class Connector:
 
     def succeed(self, stream: Stream) -> None:
         if self._finish():
+            self._stream = stream
             stream.open(self._factory.buildProtocol(_address(*self._target)))
         else:
             stream.abortConnection()
@@ -88,6 +90,11 @@ class Connector:
 
     def stopConnecting(self) -> None:
         self.fail(ConnectionAborted())
+
+    def disconnect(self) -> None:
+        if self._stream is not None:
+            self._stream.loseConnection()
+        self.stopConnecting()
 
     def _finish(self) -> bool:
         if self._over:

@@ -143,7 +143,7 @@ class OneRunTests(SimulateCase):
         story = [
             "FAULT kill flip1", "suspect flip1", "see flip1 down", "flip holds 192.168.0.2",
             "FAULT restart flip1", "flip1 starts", "see flip1 alive again",
-            "flip1, flip release 192.168.0.2", "flip1 holds 192.168.0.2", "FAILURE",
+            "release 192.168.0.2", "flip1 holds 192.168.0.2", "FAILURE",
             "flip1 killed at 20.00 s", "DATA POINT", "192.168.0.2 ", "192.168.0.1 ",
         ]  # fmt: skip
         found = iter(lines)

@@ -1,45 +1,57 @@
-"""Many nodes on few processors: what they ask of one another must not keep them busy."""
+"""Many nodes on few processors: an overloaded node must do less work, not more."""
 
-from __future__ import annotations
-
-from hamcrest import assert_that, equal_to, less_than
+from hamcrest import assert_that, less_than
 
 from flip.simulation.world import World
 from tests.cluster.case import ClusterTestCase, larger
 
-NODES = 12
-CALL = 0.0001  # seconds of a processor that a call takes
-PROCESSORS = 0.08  # at rest the nodes need a fifth of that
-SHOCK, SHOCKED = 0.02, 8.0  # while they start each call takes so much, for so many seconds
-SLICE = 0.02  # seconds between two looks at who wants to run
+NODES = 24
+CALL = 0.0003  # seconds of CPU charged for each datagram and each timer
+PROCESSORS = 0.15  # at rest, the nodes need half of this
+SLICE = 0.05  # seconds between adjustments of the nodes' shares
+AT_REST = 6  # datagrams per node and second
 
 
 class CrowdTests(ClusterTestCase):
-    """Nodes that share the processors of one host."""
+    """Nodes that start one after another on one host."""
 
-    def share(self, world: World) -> None:
-        """The more nodes have work to do, the longer each takes over it."""
-        reactors = [machine.reactor for machine in world.machines.values() if machine.reactor]
-        busy = sum(reactor.waiting > 0 for reactor in reactors)
-        call = SHOCK if world.now < SHOCKED else CALL
-        for machine in world.machines.values():
-            machine.slowness = call * max(1.0, busy / PROCESSORS)
-        world.schedule(SLICE, lambda: self.share(world))
-
-    def test_calms_down(self) -> None:
-        """After an overload the load that the nodes cause themselves ends.
-
-        Each had stood still, so it asked everybody, so all stood still, for ever.
-        """
-        world = World(larger(NODES, NODES), seed=1)
+    def setUp(self):
+        self.world = world = World(larger(NODES, NODES), seed=1)
         self.addCleanup(world.close)
-        self.share(world)
+        self.share_processors()
         for number, id in enumerate(world.machines):
             world.schedule(0.4 * number, lambda id=id: world.start(id))
-        world.run(60)
-        members = [machine.running_node.parts.membership for machine in world.machines.values()]
-        assert_that(sum(member.settled for member in members), equal_to(NODES))
-        before = sum(member.protocol.traffic["sent"] for member in members)
-        world.run(5)
-        sent = sum(member.protocol.traffic["sent"] for member in members) - before
-        assert_that(sent / NODES / 5, less_than(10))
+        world.run(0.4 * NODES)
+        self.members = [one.running_node.parts.membership for one in world.machines.values()]
+
+    def share_processors(self):
+        """Slow down every node in proportion to the number of nodes that have work to do."""
+        machines = self.world.machines.values()
+        busy = sum(one.reactor.waiting > 0 for one in machines if one.reactor)
+        for machine in machines:
+            machine.slowness = CALL * max(1.0, busy / PROCESSORS)
+        self.world.schedule(SLICE, self.share_processors)
+
+    def sent(self):
+        return sum(member.protocol.traffic["sent"] for member in self.members)
+
+    def assert_calms_down(self):
+        def calm():
+            return all(one.settled and one.health.keeps_up for one in self.members)
+
+        self.world.run_until(calm, 90)
+        before = self.sent()
+        self.world.run(10)
+        assert_that((self.sent() - before) / NODES / 10, less_than(1.2 * AT_REST))
+
+    def test_start_and_pause(self):
+        """The load ends after startup, and again after half of the nodes were paused for 10 s."""
+        self.assert_calms_down()
+        paused = [*self.world.machines.values()][::2]
+        for machine in paused:
+            machine.freeze()
+        self.world.run(10)
+        for machine in paused:
+            machine.thaw()
+        self.world.run(5)
+        self.assert_calms_down()

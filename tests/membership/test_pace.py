@@ -12,7 +12,7 @@ from hamcrest import (
     less_than,
 )
 
-from flip.membership.triggered_probes import BURST, RATE, RISE, ProbeRateLimiter
+from flip.membership.triggered_probes import BURST, RATE, RISE, SLOWEST, ProbeRateLimiter
 from tests.membership.samples import ClockTestCase
 
 
@@ -88,7 +88,7 @@ class PaceTests(ClockTestCase):
         assert_that(self.started, has_length(BURST // 2))
         for _ in range(20):
             self.pace.slow_down()
-        self.run_for(0.9)
+        self.run_for(0.9 / SLOWEST)
         assert_that(self.started, has_length(BURST // 2))
         self.run_for(2.0)
         assert_that(len(self.started), greater_than(BURST // 2))

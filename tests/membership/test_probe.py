@@ -24,7 +24,7 @@ class ProbeTests(ClockTestCase):
         self.probe = self.make()
         self.addCleanup(lambda: self.probe.stop())
 
-    def make(self) -> Probe:
+    def make(self, **options) -> Probe:
         return Probe(
             self.clock,
             "b",
@@ -33,6 +33,7 @@ class ProbeTests(ClockTestCase):
             ping=lambda probe: self.pings.append(self.elapsed),
             ask_others=lambda probe: self.requests.append(self.elapsed),
             doubt=lambda probe: self.doubts.append(self.elapsed),
+            **options,
         )
 
     @property
@@ -53,6 +54,25 @@ class ProbeTests(ClockTestCase):
         self.run_for(0.04)
         assert_that(self.verdicts, equal_to([Verdict.MISSED]))
         assert_that(self.clock.getDelayedCalls(), empty())
+
+    def test_overdue(self):
+        """An overdue ack causes an extra try, which changes neither the others nor the deadline."""
+        self.probe = self.make(overdue=0.05, alert=True)
+        self.start()
+        self.run_for(TIMEOUT - 0.02)
+        assert_that(self.pings[:3], contains_exactly(*(close_to(t, 0.02) for t in (0, 0.05, 0.25))))
+        assert_that(self.requests[:2], contains_exactly(close_to(0.05, 0.02), close_to(0.5, 0.02)))
+        assert_that((len(self.pings), self.verdicts), equal_to((7, [])))
+        self.run_for(0.04)
+        assert_that(self.verdicts, equal_to([Verdict.MISSED]))
+
+    def test_once(self):
+        """A probe that cannot lead to a vote sends a single ping."""
+        self.probe = self.make(once=True)
+        self.start()
+        self.run_for(TIMEOUT + 0.02)
+        assert_that((self.pings, self.requests), equal_to(([0.0], [])))
+        assert_that(self.verdicts, equal_to([Verdict.MISSED]))
 
     def test_answer(self) -> None:
         """An answer ends it at once, and silences its timers."""

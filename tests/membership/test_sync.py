@@ -17,7 +17,6 @@ from hamcrest import (
     less_than_or_equal_to,
 )
 from twisted.internet.address import IPv4Address
-from twisted.internet.endpoints import _WrappingProtocol
 from twisted.internet.error import ConnectionRefusedError
 from twisted.internet.testing import MemoryReactorClock
 from twisted.logger import LogLevel, capturedLogs
@@ -98,19 +97,18 @@ class Peer:
         """The last connection that this node has asked for comes about."""
         factory = self.reactor.tcpClients[-1][2]
         protocol = factory.buildProtocol(IPv4Address("TCP", "10.0.0.9", 2200))
-        assert isinstance(protocol, _WrappingProtocol)
-        wrapped = protocol._wrappedProtocol
-        assert isinstance(wrapped, SyncProtocol)
         wire = Wire()
-        wire.protocol = wrapped
+        wire.protocol = protocol
         protocol.makeConnection(wire)
-        return wrapped, wire
+        self.reactor.advance(0)
+        return protocol, wire
 
     def refused(self) -> None:
         """The last connection that this node has asked for is refused."""
         factory = self.reactor.tcpClients[-1][2]
         connector = self.reactor.connectors[-1]
         factory.clientConnectionFailed(connector, Failure(ConnectionRefusedError()))
+        self.reactor.advance(0)
 
 
 def exchange(asking: Peer, answering: Peer) -> None:

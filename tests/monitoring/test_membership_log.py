@@ -124,9 +124,10 @@ class ChronicleTests(SynchronousTestCase):
         for voter in voters:
             others.accuse("flip1", voter)
         *doubts, (kind, text) = self.news()
-        assert_that([text.partition("(failure votes: ")[2] for _, text in doubts], equal_to(
-            [f"{count}, quorum: 32)" for count in (*range(1, 9), 16)]
-        ))  # fmt: skip
+        assert_that(
+            [text.partition("(failure votes: ")[2] for _, text in doubts],
+            equal_to(["1, quorum: 32)"]),
+        )
         named = "v00, v01, v02, v03, v04, v05, v06, v07, 24 others"
         expected = f"flip1 is down: unreachable from {named} (failure votes: 32, quorum: 32)"
         assert_that((kind, text), equal_to(("down", expected)))

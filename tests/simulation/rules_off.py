@@ -517,8 +517,12 @@ RULES: Mapping[str, Rule] = {
     "nonce": Rule("An ack is dated by its ping.", [(QuorumTracker, "acked", _ack_of_any_age)]),
     "S1": Rule("A sweep's own failures only widen it.", [(Sweep, "doubt", _sweep_again)]),
     "S2": Rule(
-        "A probe tries six times.",
-        [(flip.membership.probe, "TRIES", 3), (flip.membership.probe, "ENOUGH", 3)],
+        "A probe tries six times, and once more when the ack is overdue.",
+        [
+            (flip.membership.probe, "TRIES", 3),
+            (flip.membership.probe, "ENOUGH", 3),
+            (Detector, "_overdue", lambda *_: math.inf),
+        ],
     ),
     "suspect": Rule(
         "A suspect is notified first.", [(Dissemination, "updates", _suspects_are_not_told)]

@@ -1,0 +1,44 @@
+"""`flip.membership.shedding`, through the failure detector that it limits."""
+
+from hamcrest import assert_that, empty, equal_to, has_item, less_than
+
+from flip.membership.shedding import HESITATION
+from tests.membership.test_detector import TIMEOUT, DetectorTestCase
+
+LARGE = ("a", *(f"n{number}" for number in range(12)))
+
+
+class SheddingTests(DetectorTestCase):
+    def lag_for(self, seconds):
+        for _ in range(int(seconds)):
+            self.health.late(0.2)
+            self.run_for(1, 0.05)
+
+    def test_fewer_probes(self):
+        self.start(LARGE)
+        self.lag_for(10)
+        assert_that(len(self.network.pings), less_than(13))
+
+    def test_small_cluster(self):
+        """Every vote may be needed, so a node that lags probes as often as ever."""
+        self.start()
+        self.lag_for(10)
+        assert_that(len(self.network.pings), equal_to(30))
+
+    def test_first_vote_is_delayed_but_cast(self):
+        self.start(LARGE)
+        self.lag_for(4)
+        self.network.dead.add("n0")
+        self.detector.probe_soon(["n0"])
+        self.lag_for(HESITATION * TIMEOUT + 4)
+        assert_that(self.voters("n0"), empty())
+        self.lag_for(8)
+        assert_that(self.voters("n0"), has_item("a"))
+
+    def test_follows_a_vote_without_delay(self):
+        self.start(LARGE)
+        self.lag_for(4)
+        self.network.dead.add("n0")
+        self.roster.accuse("n0", self.roster["n0"].incarnation, ["n1"])
+        self.lag_for(4 * TIMEOUT + 2)
+        assert_that(self.voters("n0"), has_item("a"))
