@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from flip.monitoring.status_types import NamedCheck, SystemStatus
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from flip.monitoring.status_types import NamedCheck, SystemStatus
 
 
 def checks_of(system: SystemStatus) -> list[NamedCheck]:
