@@ -19,7 +19,7 @@ from tests.end_to_end.processes import LOOPBACK, Cluster
 from tests.ports import free_ports
 
 CPU = 0.7  # percent of one core
-RSS, GOOD_RSS = 62.0, 53.0  # MB; Twisted loads pyOpenSSL where it is installed: 6 MB
+RSS, GOOD_RSS = 56.0, 51.0  # MB
 IN_TOUCH = 1.5  # seconds from the start of the process
 REST = 2.0  # seconds after which a start is over
 

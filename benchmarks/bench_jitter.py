@@ -28,7 +28,7 @@ def measure(priority: int, calls: int) -> None:
     """Be the process: print how late each call was, in seconds."""
     from twisted.internet import reactor, task
 
-    from flip.tap import use_monotonic_clock
+    from flip.process.reactor import use_monotonic_clock
 
     timed: task.Clock = reactor  # type: ignore[assignment]  # for mypy, modules have no attributes
     use_monotonic_clock(timed)

@@ -8,11 +8,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from benchmarks.failover.flips import FAST, HOOKS, README, Flip, provided
+from benchmarks.failover.flips import FAST, FASTEST, HOOKS, README, Flip, provided
 from benchmarks.failover.network import Network
 from benchmarks.failover.programs import Program
 from benchmarks.failover.serf import Serf
-from benchmarks.failover.vrrp import FastKeepalived, Keepalived
+from benchmarks.failover.vrrp import FastestKeepalived, FastKeepalived, Keepalived
 
 
 @dataclass(frozen=True)
@@ -66,4 +66,17 @@ PROGRAMS = {
     ),
     "flip-hooks": _flip("flip, hooks", README, HOOKS, usual=False),
     "flip-fast-hooks": _flip("flip 100/200, hooks", FAST, HOOKS, usual=False),
+    "keepalived-fastest": Entry("VRRPv3 0.02 s", FastestKeepalived, Keepalived.needs, usual=False),
+    "flip-fastest": _flip("flip 20/40", FASTEST, provided(kernel_lease=LEASE), usual=False),
+}
+# The same settings with an earlier release; see `benchmarks.failover.intervals`.
+BASELINES = {
+    name: Entry(
+        name, partial(Flip, times=times, system=provided(kernel_lease=LEASE), baseline=True), ()
+    )
+    for name, times in (
+        ("baseline", README),
+        ("baseline-fast", FAST),
+        ("baseline-fastest", FASTEST),
+    )
 }

@@ -19,6 +19,8 @@ KEY = "the lab's key, which is no secret to anybody"
 
 README = (1000, 1500)  # gossip_interval and ping_timeout, milliseconds
 FAST = (100, 200)
+FASTEST = (20, 40)
+BASELINE = "FLIP_BASELINE"  # the environment variable that names the tree of an earlier release
 HOOKS = {"alive": "ip_up", "down": "ip_down", "config": {"interface": INTERFACE}}
 
 
@@ -35,6 +37,7 @@ class Flip(Program):
 
     :param times: gossip_interval and ping_timeout, milliseconds.
     :param system: the system of addresses, but for its data.
+    :param baseline: run the earlier release instead of this checkout.
     """
 
     def __init__(
@@ -45,8 +48,10 @@ class Flip(Program):
         *,
         times: tuple[int, int] = README,
         system: Mapping[str, Any] = HOOKS,
+        baseline: bool = False,
     ) -> None:
         super().__init__(network, addresses, directory)
+        self._root = os.environ[BASELINE] if baseline else ROOT
         self._times = times
         self._system = system
 
@@ -81,7 +86,7 @@ class Flip(Program):
         # The flip that this lab belongs to, however the environment is set up.
         twistd = Path(sys.executable).with_name("twistd")
         return [
-            "env", f"PYTHONPATH={ROOT}", "PYTHONDONTWRITEBYTECODE=1", "FLIP_RUNTIME_DIR=",
+            "env", f"PYTHONPATH={self._root}", "PYTHONDONTWRITEBYTECODE=1", "FLIP_RUNTIME_DIR=",
             f"PATH={twistd.parent}{os.pathsep}{os.environ['PATH']}",
             str(twistd), "-n", "--pidfile=", "flip",
             "-c", str(self.file), "--id", self.name(node),

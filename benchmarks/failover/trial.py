@@ -18,7 +18,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from statistics import fmean
 
-from benchmarks.failover.contest import PROGRAMS
+from benchmarks.failover.contest import BASELINES, PROGRAMS
 from benchmarks.failover.ending import end_in_order
 from benchmarks.failover.faults import FAULTS, Fault
 from benchmarks.failover.lab import MEGABYTE, Lab, rates
@@ -54,7 +54,7 @@ def perform(trial: Trial, directory: Path) -> Outcome:
     :raises NotSettled: the program did not come to serve each address once.
     """
     fault = FAULTS[trial.fault]
-    make = PROGRAMS[trial.program].make
+    make = (PROGRAMS | BASELINES)[trial.program].make
     sample, slower = probing(trial)
     lab = Lab(make, directory, trial.addresses, sample=sample, slower=slower)
     lab.program.one_owner = trial.one_owner

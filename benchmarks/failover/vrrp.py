@@ -69,3 +69,9 @@ class FastKeepalived(Keepalived):
 
     version = 3
     interval = "0.1"
+
+
+class FastestKeepalived(FastKeepalived):
+    """VRRP version 3, fifty advertisements per second."""
+
+    interval = "0.02"
