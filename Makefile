@@ -98,5 +98,6 @@ $(STAMP): setup.py pyproject.toml
 		exit 1; }
 	$(PYTHON) -m venv $(VENV)
 	$(BIN)/pip install --quiet --disable-pip-version-check -e '.[dev]'
+	@$(BIN)/python -m compileall -q flip  # or every start compiles, if bytecode is not written
 	@$(BIN)/twistd --help > /dev/null  # lets Twisted cache where its plugins are
 	@touch $(STAMP)

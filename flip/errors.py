@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from flip.config.values import Problem
 
+BAD_CONFIGURATION = 2  # exit status; also used for a duplicate node ID
+
 
 class FlipError(Exception):
     """The operation failed."""

@@ -73,11 +73,12 @@ LAYERS: dict[str, set[str]] = {
     | OWNERSHIP
     | CONSENSUS
     | {"flip.control", "flip.monitoring"},
-    "flip.tap": CLUSTER
+    "flip.daemon": CLUSTER
     | HOST
     | OWNERSHIP
     | CONSENSUS
     | {"flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration", "flip.web"},
+    "flip.tap": {"flip.daemon", "flip.reconfiguration"} | CLUSTER | HOST | OWNERSHIP | CONSENSUS,
     "flip.startup_check": {"flip.tap"},
     "flip.simulation": CLUSTER
     | HOST
@@ -105,7 +106,7 @@ SMALL = {
 CLASSES_OF_CHANCE = {"random.Random", "random.SystemRandom"}
 
 # These own the process they run in: the global reactor is theirs.
-REACTOR_IN_FUNCTIONS = {"flip.tap", "flip.demo", "flip.cli"}
+REACTOR_IN_FUNCTIONS = {"flip.process", "flip.demo", "flip.cli"}
 
 
 def modules() -> Iterator[tuple[str, Path, ast.Module]]:

@@ -34,15 +34,18 @@ from twisted.python.usage import UsageError
 from twisted.scripts.twistd import ServerOptions  # type: ignore[attr-defined]  # not in __all__
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip import log, tap
+import flip.daemon
+from flip import log
 from flip.checks.resolver import ThreadedResolver
 from flip.config import load
+from flip.daemon import Daemon
 from flip.errors import CannotListen, StateDirectoryInUse
 from flip.journal.disk import DirectoryLock
 from flip.log import LEVELS
+from flip.process.reactor import use_monotonic_clock
 from flip.process.signals import Signals
 from flip.programs.hooks import Hook
-from flip.tap import BAD_CONFIGURATION, Daemon, Options, makeService, use_monotonic_clock
+from flip.tap import BAD_CONFIGURATION, Options, makeService
 from tests.cluster.case import STORY
 from tests.matchers import all_of, not_
 
@@ -275,7 +278,7 @@ class DaemonTests(TapTestCase):
         """What an operator can mend is one line in the log, and an error that twistd tells on."""
         self.patch(sys, "excepthook", sys.excepthook)
         logged: list[str] = []
-        self.patch(tap._log, "critical", lambda format, error: logged.append(str(error)))
+        self.patch(flip.daemon._log, "critical", lambda format, error: logged.append(str(error)))
         daemon = self.daemon()
         lock = DirectoryLock(self.directory / "state_dir")
         (self.directory / "state_dir").mkdir()
@@ -339,7 +342,7 @@ class DaemonTests(TapTestCase):
     def test_warnings(self) -> None:
         """What is doubtful in the configuration is logged when the node starts."""
         said: list[str] = []
-        self.patch(tap._log, "warn", lambda format, doubt: said.append(str(doubt)))
+        self.patch(flip.daemon._log, "warn", lambda format, doubt: said.append(str(doubt)))
         self.patch(sys, "excepthook", sys.excepthook)
         daemon = self.daemon(key="short")
 

@@ -7,10 +7,10 @@ import json
 import sys
 from typing import Any
 
-from flip.cli.arguments import BAD_CONFIGURATION, add_node, control_socket, load_json
+from flip.cli.arguments import add_node, control_socket, load_json
 from flip.cli.help_text import add_command
 from flip.cli.page import when
-from flip.errors import ControlUnavailable
+from flip.errors import BAD_CONFIGURATION, ControlUnavailable
 from flip.escaping import escape_line
 
 REFUSED, UNKNOWN, OVERTAKEN = 1, 3, 4

@@ -15,12 +15,11 @@ from flip.cli.local_nodes import find, ids_here
 from flip.config import Config
 from flip.config.loading import locate, read_document
 from flip.config.paths import SYSTEM_FILE, default_file
-from flip.errors import ConfigError
+from flip.errors import BAD_CONFIGURATION, ConfigError
 
 if TYPE_CHECKING:
     from flip.cli.committed import PlacedCluster
 
-BAD_CONFIGURATION = 2  # exit status
 
 T = TypeVar("T")
 

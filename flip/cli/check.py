@@ -11,14 +11,14 @@ from contextlib import suppress
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
-from flip.cli.arguments import BAD_CONFIGURATION, add_config
+from flip.cli.arguments import add_config
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
 from flip.config import Config, Problem, load
 from flip.config.identity import is_local
 from flip.config.locations import ValidationIssue
 from flip.config.routes import unknown_sources, unknown_tables
-from flip.errors import ConfigError, TlsFileInvalid, TlsFileUnreadable
+from flip.errors import BAD_CONFIGURATION, ConfigError, TlsFileInvalid, TlsFileUnreadable
 from flip.process import preflight, realtime
 
 if TYPE_CHECKING:

@@ -9,11 +9,12 @@ from collections.abc import Callable, Collection
 from typing import Any
 
 from flip.cli.apply import OVERTAKEN, add_answers, earlier, propose
-from flip.cli.arguments import BAD_CONFIGURATION, add_node, control_socket
+from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.config.locations import meant, shown
 from flip.config.partial import listed
 from flip.config.settings import PORT
+from flip.errors import BAD_CONFIGURATION
 
 TRIES = 10  # attempts when concurrent changes conflict
 

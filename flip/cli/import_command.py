@@ -7,11 +7,10 @@ import sys
 from typing import Any
 
 from flip.cli import init
-from flip.cli.arguments import BAD_CONFIGURATION
 from flip.cli.help_text import add_command
 from flip.cli.keygen import new_key
 from flip.config import paths
-from flip.errors import UnusableOption
+from flip.errors import BAD_CONFIGURATION, UnusableOption
 
 REPORT = "import-report.txt"
 NARROWEST = 60  # columns of the report on a terminal
@@ -31,8 +30,7 @@ def add(subparsers: Any) -> None:
             " cannot be written; 2 invalid input"
         ],
         examples=[
-            "flip import web1.conf web2.conf --node web1=192.0.2.1 --node web2=192.0.2.2"
-            " --witness 192.0.2.254",
+            "flip import a.conf b.conf --node a=10.0.0.1 --node b=10.0.0.2 --dry-run",
             "flip import /etc/keepalived/keepalived.conf --witness 192.0.2.254 --dry-run",
         ],
     )

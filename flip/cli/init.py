@@ -13,14 +13,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from flip.cli import invitation, private_files
-from flip.cli.arguments import BAD_CONFIGURATION
 from flip.cli.help_text import add_command
 from flip.cli.keygen import new_key
 from flip.config import Config, paths
 from flip.config.identity import UnidentifiedHost, identify, is_local
 from flip.config.loading import assemble
 from flip.config.settings import PORT
-from flip.errors import ConfigError, NotWritten, UnusableOption
+from flip.errors import BAD_CONFIGURATION, ConfigError, NotWritten, UnusableOption
 
 if TYPE_CHECKING:
     from flip.cli.init_settings import Comments

@@ -10,10 +10,11 @@ from typing import Any
 
 from flip.cli import invitation
 from flip.cli.apply import propose
-from flip.cli.arguments import BAD_CONFIGURATION, add_node, control_socket
+from flip.cli.arguments import add_node, control_socket
 from flip.cli.edit_commands import add_server, with_server
 from flip.cli.help_text import add_command
 from flip.config.locations import shown
+from flip.errors import BAD_CONFIGURATION
 
 MOST_SERVERS = 20  # peers listed in an invitation; terminals limit a line to 4,095 characters
 

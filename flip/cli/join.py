@@ -11,11 +11,10 @@ from pathlib import Path
 from typing import Any
 
 from flip.cli import invitation, private_files
-from flip.cli.arguments import BAD_CONFIGURATION
 from flip.cli.help_text import add_command
 from flip.cli.init import start_advice
 from flip.config import paths
-from flip.errors import FlipError
+from flip.errors import BAD_CONFIGURATION, FlipError
 
 FAILED = 1
 

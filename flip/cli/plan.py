@@ -8,10 +8,11 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from flip.cli.arguments import BAD_CONFIGURATION, add_config, add_placement, load_placed, or_exit
+from flip.cli.arguments import add_config, add_placement, load_placed, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, listing
 from flip.config.locations import meant, shown
+from flip.errors import BAD_CONFIGURATION
 
 if TYPE_CHECKING:
     from flip.allocation import Plan

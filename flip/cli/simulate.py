@@ -11,10 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from flip.cli.arguments import BAD_CONFIGURATION, add_placement
+from flip.cli.arguments import add_placement
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
-from flip.errors import BadFault, BadSchedule, ConfigError, UnusableOption
+from flip.errors import BAD_CONFIGURATION, BadFault, BadSchedule, ConfigError, UnusableOption
 
 if TYPE_CHECKING:
     from flip.cli.simulation_input import SimulationInput

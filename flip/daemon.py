@@ -1,0 +1,335 @@
+"""The service that ``twistd flip`` runs: a node with real sockets, processes and disks."""
+
+from __future__ import annotations
+
+import atexit
+import gc
+import os
+import random
+import signal
+import sys
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from twisted.application.service import MultiService
+from twisted.internet.defer import Deferred
+from twisted.internet.error import ReactorNotRunning
+from twisted.internet.threads import deferToThreadPool
+from twisted.python.failure import Failure
+
+import flip
+from flip import log
+from flip.alarms import AlarmCode
+from flip.checks.probes import Probes
+from flip.config import Config
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
+from flip.consensus.active_config import ActiveConfig
+from flip.consensus.history import REVISIONS, RevisionHistory
+from flip.control.commands import commands
+from flip.control.server import ControlService
+from flip.control.socket_discovery import directories
+from flip.errors import BAD_CONFIGURATION, FlipError
+from flip.guard.daemon import RemoteGuard, longest_hook
+from flip.journal.disk import StateDirectory
+from flip.journal.journal import Journal
+from flip.kernel.interface import Kernel
+from flip.membership.witness import Echo
+from flip.monitoring.notify import Notifier
+from flip.monitoring.systemd_reporter import SystemdReporter
+from flip.node import Node
+from flip.process import realtime, reexec
+from flip.process.memory import release_free_memory
+from flip.process.output import Output
+from flip.process.reaper import adopt
+from flip.process.signals import Signals
+from flip.process.systemd import SystemdLink
+from flip.programs.hooks import Hook
+from flip.programs.runner import HookRunner
+from flip.programs.running_hooks import RunningHooks
+from flip.reconciler.restart_ticket import RestartTicket
+from flip.reconfiguration.config_commands import ConfigCommands
+from flip.reconfiguration.file_watch import FileWatch, summary
+from flip.reconfiguration.reload import Reload
+from flip.reconfiguration.restart_command import RestartCommand, encode_ticket
+from flip.web.service import WebService
+from flip.wire.seal import stretch
+
+_log = log.Logger()
+
+
+class Daemon(MultiService):
+    """The top-level service: the node, its control socket, HTTP API, notifier and signals."""
+
+    def __init__(
+        self,
+        config: Config,
+        reactor: Any,
+        hooks: Mapping[str, Mapping[str, Hook]],
+        output: Output | None = None,
+        agreed: tuple[ActiveConfig, AcceptorState] | None = None,
+        *,
+        systemd: SystemdLink | None = None,
+        ticket: RestartTicket | None = None,
+        no_restart: str | None = None,
+    ) -> None:
+        """Build the services without starting them.
+
+        :param output: the log pipeline.
+        :param agreed: the result of `flip.consensus.active_config.start`. Without it, the node does
+            not take part in the consensus on the configuration.
+        :param systemd: receives the node's state, and has the process's original environment.
+        :param ticket: from the previous run, after ``flip restart``.
+        :param no_restart: why this process cannot replace itself, or None.
+        """
+        super().__init__()
+        self._reactor = reactor
+        self._output = output or Output()
+        self._signals = Signals(reactor, self._output, self._reload_on_signal)
+        self._systemd = systemd or SystemdLink(os.environ)
+        self._reporter = SystemdReporter(reactor, self._systemd)
+        self._prepared = self._restarting = False
+        self._not_realtime: str | None = None
+        running_hooks = RunningHooks(config.state_dir / "hooks")
+        self._runner = runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
+        self._guard = _guard(config, reactor, runner)
+        disk = StateDirectory(config.state_dir)
+        loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {})
+        history = RevisionHistory(config.state_dir / REVISIONS, self._in_thread)
+        acceptor_store = None
+        if agreed is not None:
+            loaded, page = agreed
+            save = partial(disk.save, name=AGREEMENT)
+            acceptor_store = AcceptorStore(page, save, self._in_thread, time.time, history.keep)
+        reload = Reload(
+            loaded, lambda: self.node.parts, self._in_thread, self._switch, prober=self._prober
+        )
+        self.node = Node(
+            config,
+            reactor,
+            random.SystemRandom(),
+            keys=loaded.keys,
+            wall=time.time,
+            journal=Journal(disk, now=time.time, elsewhere=self._in_thread),
+            runner=runner,
+            hooks=hooks,
+            failed=self._fail,
+            guard=self._guard,
+            kernel=lambda: _kernel(reactor),
+            echo=_echo(config, reactor),
+            prober=self._prober(loaded),
+            agreed=None if acceptor_store is None else (acceptor_store, reload),
+            ticket=ticket,
+        )
+        restart = RestartCommand(
+            lambda: self.node.parts,
+            lambda: self.node.restart.prepare(),
+            self._replace,
+            self._in_thread,
+            no_restart,
+        )
+        config_commands = ConfigCommands(lambda: self.node.parts, reload, history.keys)
+        self._file = FileWatch(lambda: self.node.parts, reload, config_commands)
+        self.control = ControlService(
+            reactor,
+            config.control,
+            commands(
+                lambda: self.node.parts,
+                self._file.reload,
+                {
+                    "apply": config_commands.apply,
+                    "config": config_commands.config,
+                    "revisions": history.answer,
+                    "drop-key": config_commands.drop_key,
+                    "restart": restart,
+                },
+            ),
+            next(iter(directories(os.environ, os.geteuid())), None),
+        )
+        self.web = WebService(reactor, config.http, lambda: self.node.parts)
+        self.notifier = Notifier(
+            reactor,
+            HookRunner(reactor, os.environ, running_hooks=running_hooks),
+            config.id,
+            loaded.notified,
+            lambda: self.node.parts.events,
+        )
+
+    def privilegedStartService(self) -> None:
+        """Do the setup that may need root, after daemonizing and before --uid takes effect."""
+        self._prepared = True
+        self._output.start()  # after the fork, and before its thread could inherit real-time
+        realtime.precede()
+        self._not_realtime = realtime.enter(self.node.config.realtime)
+        super().privilegedStartService()
+
+    def startService(self) -> None:
+        """Start the services; log an error that an operator can fix without a traceback."""
+        if not self._prepared:  # twist does not call privilegedStartService
+            self.privilegedStartService()
+        self._signals.listen()
+        adopt(self._reactor)
+        _log.info("starting flip {version}", version=flip.__version__)
+        for doubt in self.node.config.warnings:  # Twisted reserves the event key "warning"
+            _log.warn("configuration warning: {doubt}", doubt=doubt)
+        try:
+            self.node.setServiceParent(self)
+            self.control.setServiceParent(self)
+            self.web.setServiceParent(self)
+            self.notifier.setServiceParent(self)
+            super().startService()
+        except FlipError as error:
+            _log.critical("{error}", error=error)
+            self._systemd.notify(STATUS=summary(error))
+            # Do not raise SystemExit: twistd would not report it to the parent process, which waits
+            # in the terminal for the daemon to start, and would leave the pidfile behind.
+            sys.excepthook = _suppress_traceback
+            raise
+        self._file.start()
+        self._reporter.start(self.node.parts)
+        # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
+        # allocations would trigger that scan in the middle of a failover.
+        gc.unfreeze()
+        gc.collect()
+        gc.freeze()
+        release_free_memory()
+        if self._not_realtime is not None:
+            self._report_priority(self._not_realtime)
+
+    def _report_priority(self, why: str | None) -> None:
+        message = why and f"no real-time priority, so timers may be late on a busy host: {why}"
+        self.node.parts.alarms.set(AlarmCode.REALTIME_DENIED, message)
+
+    def _in_thread(self, work: Callable[..., Any], *args: object) -> Deferred[Any]:
+        """Run blocking work in the reactor's thread pool."""
+        return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), work, *args)
+
+    def _prober(self, loaded: ActiveConfig) -> Probes:
+        return Probes(loaded.config, self._reactor, self._runner, loaded.hooks)
+
+    def _reload_on_signal(self) -> None:
+        def refused(failure: Failure) -> None:
+            failure.trap(FlipError)
+            error: Any = failure.value
+            _log.error(
+                "reload failed; keeping the old configuration: {error}", error=summary(error)
+            )
+
+        self._file.reload().addErrback(refused).addErrback(
+            lambda failure: _log.failure("unexpected error while reloading", failure)
+        )
+
+    async def _switch(self, loaded: ActiveConfig) -> None:
+        """Activate a different configuration, completely or not at all."""
+        config, reactor, before = loaded.config, self._reactor, self.node.config
+        longest = longest_hook(config)
+        if self._guard is None:
+            self._guard = _guard(config, reactor, self._runner)
+        elif longest is not None:
+            self._guard.switch(longest)
+        with self.control.moving(config.control), self.web.moving(config.http):
+            await self.node.parts.membership.move(config)
+            self.node.switch(
+                config,
+                keys=loaded.keys,
+                hooks=loaded.hooks,
+                prober=self._prober(loaded),
+                guard=self._guard,
+                echo=_echo(config, reactor),
+            )
+        self.notifier.switch(loaded.notified)
+        log.set_level(config.log_level)
+        self._output.json = config.log_format == "json"
+        if config.realtime != before.realtime:
+            if not config.realtime:
+                realtime.leave()
+            self._report_priority(realtime.enter(config.realtime))
+
+    def stopService(self) -> Deferred[None]:
+        """Shut down gracefully."""
+        self._signals.leaving()
+        self._reporter.stop(restarting=self._restarting)
+        # Twisted ignores the result of this Deferred, so log a failure here.
+        return Deferred.fromCoroutine(self._stop()).addErrback(
+            lambda failure: _log.failure("unexpected error while stopping", failure)
+        )
+
+    async def _stop(self) -> None:
+        self._file.stop()
+        # Stop the node first, so that ``flip status`` keeps working during the handover.
+        await self.node.stopService()
+        await self.notifier.stopService()
+        await self.control.stopService()
+        await self.web.stopService()
+        self._output.finish()  # blocking on the log's reader is harmless from here on
+
+    def _replace(self) -> None:
+        """Stop the reactor, and then execute the installed version."""
+        self._signals.leaving()
+        if self._signals.stop_signalled:
+            self.node.restart.cancel()
+            return
+        self._restarting = True
+        reexec.replace_at_exit(self._systemd.original_environment, self._state_for_next_run)
+        self._reactor.callLater(0, self._stop_reactor)  # after the response has been queued
+
+    def _state_for_next_run(self) -> str | None:
+        ticket = self.node.next_ticket
+        if self._signals.stop_signalled:
+            if ticket is None:
+                return None
+            # The resources are still here: the next run has to release them before it exits.
+            signal.raise_signal(signal.SIGTERM)
+        return encode_ticket(ticket)
+
+    def _fail(self) -> None:
+        # twistd exits with status 0 whenever the reactor stops without a signal.
+        atexit.register(os._exit, BAD_CONFIGURATION)
+        self._stop_reactor()
+
+    def _stop_reactor(self) -> None:
+        with suppress(ReactorNotRunning):  # a signal has already stopped it
+            self._reactor.stop()
+
+
+def _guard(config: Config, reactor: Any, runner: HookRunner) -> RemoteGuard | None:
+    """Return the guard for this node's exclusive systems, or None if none of them needs one."""
+    longest = longest_hook(config)
+    if longest is None:
+        return None
+    from flip.guard.link import ProcessLink
+    from flip.guard.lock import GuardLock
+
+    lock = str(config.state_dir / "guard")
+    words = [config.id, lock]
+    if config.realtime:
+        words.append(str(config.realtime))
+    return RemoteGuard(
+        reactor,
+        lambda received, lost: ProcessLink(reactor, words, os.environ, received, lost),
+        runner,
+        GuardLock(lock, lambda text: _log.warn("lease watchdog: {text}", text=text), daemon=None),
+        longest,
+    )
+
+
+def _kernel(reactor: Any) -> Kernel:
+    """Return the kernel interface, imported lazily because only the address provider needs it."""
+    from flip.kernel.linux import LinuxKernel
+
+    return LinuxKernel(reactor)
+
+
+def _echo(config: Config, reactor: Any) -> Echo | None:
+    """Return a pinger for the witnesses, or None if none is configured."""
+    if config.witness is None:
+        return None
+    from flip.membership.ping import Pinger
+
+    return Pinger(reactor, random.SystemRandom())
+
+
+def _suppress_traceback(*_: object) -> None:
+    """Suppress the traceback of an error that has already been logged (a `sys.excepthook`)."""

@@ -1,0 +1,66 @@
+"""Twisted's reactor, prepared for a daemon that is idle most of the time."""
+
+from __future__ import annotations
+
+import heapq
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+
+def daemon_reactor() -> Any:
+    """Return the global reactor; call this before anything else imports or uses it."""
+    with _hidden("OpenSSL"):
+        from twisted.internet import reactor
+
+    use_monotonic_clock(reactor)
+    skip_obsolete_timers(reactor)
+    return reactor
+
+
+@contextmanager
+def _hidden(module: str) -> Iterator[None]:
+    """Make an optional dependency appear to be missing, unless it is already loaded.
+
+    The reactor loads pyOpenSSL and the X.509 library, 6 MB, for `listenSSL` and `startTLS`. flip
+    uses neither: its TLS wraps plain connections, and imports pyOpenSSL when it is configured.
+    """
+    if module in sys.modules:
+        yield
+        return
+    sys.modules[module] = None  # type: ignore[assignment]
+    try:
+        yield
+    finally:
+        del sys.modules[module]
+
+
+def use_monotonic_clock(reactor: Any) -> None:
+    """Give the reactor a clock that ignores wall-clock steps and includes suspended time.
+
+    Twisted uses the wall clock by default, so an NTP step of -5 s would delay every timer by 5 s.
+    Switching is safe only while nothing is scheduled.
+    """
+    clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+    reactor.seconds = lambda: time.clock_gettime(clock)
+
+
+def skip_obsolete_timers(reactor: Any) -> None:
+    """Keep the reactor from waking up for timers that were cancelled.
+
+    Twisted leaves a cancelled timer in its heap and sleeps only until that is due. Every answered
+    probe cancels one, and a wake-up with cold caches costs as much as a datagram.
+    """
+    timeout = reactor.timeout
+
+    def until_active_timer() -> Any:
+        timers = reactor._pendingTimedCalls
+        while timers and timers[0].cancelled:
+            heapq.heappop(timers)
+            reactor._cancellations -= 1
+        return timeout()
+
+    if hasattr(reactor, "_pendingTimedCalls") and hasattr(reactor, "_cancellations"):
+        reactor.timeout = until_active_timer
