@@ -19,7 +19,7 @@ from flip.config import Config
 from flip.log import Logger
 from flip.membership.health import Health
 from flip.membership.member import WITNESS
-from flip.membership.probe import ENOUGH, TRIES, Probe, Verdict
+from flip.membership.probe import TRIES, Probe, Verdict
 from flip.membership.quorum import QuorumTracker
 from flip.membership.restart_grace import RestartGrace
 from flip.membership.roster import Change, Roster, State
@@ -330,7 +330,7 @@ class Detector:
         # A witness reply from early in the probe proves nothing: a link shared by the witness and
         # the target may have failed since.
         witnessed = self._quorum_tracker.witnessed(probe.midway)
-        evidence = in_touch and probe.tries >= ENOUGH
+        evidence = in_touch and not probe.once
         if evidence and self._load.hesitates(probe.target, self._timeout):
             self.probe_soon((probe.target,))
         elif evidence and self._hears_others(probe.began, probe.target, witnessed):

@@ -76,7 +76,7 @@ class Probe:
         self._faulty = False  # a try raised an exception
         self._overdue = overdue
         self._alert = alert
-        self._once = once
+        self.once = once
         self._timer: IDelayedCall | None = None
 
     @property
@@ -91,7 +91,7 @@ class Probe:
 
     def start(self) -> Deferred[Verdict]:
         """Send the first ping; return a Deferred that fires with the verdict and never fails."""
-        if self._once:
+        if self.once:
             self._slot = TRIES
         if self._overdue < self._pause:
             self._timer = self._clock.callLater(self._overdue, self._extra_try)
@@ -160,7 +160,7 @@ class Probe:
         # Acks may be waiting in the socket, which the reactor reads before the next zero-delay
         # call.
         late = self._clock.seconds() - self._ends > LATE
-        valid = not (late or self._faulty) and (self._once or self.tries >= ENOUGH)
+        valid = not (late or self._faulty) and (self.once or self.tries >= ENOUGH)
         verdict = Verdict.MISSED if valid else Verdict.UNJUDGED
         self._timer = self._clock.callLater(0, self._end, verdict)
 

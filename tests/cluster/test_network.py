@@ -41,10 +41,10 @@ class LossTests(ClusterTestCase):
     """Datagrams that are lost, doubled, late and out of order."""
 
     def test_loss(self) -> None:
-        """At 20 % loss on every link nobody is falsely down in ten minutes."""
+        """At 30 % loss on every link nobody is falsely down in ten minutes."""
         for seed in range(3, 6):
             world = self.story(seed)
-            world.network.loss = 0.2
+            world.network.loss = 0.3
             world.run(600)
             assert_that(downs(world), equal_to([]))
             self.expect(world, ALL_ACTIVE)

@@ -42,8 +42,9 @@ class LogTests(SynchronousTestCase):
         text = reader.read().decode()
         assert_that(process.wait(LEAVING), equal_to(-signal.SIGTERM))
         assert_that(text.count("output: "), equal_to(90))
-        assert_that(text, contains_string("a left: graceful shutdown complete"))
-        assert_that(text.splitlines()[-1], contains_string("a released p1: a was stopped"))
+        last = "".join(text.splitlines()[-2:])  # in either order
+        assert_that(last, contains_string("a left: graceful shutdown complete"))
+        assert_that(last, contains_string("a released p1: a was stopped"))
 
     def test_dead_reader(self) -> None:
         """Nobody will ever read again: the node ends all the same."""

@@ -117,9 +117,9 @@ _judge = QuorumTracker.judge
 
 
 def _nobody_is_silent(self: QuorumTracker) -> bool:
-    silent, self._silent = self._silent, set()
+    silent, self.silent_since = self.silent_since, {}
     changed = _judge(self)
-    self._silent = silent
+    self.silent_since = silent
     return changed
 
 

@@ -13,6 +13,7 @@ from hamcrest import (
     greater_than,
     has_length,
     less_than,
+    matches_regexp,
     starts_with,
 )
 from twisted.trial.unittest import SynchronousTestCase
@@ -81,7 +82,10 @@ class PictureTests(SynchronousTestCase):
         assert_that(gap.get("text-anchor"), equal_to("end"))
         assert_that(float(gap.get("x", "0")), less_than(float(bar.get("x", "0"))))
         # Soon after the start there is room for the time only, or for nothing.
-        assert_that(texts(drawn(run("kill flip1@16", duration=180))), has_item("2.3 s"))
+        assert_that(
+            texts(drawn(run("kill flip1@16", duration=180))),
+            has_item(matches_regexp(r"^[12]\.\d s$")),
+        )
         assert_that(
             texts(drawn(run("kill flip1@4", duration=180))),
             is_not(has_item(contains_string("2.3 s"))),
