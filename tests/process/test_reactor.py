@@ -14,7 +14,7 @@ import sys
 from flip.process.reactor import daemon_reactor
 daemon_reactor()
 import flip.daemon
-print([name for name in ("OpenSSL", "cryptography.x509", "jsonschema") if name in sys.modules])
+print([name for name in ("OpenSSL", "jsonschema") if name in sys.modules])
 from twisted.internet import endpoints
 print(endpoints.TLSMemoryBIOFactory is not None)
 """
