@@ -31,7 +31,7 @@ from flip.wire.messages import RESTART_GRACE
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 OTHERS = 3  # upper limit on the peers that must respond before a voter trusts its own network
 PROMPT = 60  # an ack is not overdue before this fraction of the timeout has passed
-ROUND_TRIPS = 4  # nor before this many smoothed round-trip times
+ROUND_TRIPS = 4  # nor before this many times the latest round trip
 
 _log = Logger()
 

@@ -13,8 +13,6 @@ from collections.abc import Callable
 from flip.durations import Durations
 from flip.membership.roster import Roster, State
 
-SMOOTHING = 8  # samples, as in TCP (RFC 6298)
-
 Reached = Callable[[float], bool]
 
 
@@ -28,7 +26,7 @@ class QuorumTracker:
     :param witness: returns whether a witness recently replied to a ping sent since the given time;
         None without witnesses. A witness counts as one more reachable member.
     :ivar round_trips: round-trip times of direct pings.
-    :ivar round_trip: each member's smoothed round-trip time.
+    :ivar round_trip: each member's latest round-trip time.
     """
 
     def __init__(
@@ -81,10 +79,8 @@ class QuorumTracker:
 
     def acked(self, member: str, sent: float) -> None:
         """Record a direct ack from `member` to a ping sent at `sent`."""
-        sample = self._seconds() - sent
-        self.round_trips.add(sample)
-        smoothed = self.round_trip.get(member, sample)
-        self.round_trip[member] = smoothed + (sample - smoothed) / SMOOTHING
+        self.round_trip[member] = self._seconds() - sent
+        self.round_trips.add(self.round_trip[member])
         self.last_ack[member] = max(sent, self.last_ack.get(member, sent))
         self.signed(member, sent)
         self.vouched(member, sent)

@@ -124,6 +124,19 @@ class DetectorTestCase(ClockTestCase):
         return self.roster[suspect].votes
 
 
+class OverdueTests(DetectorTestCase):
+    def test_after_a_slow_start(self):
+        """One slow ack, as from a peer that is starting, does not delay later alerts."""
+        self.prepare()
+        self.quorum_tracker.acked("b", self.clock.seconds() - 0.5)
+        self.detector.start()
+        self.run_for(0.5)
+        self.network.dead.add("b")
+        self.seconds_until(lambda: "b" in self.detector._probes, 3)
+        self.run_for(0.05)
+        assert_that({target for _, target in self.network.requests}, equal_to({"b"}))
+
+
 class RotationTests(DetectorTestCase):
     """Each member once per round, in a new order every round."""
 
