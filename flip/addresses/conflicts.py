@@ -61,7 +61,7 @@ class ConflictDetector:
     :param remind: re-announces a held data point that another host also answers for.
     :param note: records an event for operators, given its kind and message.
     :param ended: records the end of such a condition, with the same arguments.
-    :param reclaim: announces a held data point anew, after another host has stopped claiming it.
+    :param reclaim: announces a held data point again, after another host has stopped claiming it.
     :param duplicated: called with the held IPs that other hosts answer for, by system and MAC
         address, when they have changed.
     :ivar answered: the address and the responder's MAC for each data point whose last probe got a

@@ -297,6 +297,6 @@ class Cutover:
 
 
 def _permanent_ips() -> set[str]:
-    """Return this host's IP addresses, except those that come and go by themselves."""
+    """Return this host's IP addresses, except dynamic ones."""
     ips = (one.ip for one, assigned in listed().addresses.items() if assigned.until is None)
     return {ip for ip in ips if not ip_address(ip).is_link_local}

@@ -14,7 +14,7 @@ VRRP_MACS = (bytes.fromhex("00005e0001"), bytes.fromhex("00005e0002"))  # prefix
 def attaches(address: Address, assigned: Assigned, vips: Container[str]) -> bool:
     """Return whether an address shows that its interface is attached to a subnet.
 
-    A VIP does not, whoever added it: it is present on one host only, and may be in the wrong place.
+    A VIP never does: it is present on one host only, and may be on the wrong interface.
     """
     single = address.prefix == (32 if address.version == 4 else 128)
     return not (single or assigned.marked or address.ip in vips)

@@ -16,7 +16,7 @@ CLEANED_UP = {(Phase.UNSURE, Phase.RELEASING), (Phase.UNSURE, None), (Phase.RELE
 
 
 class ClaimBatcher:
-    """Batches the one claim update that no peer waits for: from taking to held.
+    """Batches the claim update that no peer waits for: from taking to held.
 
     Publishing an update costs each node about as much as running a short hook. While a node of a
     large cluster backs off, it also batches its releases, which at worst delays the next owners.

@@ -57,7 +57,7 @@ class OrderTests(ReconfigurationCase):
         self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()})
 
     def test_shard(self):
-        """A new order assigns default owners anew; a server that has not joined is skipped."""
+        """A new order reassigns default owners; a server that has not joined is skipped."""
         world = self.running()
         file = with_servers(self.file, n3={"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]})
         self.apply(with_system(file, order=["n3", "n2", "n1"]))
