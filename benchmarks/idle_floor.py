@@ -23,11 +23,11 @@ WATCHED = 20.0  # seconds
 
 
 def minimal_node(me: str, ports: dict[str, int]) -> None:
-    """Ping both peers once per interval, and acknowledge their pings."""
+    """Ping the successor once per interval, and acknowledge the pings of the predecessor."""
     from twisted.internet import protocol, task
 
     reactor = daemon_reactor()
-    seal, peers = Seal([bytes(32)], me, 1, ports), ports.keys() - {me}
+    seal, successor = Seal([bytes(32)], me, 1, ports), IDS[(IDS.index(me) + 1) % len(IDS)]
 
     def send(peer: str, message: Ping | Ack) -> None:
         seal.speak(peer, PROTOCOL_VERSION)
@@ -41,12 +41,8 @@ def minimal_node(me: str, ports: dict[str, int]) -> None:
             if isinstance(message, Ping):
                 send(opened.sender, Ack(1, 1, message.nonce, me, 1))
 
-    def ping_all() -> None:
-        for peer in peers:
-            send(peer, Ping(1, 1, 1))
-
     port = reactor.listenUDP(ports[me], Responder(), LOOPBACK)
-    rounds = task.LoopingCall(ping_all)
+    rounds = task.LoopingCall(send, successor, Ping(1, 1, 1))
     phase = (IDS.index(me) * INTERVAL / len(IDS) - time.time()) % INTERVAL
     reactor.callLater(phase, rounds.start, INTERVAL)
     reactor.run()

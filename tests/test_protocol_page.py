@@ -37,8 +37,9 @@ class ProtocolPageTests(SynchronousTestCase):
         """The key and both encrypted datagrams match."""
         key = seal.stretch("secret")
         assert_that(self.example("key"), equal_to(key))
-        message = messages.Ping(1_700_000_000_000, 5, 9)
-        payload = messages.encode(message)
+        payload = messages.encode((1, 1_700_000_000_000, 5, 9, ()))
+        message = messages.decode_datagram(payload)
+        assert_that(message, equal_to(messages.Ping(1_700_000_000_000, 5, 9)))
         assert_that(self.page, contains_string(f"`{payload.hex()}`"))
         sealed = seal.Seal((key,), "flip", 7, ("flip",)).seal(payload, seal.Transport.UDP, "a")
         assert_that(self.example("version1"), equal_to(sealed))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
@@ -13,6 +13,7 @@ from flip.membership.health import Health
 from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Member, Roster
 
+FOLLOW_UPS = 2  # peers probed after each matching digest, until the initial sync is complete
 RECHECK = 30.0  # seconds between retries with a peer whose last exchange failed
 
 
@@ -38,6 +39,7 @@ class AntiEntropy:
     :param failing: returns the peers whose last exchange failed.
     :param busy: returns whether an exchange is in progress. In a large cluster, exchanges then
         follow one another, so that they slow down when the nodes do.
+    :param probe: probes peers outside the rotation.
     """
 
     def __init__(
@@ -53,6 +55,7 @@ class AntiEntropy:
         *,
         failing: Callable[[], Collection[str]],
         busy: Callable[[], bool] = lambda: False,
+        probe: Callable[[Iterable[str]], None] = lambda peers: None,
     ) -> None:
         self._clock = clock
         self._rng = rng
@@ -64,6 +67,7 @@ class AntiEntropy:
         self._begin = begin
         self._failing = failing
         self._busy = busy
+        self._probe = probe
         self._tried: dict[str, float] = {}
         self._asked = self._began = float("-inf")
         self._fetches: dict[str, tuple[tuple[int, int], float]] = {}
@@ -76,6 +80,9 @@ class AntiEntropy:
         """Handle an ack from `peer`, which may be needed for the initial sync with a quorum."""
         if self._digests.agrees(peer):
             self._quorum_tracker.synced(peer)
+            if self._large and (peers := self._quorum_tracker.to_sync()):
+                # Other peers probably agree too, and a ping shows that without an exchange.
+                self._probe(self._rng.sample(peers, min(FOLLOW_UPS, len(peers))))
         elif not (
             self._large or self._quorum_tracker.settled or self._quorum_tracker.in_sync(peer)
         ):
@@ -83,6 +90,10 @@ class AntiEntropy:
 
     def look(self) -> None:
         """Start the exchanges that are due: for divergence, lost quorum, retries and claims."""
+        if self._quorum_tracker.settled and not (
+            self._digests.differing or self._failing() or self._roster.unread
+        ):
+            return
         if self._large:
             if self._busy() and self._now - self._began < self._pause:
                 return
@@ -97,7 +108,7 @@ class AntiEntropy:
         ]
         if overdue:
             self._try(min(overdue)[1])
-        elif not self._quorum_tracker.in_touch and self._now - self._asked >= self._pause:
+        elif self._is_cut_off and self._now - self._asked >= self._pause:
             # TCP may work where UDP gets no reply: behind a firewall, or when another process with
             # this node's ID receives the replies (D9).
             self._asked = self._now
@@ -113,9 +124,14 @@ class AntiEntropy:
                 self.fetch(member, member.id)
 
     def _continue_initial_sync(self) -> None:
-        peers = [peer for peer in self._quorum_tracker.to_sync() if self._may_try(peer)]
-        if peers and self._now - self._began >= self._health.backoff:
+        if self._now - self._began < self._health.backoff:
+            return
+        if peers := [peer for peer in self._quorum_tracker.to_sync() if self._may_try(peer)]:
             self._try(self._rng.choice(peers))
+
+    @property
+    def _is_cut_off(self) -> bool:
+        return not (self._quorum_tracker.in_touch or self._quorum_tracker.starting)
 
     @property
     def _large(self) -> bool:

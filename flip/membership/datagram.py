@@ -57,7 +57,7 @@ def news_room(max_packet: int, overhead: int, ids: Iterable[str]) -> int:
 def largest_message(ids: Iterable[str]) -> int:
     """Return the size in bytes of the largest message, excluding updates and lease messages."""
     longest = max(ids, key=lambda id: len(id.encode()))
-    largest = Ack(INCARNATIONS, 2**64 - 1, 2**64 - 1, longest, INCARNATIONS)
+    largest = Ack(INCARNATIONS, 2**64 - 1, 2**64 - 1, longest, INCARNATIONS, (), 2**64 - 1)
     return len(encode(largest)) + 2  # a longer array has a longer header
 
 
@@ -137,12 +137,14 @@ class GossipProtocol(DatagramProtocol):
         # Until this run's record arrives, assume that the peer may be an older version of flip.
         has_record = record is not None and record.boot == opened.boot
         self._seal.speak(sender, record.protocol if record and has_record else OLDEST_VERSION)
-        if message.incarnation < member.incarnation:
+        incarnation = member.incarnation
+        if message.incarnation < incarnation:
             self._show_its_own_record(sender)
-        if message.updates:
+        if message.updates or message.incarnation > member.heard:
             self._roster.merge(message.updates, sender)
-        self._roster.witness(sender, message.incarnation)
-        if message.incarnation == member.incarnation:
+            self._roster.witness(sender, message.incarnation)
+            incarnation = member.incarnation
+        if message.incarnation == incarnation:
             self._seal.keep(sender, opened.boot)
         self._digests[sender] = message.digest
         if message.digest == self._roster.digest:
@@ -168,8 +170,14 @@ class GossipProtocol(DatagramProtocol):
         self._dissemination.forget()
 
     def reconciled(self, peer: str) -> None:
-        """Clear the divergence from `peer` after a full state exchange."""
+        """Clear the divergence from `peer` after a full state exchange.
+
+        In a large cluster, that has probably removed the difference from most other peers too. Each
+        of them has to show it again before it causes another exchange.
+        """
         self.differing.pop(peer, None)
+        if len(self._roster.others) > SMALL:
+            self.differing = dict.fromkeys(self.differing, self._clock.seconds())
 
     def speaks(self, peer: str) -> int:
         """Return the newest protocol version that the current run of `peer` is known to support."""
@@ -180,15 +188,15 @@ class GossipProtocol(DatagramProtocol):
         if self._rate_limit_allows("numbers", RENUMBERING_PAUSE):
             self._seal.renumber()
 
-    def ping(self, peer: str, nonce: int) -> None:
-        self._write(
-            peer, Ping(self._incarnation, self._roster.digest, nonce, self._piggyback(peer))
-        )
-
-    def ack(self, peer: str, nonce: int, target: str, incarnation: int) -> None:
+    def ping(self, peer: str, nonce: int, response: int = 0) -> None:
         piggyback = self._piggyback(peer)
-        digest = self._roster.digest
-        self._write(peer, Ack(self._incarnation, digest, nonce, target, incarnation, piggyback))
+        self._write(peer, Ping(self._incarnation, self._roster.digest, nonce, piggyback, response))
+
+    def ack(self, peer: str, nonce: int, target: str, incarnation: int, challenge: int = 0) -> None:
+        piggyback, digest = self._piggyback(peer), self._roster.digest
+        self._write(
+            peer, Ack(self._incarnation, digest, nonce, target, incarnation, piggyback, challenge)
+        )
 
     def ping_req(self, peer: str, nonce: int, target: str) -> None:
         piggyback = self._piggyback(peer)

@@ -19,19 +19,19 @@ from flip.config import Config
 from flip.log import Logger
 from flip.membership.health import Health
 from flip.membership.member import WITNESS
-from flip.membership.probe import TRIES, Probe, Verdict
+from flip.membership.passive import PassiveMonitor
+from flip.membership.probe import PROMPT, TRIES, Probe, Verdict
 from flip.membership.quorum import QuorumTracker
 from flip.membership.restart_grace import RestartGrace
 from flip.membership.roster import Change, Roster, State
-from flip.membership.rounds import RoundTimer
+from flip.membership.rounds import Rotation, RoundTimer
 from flip.membership.shedding import LoadShedding
 from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
 from flip.wire.messages import RESTART_GRACE
 
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 OTHERS = 3  # upper limit on the peers that must respond before a voter trusts its own network
-PROMPT = 60  # an ack is not overdue before this fraction of the timeout has passed
-ROUND_TRIPS = 4  # nor before this many times the latest round trip
+ROUND_TRIPS = 3  # an ack is not overdue before this many times the latest round trip
 
 _log = Logger()
 
@@ -88,13 +88,20 @@ class Detector:
         self._ask_witness = ask_witness
         self._load = LoadShedding(clock, roster, quorum_tracker, health)
         self._probes: dict[str, Probe] = {}
-        self._rotation: list[str] = []
+        self._rotation = Rotation(rng, roster)
         self._early_votes: dict[str, float] = {}
         self._reprobed: dict[str, float] = {}
         self._again: set[str] = set()  # due in the rotation while their probe had no tries left
         self._limiter = ProbeRateLimiter(clock, self._probe)
         self._sweep = Sweep(rng, self._candidates, self._limiter.add)
         self._rounds = RoundTimer(clock, roster, interval, self._step, shifted)
+        self._passive = PassiveMonitor(
+            clock,
+            rng,
+            quorum_tracker,
+            overdue=self._ping_overdue,
+            unanswered=lambda id: self.probe_soon((id,)),
+        )
         # One probe follows the exemption, and its verdict is due when the grace period ends.
         self.grace = RestartGrace(
             clock, lambda: max(0.0, RESTART_GRACE - self._timeout), self._grace_changed
@@ -121,7 +128,8 @@ class Detector:
         self._rounds.switch(interval)
         for id in self._probes.keys() - {member.id for member in self._roster}:
             self._probes[id].stop()
-        self._rotation = [id for id in self._rotation if id in self._roster]
+        self._rotation.switch()
+        self._passive.stop()
         self.probe_soon(
             id for id in self._roster.others if id not in self._quorum_tracker.reachable
         )
@@ -139,6 +147,7 @@ class Detector:
     def _stop_probing(self) -> None:
         self._rounds.stop()
         self._limiter.stop()
+        self._passive.stop()
         for probe in list(self._probes.values()):
             probe.stop()
 
@@ -171,7 +180,9 @@ class Detector:
 
     def ask_somebody(self) -> None:
         """Ping one random peer that is not known to be reachable, regardless of the rotation."""
-        others = self._not_left(self._roster.others)
+        if self._load.sheds:
+            return
+        others = self._rotation.members()
         reachable = self._quorum_tracker.reachable
         silent = [id for id in others if not (reachable.get(id) or self._load.is_unknown(id))]
         if silent and self._limiter.take():
@@ -190,51 +201,42 @@ class Detector:
         else:
             self.probe_soon((id,))
 
-    def pinged_by(self, id: str) -> None:
-        """Keep this node's rounds apart from those of its peers, if each round covers them all."""
-        if 1 < len(self._roster.others) <= self._per_interval:
-            self._rounds.stagger(id)
+    def pinged_by(self, id: str, response: int = 0) -> int:
+        """Handle a ping; return the challenge for its ack, or 0 for none."""
+        others, rounds = self._roster.others, self._rounds
+        if id != rounds.predecessor or len(others) > self._per_interval or not rounds.running:
+            return 0
+        if len(others) > 1:
+            rounds.stagger()
+        if not self._is_calm():
+            self._passive.stop()
+            return 0
+        return self._passive.pinged(id, response, rounds.interval, self._timeout)
+
+    def _is_calm(self) -> bool:
+        """Return whether this node is ready and healthy, and has no sign of a failed peer."""
+        tracker = self._quorum_tracker
+        return tracker.settled and not (
+            self._health.score or tracker.silent_since or self._roster.absent
+        )
 
     def _step(self) -> None:
-        count = self._per_interval // (self._health.stretch if self._load.sheds else 1)
-        for id in self._next(max(1, count)):
+        count = self._load.per_round(self._per_interval)
+        monitored = self._passive.peer if self._is_calm() else None
+        for id in self._rotation.next(count):
             if (
-                not self._probe(id, in_rotation=True)
+                id != monitored
+                and not self._probe(id, in_rotation=True)
                 and id in self._probes
                 and self._probes[id].exhausted
             ):
                 self._again.add(id)
         self._judged()
 
-    def _next(self, count: int) -> list[str]:
-        """Return the next members to probe: each once per round, reshuffled every round.
+    def _ping_overdue(self, id: str) -> None:
+        self._probe(id, in_rotation=True, overdue=True)
 
-        Members that are down stay in the rotation so that partitions heal; those that left do not.
-        """
-        if len(self._roster.others) <= count:
-            return self._not_left(self._roster.others)
-        chosen: list[str] = []
-        passed = 0
-        for id in self._rotation:
-            if len(chosen) == count:
-                break
-            passed += 1
-            chosen += self._not_left((id,))
-        self._rotation = self._rotation[passed:]
-        if len(chosen) < count:
-            # Start the next round, without probing any member twice in this step.
-            self._rotation = self._not_left(self._roster.others)
-            self._rng.shuffle(self._rotation)
-            fresh = [id for id in self._rotation if id not in chosen][: count - len(chosen)]
-            self._rotation = [id for id in self._rotation if id not in fresh]
-            chosen += fresh
-        return chosen
-
-    def _not_left(self, members: Iterable[str]) -> list[str]:
-        left = self._roster.left
-        return [id for id in members if id not in left]
-
-    def _probe(self, id: str, *, in_rotation: bool = False) -> bool:
+    def _probe(self, id: str, *, in_rotation: bool = False, overdue: bool = False) -> bool:
         if id in self._probes or id not in self._roster or self._roster.state(id) is State.LEFT:
             return False
         if id in self.grace:
@@ -248,26 +250,29 @@ class Detector:
             ping=self._questions.ping,
             ask_others=self._ask_others,
             doubt=self._doubt,
-            overdue=self._overdue(id),
+            overdue=self._overdue(id, already=overdue),
             alert=in_rotation,
-            once=self._load.is_unknown(id)
-            and (self._load.hesitates(id, self._timeout) or not self._quorum_tracker.in_touch),
+            once=self._load.pings_once(id, self._timeout),
         )
         self._probes[id] = probe
         probe.start().addCallback(self._ended, probe).addErrback(_log_failure)
         return True
 
-    def _overdue(self, id: str) -> float:
+    def _overdue(self, id: str, *, already: bool) -> float:
         """Return the seconds after which a missing ack is worth an extra try, or infinity.
 
         Every voter needs a probe of its own, so a failover waits for the last of them. If the
         helpers include all other voters, an early indirect probe starts theirs almost at once.
+
+        :param already: an expected ping from the member is overdue.
         """
         tracker = self._quorum_tracker
         if self._health.score or not 1 < len(self._roster.others) <= HELPERS + 1:
             return math.inf
         if not tracker.reachable.get(id) or id not in tracker.round_trip:
             return math.inf
+        if already:
+            return 0.0
         return max(self._timeout / PROMPT, ROUND_TRIPS * tracker.round_trip[id])
 
     def asked_about(self, id: str) -> None:
@@ -330,10 +335,10 @@ class Detector:
         # A witness reply from early in the probe proves nothing: a link shared by the witness and
         # the target may have failed since.
         witnessed = self._quorum_tracker.witnessed(probe.midway)
-        evidence = in_touch and not probe.once
-        if evidence and self._load.hesitates(probe.target, self._timeout):
-            self.probe_soon((probe.target,))
-        elif evidence and self._hears_others(probe.began, probe.target, witnessed):
+        if in_touch and (probe.once or self._load.hesitates(probe.target, self._timeout)):
+            if not self._load.is_unknown(probe.target):
+                self.probe_soon((probe.target,))
+        elif in_touch and self._hears_others(probe.began, probe.target, witnessed):
             self._vote(probe.target, probe.accused, witnessed)
         elif self._quorum_tracker.in_touch and not in_touch:
             self.probe_soon((probe.target,))
@@ -369,7 +374,8 @@ class Detector:
         if change.state is State.LEFT:
             self._quorum_tracker.parted(change.member)
             self._sweep.ended(change.member, missed=False)
-        if change.new_votes - {self._roster.me} and self._roster.me not in change.votes:
+        accused = change.new_votes - {self._roster.me} and self._roster.me not in change.votes
+        if accused and self._load.follows(change.member):
             self._reprobe(change.member)
         record, before = change.record, change.record_before
         risen = record is not None and (before is None or record.incarnation > before.incarnation)

@@ -50,7 +50,8 @@ class Exchange:
     :param keeps_up: returns whether this node has the capacity to run indirect probes.
     :param asked_about: called with the target of an indirect probe that a peer requested.
     :param sign_of_life: called with a member that pings this node but is not known to be reachable.
-    :param pinged: called with the sender of every ping.
+    :param pinged: called with the sender and the `response` of every ping; returns the `challenge`
+        for the ack.
     :param acked: called with a member that has just sent this node a valid ack.
     """
 
@@ -67,7 +68,7 @@ class Exchange:
         asked_about: Callable[[str], None],
         sign_of_life: Callable[[str], None],
         acked: Callable[[str], None],
-        pinged: Callable[[str], None] = lambda member: None,
+        pinged: Callable[[str, int], int] = lambda member, response: 0,
     ) -> None:
         self._clock = clock
         self._rng = rng
@@ -80,6 +81,7 @@ class Exchange:
         self._sign_of_life = sign_of_life
         self._acked = acked
         self._pinged = pinged
+        self._challenges: dict[str, int] = {}
         self._consulted: set[Probe] = set()
         self._requests: dict[int, _Request] = {}
         self._indirect_probes: dict[int, _IndirectProbe] = {}
@@ -94,7 +96,7 @@ class Exchange:
 
     def ping(self, probe: Probe) -> None:
         """Send one ping with a fresh nonce; a matching ack calls `Probe.answered`."""
-        self._protocol.ping(probe.target, self._ask(probe, probe.target))
+        self._ping(probe.target, self._ask(probe, probe.target))
 
     def ping_req(self, probe: Probe, helpers: Iterable[str]) -> None:
         """Ask each helper to ping the probe's target."""
@@ -151,6 +153,9 @@ class Exchange:
         self._indirect_probes.clear()
         self._indirect_counts.clear()
 
+    def _ping(self, peer: str, nonce: int) -> None:
+        self._protocol.ping(peer, nonce, self._challenges.pop(peer, 0))
+
     def _ask(self, probe: Probe, peer: str) -> int:
         nonce = self._rng.getrandbits(63)
         probe.nonces.append(nonce)
@@ -160,14 +165,14 @@ class Exchange:
     def _ping_received(self, sender: str, ping: Ping) -> None:
         if self._quorum_tracker.reachable.get(sender) is False:
             self._protocol.renumber()
-        self._protocol.ack(
-            sender, ping.nonce, self._roster.me, self._roster[self._roster.me].incarnation
-        )
+        me, challenge = self._roster.me, self._pinged(sender, ping.response)
+        self._protocol.ack(sender, ping.nonce, me, self._roster[me].incarnation, challenge)
         if not self._quorum_tracker.reachable.get(sender):
             self._sign_of_life(sender)
-        self._pinged(sender)
 
     def _ack_received(self, sender: str, ack: Ack) -> None:
+        if ack.challenge:
+            self._challenges[sender] = ack.challenge
         indirect = self._indirect_probes.get(ack.nonce)
         if indirect is not None and indirect.target == sender == ack.target:
             self._relay_ack(indirect, ack)
@@ -207,7 +212,7 @@ class Exchange:
         self._indirect_probes[nonce] = _IndirectProbe(
             sender, request.nonce, request.target, self._clock.seconds(), timer
         )
-        self._protocol.ping(request.target, nonce)
+        self._ping(request.target, nonce)
         self._asked_about(request.target)
 
     def _send_nack(self, nonce: int) -> None:

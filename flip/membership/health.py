@@ -22,6 +22,7 @@ LATE = 0.1  # seconds of timer lag above which this node counts as slow
 CALM = 2.0  # seconds without lag before successful probes lower the score again
 LONGEST_CALM = 16.0  # seconds; the upper limit of that period, which doubles on repeated lag
 BACKOFF = 0.25  # seconds, per unit of the multiplier
+STARTING_BACKOFF = BACKOFF * (1 + WORST)  # seconds, while the members of a cluster are starting
 
 _log = Logger()
 

@@ -72,7 +72,8 @@ class Member:
         Incarnations in votes count too. If each voter targeted only the incarnation it had seen
         itself, a member whose last run reached only one voter would never be marked down.
         """
-        return max(self.heard, self.accused)
+        heard = self.heard
+        return heard if heard > self.accused else self.accused
 
     @property
     def outdated(self) -> bool:

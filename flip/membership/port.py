@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import errno
+import select
 import socket
 import sys
 from collections import deque
-from typing import Any, NamedTuple
+from typing import Any
 
 from twisted.internet import tcp
 from twisted.internet.error import ConnectionDone
@@ -30,14 +31,6 @@ CS6 = 0xC0  # network control (RFC 2474, RFC 4594): gossip must not queue behind
 _log = Logger()
 
 
-class Arrival(NamedTuple):
-    """A datagram and the time it was read from the socket."""
-
-    at: float
-    datagram: bytes
-    address: Any
-
-
 class GossipPort(Port):
     """Twisted's UDP `Port`, adapted to high packet rates.
 
@@ -53,12 +46,14 @@ class GossipPort(Port):
     def __init__(self, port: int, protocol: DatagramProtocol, *options: Any) -> None:
         super().__init__(port, protocol, *options)
         self._seconds = self.reactor.seconds  # type: ignore[attr-defined]
-        self._waiting: deque[Arrival] = deque()
+        self._waiting: deque[tuple[float, tuple[bytes, Any]]] = deque()  # with the time of reading
         self._rest: IDelayedCall | None = None
 
     def startListening(self) -> None:
         """Open the socket with a large receive buffer and CS6 marking, where the host allows."""
         super().startListening()
+        self._readable = select.poll()
+        self._readable.register(self.socket, select.POLLIN)
         enlarge(self.socket)
         mark(self.socket)
 
@@ -74,7 +69,9 @@ class GossipPort(Port):
         began = now = self._seconds()
         try:
             while len(waiting) < BURST:
-                waiting.append(Arrival(now, *self.socket.recvfrom(LARGEST)))
+                waiting.append((now, self.socket.recvfrom(LARGEST)))
+                if not self._readable.poll(0):  # cheaper than the exception
+                    break
         except BlockingIOError:
             pass
         except OSError as error:
@@ -82,7 +79,7 @@ class GossipPort(Port):
         handled = 0
         try:
             while waiting and (handled < LEAST or now - began < TURN):
-                arrived, datagram, address = waiting.popleft()
+                arrived, (datagram, address) = waiting.popleft()
                 if now - arrived < STALE:
                     handled += 1
                     protocol.datagramReceived(datagram, address)

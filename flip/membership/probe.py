@@ -21,6 +21,7 @@ _log = Logger()
 
 TRIES = 6
 DIRECT_ONLY = 2  # tries before indirect probes start: a third of the timeout
+PROMPT = 60  # a packet is not overdue before this fraction of the timeout has passed
 ENOUGH = 5  # minimum tries for a timeout to count as a miss; fewer cause false positives
 
 
@@ -160,7 +161,7 @@ class Probe:
         # Acks may be waiting in the socket, which the reactor reads before the next zero-delay
         # call.
         late = self._clock.seconds() - self._ends > LATE
-        valid = not (late or self._faulty) and (self.once or self.tries >= ENOUGH)
+        valid = not self._faulty and (self.once or (self.tries >= ENOUGH and not late))
         verdict = Verdict.MISSED if valid else Verdict.UNJUDGED
         self._timer = self._clock.callLater(0, self._end, verdict)
 

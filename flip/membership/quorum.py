@@ -8,10 +8,15 @@ partition from voting down a healthy third.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Iterator
 
 from flip.durations import Durations
-from flip.membership.roster import Roster, State
+from flip.membership.dissemination import SMALL
+from flip.membership.roster import Change, Roster, State
+
+GROWTH = 1.5  # the largest factor by which one ack raises the estimated round-trip time
+STARTUP_GAP = 4  # timeouts without a new member, after which no more are expected to start
 
 Reached = Callable[[float], bool]
 
@@ -26,7 +31,7 @@ class QuorumTracker:
     :param witness: returns whether a witness recently replied to a ping sent since the given time;
         None without witnesses. A witness counts as one more reachable member.
     :ivar round_trips: round-trip times of direct pings.
-    :ivar round_trip: each member's latest round-trip time.
+    :ivar round_trip: each member's latest round-trip time, with outliers damped.
     """
 
     def __init__(
@@ -56,6 +61,18 @@ class QuorumTracker:
         self._reached: list[Callable[[str], None]] = []
         self._missed: dict[str, float] = {}  # time of the first failed probe begun with quorum
         self._synced: dict[str, float] = {}
+        self._discovered = -math.inf  # when a member was last seen for the first time
+        roster.subscribe(self._changed)
+
+    def _changed(self, change: Change) -> None:
+        if change.record and not change.record_before and change.member != self._roster.me:
+            self._discovered = self._seconds()
+
+    @property
+    def starting(self) -> bool:
+        """True if this node of a large cluster is not ready, and is still discovering members."""
+        recently = self._seconds() - STARTUP_GAP * self._grace
+        return not self.settled and self._discovered > recently and len(self._roster.others) > SMALL
 
     def switch(self, grace: float, witness: Reached | None) -> None:
         """Apply a new configuration, after the roster has."""
@@ -79,15 +96,22 @@ class QuorumTracker:
 
     def acked(self, member: str, sent: float) -> None:
         """Record a direct ack from `member` to a ping sent at `sent`."""
-        self.round_trip[member] = self._seconds() - sent
-        self.round_trips.add(self.round_trip[member])
-        self.last_ack[member] = max(sent, self.last_ack.get(member, sent))
+        seconds = self._seconds() - sent
+        self.round_trips.add(seconds)
+        self.round_trip[member] = min(seconds, GROWTH * (self.round_trip.get(member) or seconds))
+        self.responded(member, sent)
+
+    def responded(self, member: str, sent: float) -> None:
+        """Record a direct response from `member` to a ping or challenge sent at `sent`."""
+        if sent >= self.last_ack.get(member, sent):
+            self.last_ack[member] = sent
         self.signed(member, sent)
         self.vouched(member, sent)
 
     def vouched(self, member: str, sent: float) -> None:
         """Record a direct or indirect ack from `member` to a ping sent at `sent`."""
-        self.last_word[member] = max(sent, self.last_word.get(member, sent))
+        if sent >= self.last_word.get(member, sent):
+            self.last_word[member] = sent
         self._missed.pop(member, None)
         if self.reachable.get(member) is not True:
             self.reachable[member] = True
@@ -97,7 +121,8 @@ class QuorumTracker:
 
     def signed(self, member: str, sent: float) -> None:
         """Record a direct reply (ack or nack) from `member` to a request sent at `sent`."""
-        self.last_sign[member] = max(sent, self.last_sign.get(member, sent))
+        if sent >= self.last_sign.get(member, sent):
+            self.last_sign[member] = sent
 
     def missed(self, member: str, began: float) -> None:
         """Record the failure of a probe of `member` that started at `began`."""
@@ -147,15 +172,17 @@ class QuorumTracker:
 
     def unheard(self) -> list[str]:
         """Return the peers that have not acknowledged a ping in this epoch and have not left."""
-        return [
-            id
-            for id in self._roster.others
-            if self.last_word.get(id, -1.0) < self.epoch
-            and self._roster.state(id) is not State.LEFT
-        ]
+        return list(self._unheard())
+
+    def _unheard(self) -> Iterator[str]:
+        words, left = self.last_word, self._roster.left
+        others = self._roster.others
+        return (id for id in others if words.get(id, -1.0) < self.epoch and id not in left)
 
     def judge(self) -> bool:
         """Re-evaluate the evidence; return whether `in_touch` or `settled` changed."""
+        if self.settled and self._witness is None and not (self.silent_since or self._roster.left):
+            return False
         before = self.in_touch, self.settled
         needed = self.needed(witnessed=self.witnessed(self.epoch))
         in_touch = self._has_quorum(needed) and len(self._out_of_reach) <= (
@@ -201,7 +228,7 @@ class QuorumTracker:
         return len(synced | self._roster.confirmed) >= needed - 1
 
     def _has_settled(self, needed: int) -> bool:
-        return self._has_synced(needed) and all(map(self._wait_is_over, self.unheard()))
+        return all(map(self._wait_is_over, self._unheard())) and self._has_synced(needed)
 
     def _wait_is_over(self, id: str) -> bool:
         if id in self._roster.confirmed:
@@ -209,4 +236,6 @@ class QuorumTracker:
         missed = self._missed.get(id)
         if missed is None:
             return False
-        return self._roster.state(id) is State.DOWN or self._seconds() - missed >= self._grace
+        if self._roster.state(id) is State.DOWN:
+            return True
+        return self._seconds() - missed >= self._grace and not self.starting

@@ -155,13 +155,10 @@ class Roster:
         return self._absent
 
     @property
-    def unread(self) -> Iterable[Member]:
+    def unread(self) -> list[Member]:
         """The members whose record is known but whose claims are not."""
-        return [self._members[id] for id in self._ids_of(self._unread)]
-
-    def _ids_of(self, ids: Set[str]) -> Iterable[str]:
         # Use configuration order, because set order differs from run to run.
-        return (id for id in self._members if id in ids) if ids else ()
+        return [one for one in self if one.id in self._unread] if self._unread else []
 
     @property
     def missing_lists(self) -> set[bytes]:

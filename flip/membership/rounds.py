@@ -1,18 +1,20 @@
-"""The timer of the probe rounds, which a small cluster spreads evenly over the gossip interval.
+"""The order and the timer of the probe rounds, which a small cluster spreads over the interval.
 
 A failure is noticed at the next probe by any peer. If three nodes probe at the same instant, that
 takes half an interval on average; a third of an interval apart, it takes 0.28 of one. No clocks are
-compared: each node times its rounds from the pings of the first member, by its own rank.
+compared: each node times its rounds from the pings of its predecessor.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
+import random
+from collections.abc import Callable, Sequence
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.membership.repeat import repeating
-from flip.membership.roster import Roster
+from flip.membership.roster import Change, Roster
 
 JITTER = 0.1  # of the distance between two nodes' rounds
 
@@ -20,7 +22,10 @@ JITTER = 0.1  # of the distance between two nodes' rounds
 class RoundTimer:
     """Calls `step` once per `interval` seconds.
 
+    The present members form a ring in the order of their IDs.
+
     :param shifted: called when the rounds continue at a different phase.
+    :ivar predecessor: the member before this node in the ring. Of two, only the second has one.
     """
 
     def __init__(
@@ -37,7 +42,9 @@ class RoundTimer:
         self._shifted = shifted
         self._loop = repeating(clock, step, "the probe rotation")
         self._restart: IDelayedCall | None = None
-        self._last_ping: dict[str, float] = {}
+        self._last_ping = -math.inf
+        self._form_ring()
+        roster.subscribe(self._changed)
 
     @property
     def running(self) -> bool:
@@ -49,7 +56,8 @@ class RoundTimer:
         self._loop.start(self.interval, now=False)
 
     def switch(self, interval: float) -> None:
-        """Apply a new interval."""
+        """Apply a new interval, and the roster's current members."""
+        self._form_ring()
         if interval != self.interval:
             self.interval = interval
             if self.running:
@@ -75,22 +83,64 @@ class RoundTimer:
         self._shifted()
         self._loop.start(self.interval)
 
-    def stagger(self, sender: str) -> None:
-        """Record a ping, and move the rounds to this node's place if it shows where that is.
+    def stagger(self) -> None:
+        """Record a ping from the predecessor, and move the rounds to their place after it.
 
         A round is never postponed, so no peer goes unprobed for longer than an interval.
         """
-        roster, began, interval = self._roster, self._loop.starttime, self.interval
-        if sender > roster.me or began is None or not self.running:
+        began, interval = self._loop.starttime, self.interval
+        if began is None or not self._place:
             return
-        now = self._clock.seconds()
-        previous, self._last_ping[sender] = self._last_ping.get(sender, now), now
-        present = sorted([roster.me, *filter(roster.present, roster.others)])
-        distance = interval / len(present)
+        now, distance = self._clock.seconds(), interval / self._size
+        previous, self._last_ping = self._last_ping, now
         # Only the pings of a round are an interval apart; retries and triggered probes are not.
-        if sender != present[0] or abs(now - previous - interval) > JITTER * distance:
+        if abs(now - previous - interval) > JITTER * distance:
             return
-        place = present.index(roster.me) * distance
-        error = (now + place - began) % interval
+        error = (now + distance - began) % interval
         if min(error, interval - error) > 2 * JITTER * distance:
-            self.restart_in(place)
+            self.restart_in(distance)
+
+    def _changed(self, change: Change) -> None:
+        if change.state.present is not change.state_before.present:
+            self._form_ring()
+
+    def _form_ring(self) -> None:
+        roster = self._roster
+        ring = sorted([roster.me, *filter(roster.present, roster.others)])
+        self._size, self._place = len(ring), ring.index(roster.me)
+        self.predecessor = ring[self._place - 1] if self._place or len(ring) > 2 else None
+
+
+class Rotation:
+    """The order of routine probes: each member once per cycle, reshuffled for every cycle."""
+
+    def __init__(self, rng: random.Random, roster: Roster) -> None:
+        self._rng = rng
+        self._roster = roster
+        self._waiting: list[str] = []
+
+    def switch(self) -> None:
+        """Forget the members that are no longer in the roster."""
+        self._waiting = [id for id in self._waiting if id in self._roster]
+
+    def members(self) -> Sequence[str]:
+        """Return the peers that have not left; those that are down stay, so partitions heal."""
+        others, left = self._roster.others, self._roster.left
+        return [id for id in others if id not in left] if left else others
+
+    def next(self, count: int) -> Sequence[str]:
+        """Return the next `count` members to probe, or all if there are no more."""
+        if len(self._roster.others) <= count:
+            return self.members()
+        chosen: list[str] = []
+        while self._waiting and len(chosen) < count:
+            if (id := self._waiting.pop(0)) not in self._roster.left:
+                chosen.append(id)
+        if len(chosen) < count:
+            # Start the next cycle, without probing any member twice in this round.
+            cycle = list(self.members())
+            self._rng.shuffle(cycle)
+            fresh = [id for id in cycle if id not in chosen][: count - len(chosen)]
+            self._waiting = [id for id in cycle if id not in fresh]
+            chosen += fresh
+        return chosen

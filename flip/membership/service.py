@@ -21,7 +21,7 @@ from flip.membership.datagram import GossipProtocol, news_room
 from flip.membership.detector import Detector
 from flip.membership.dissemination import Dissemination, GossipBatcher
 from flip.membership.exchange import Exchange
-from flip.membership.health import Health, LagMonitor, lag_period
+from flip.membership.health import STARTING_BACKOFF, Health, LagMonitor, lag_period
 from flip.membership.listening import NodeSockets
 from flip.membership.member import OPERATOR, spoken
 from flip.membership.own_record import OwnRecord
@@ -132,10 +132,9 @@ class Membership(Service):
             self._exchange_states,
             failing=lambda: self.sync.errors,
             busy=lambda: self.sync.busy,
+            probe=self.detector.probe_soon,
         )
-        self.push = GossipBatcher(
-            reactor, rng, self.roster, self.protocol.gossip, lambda: self.health.backoff
-        )
+        self.push = GossipBatcher(reactor, rng, self.roster, self.protocol.gossip, self.backoff)
         self._search = PeerSearch(reactor, self.detector.ask_somebody)
         self.roster.subscribe(self._changed)
         # A faulty peer may have driven the journal's incarnation up to the limit.
@@ -170,6 +169,10 @@ class Membership(Service):
     def settled(self) -> bool:
         """True if this node is ready: it has quorum and has finished the initial sync."""
         return self.quorum_tracker.settled
+
+    def backoff(self) -> float:
+        """Return the seconds over which a node of a large cluster coalesces its work, or 0."""
+        return STARTING_BACKOFF if self.quorum_tracker.starting else self.health.backoff
 
     def check_pulse(self) -> None:
         """Check for a stall, so that the caller does not act on stale state."""
@@ -326,9 +329,9 @@ class Membership(Service):
         for peer in self.roster.others:
             self.protocol.gossip(peer)
 
-    def _pinged(self, peer: str) -> None:
+    def _pinged(self, peer: str, response: int) -> int:
         self.lag_monitor.check()
-        self.detector.pinged_by(peer)
+        return self.detector.pinged_by(peer, response)
 
     def _acked(self, peer: str) -> None:
         self._anti_entropy.acked(peer)

@@ -11,6 +11,7 @@ from flip.membership.roster import Roster
 
 HESITATION = 6  # timeouts after a missed probe, before a node that lags casts a first vote
 STARTING = 40  # the same for a member that has never been seen
+SECONDED = 3  # votes after which a node that lags probes the suspect ahead of its rotation
 
 
 class LoadShedding:
@@ -26,8 +27,16 @@ class LoadShedding:
 
     @property
     def sheds(self) -> bool:
-        """True if this node lags in a large cluster, whose other nodes can do the probing."""
-        return len(self._roster.others) > SMALL and not self._health.keeps_up
+        """True if this node lags in a large cluster, or the cluster is still starting."""
+        return len(self._roster.others) > SMALL and (
+            not self._health.keeps_up or self._quorum_tracker.starting
+        )
+
+    def per_round(self, configured: int) -> int:
+        """Return the number of members to probe in the next round."""
+        if not self.sheds:
+            return configured
+        return 1 if self._quorum_tracker.starting else max(1, configured // self._health.stretch)
 
     def is_unknown(self, id: str) -> bool:
         """Return whether a member of a large cluster has probably not started yet.
@@ -36,13 +45,26 @@ class LoadShedding:
         """
         return len(self._roster.others) > SMALL and self._roster[id].record is None
 
-    def hesitates(self, id: str, timeout: float) -> bool:
-        """Return whether this node lags too much to cast the first vote against a member yet.
+    def hesitates(self, id: str, timeout: float, after: float = 0.0) -> bool:
+        """Return whether the first vote against a member must wait, `after` seconds from now.
 
         A vote makes every node probe, gossip and reconcile, and so does its refutation.
         """
         if not self.sheds or self._roster[id].votes:
             return False
+        if self._quorum_tracker.starting:
+            return True
         patience = timeout * (STARTING if self.is_unknown(id) else HESITATION)
         now = self._clock.seconds()
-        return now - self._quorum_tracker.silent_since.get(id, now) < patience
+        since = self._quorum_tracker.silent_since.get(id)
+        return since is None or now + after - since < patience
+
+    def pings_once(self, id: str, timeout: float) -> bool:
+        """Return whether a probe should make no retries, because it cannot lead to a vote."""
+        if self._quorum_tracker.in_touch:
+            return self.hesitates(id, timeout, after=timeout * self._health.stretch)
+        return self.sheds or self.is_unknown(id)
+
+    def follows(self, id: str) -> bool:
+        """Return whether to probe a suspect at once; in an overload, most refute the first vote."""
+        return not self.sheds or len(self._roster[id].votes) >= SECONDED

@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 
@@ -44,7 +45,7 @@ def use_monotonic_clock(reactor: Any) -> None:
     Switching is safe only while nothing is scheduled.
     """
     clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-    reactor.seconds = lambda: time.clock_gettime(clock)
+    reactor.seconds = partial(time.clock_gettime, clock)
 
 
 def skip_obsolete_timers(reactor: Any) -> None:

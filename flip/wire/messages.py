@@ -126,16 +126,21 @@ class Ping(msgspec.Struct, array_like=True, tag=1, gc=False):
     """A direct probe, answered by exactly one `Ack` with the same `nonce`.
 
     In every message, `incarnation` and `digest` (of the whole roster) are the sender's.
+    `response` is the `challenge` in the receiver's latest `Ack`.
     """
 
     incarnation: Incarnation
     digest: int
     nonce: int
     updates: tuple[Update, ...] = ()
+    response: int = 0
 
 
 class Ack(msgspec.Struct, array_like=True, tag=2, gc=False):
-    """Proof that `target` answered the ping `nonce`, directly or through a helper."""
+    """Proof that `target` answered the ping `nonce`, directly or through a helper.
+
+    A `challenge` other than 0 is to be returned in the next `Ping`.
+    """
 
     incarnation: Incarnation
     digest: int
@@ -143,6 +148,7 @@ class Ack(msgspec.Struct, array_like=True, tag=2, gc=False):
     target: Name
     target_incarnation: Incarnation
     updates: tuple[Update, ...] = ()
+    challenge: int = 0
 
 
 class PingReq(msgspec.Struct, array_like=True, tag=3, gc=False):

@@ -25,7 +25,7 @@ class CauseTests(ClusterTestCase):
         log, last = node.parts.events, self.last.get(id, 0)
         self.last[id] = log.newest
         about = [event.about for event in log.after(last) if event.kind == "taken"]
-        return [(",".join(one.data), one.source, one.target, one.reason) for one in about]
+        return [(",".join(sorted(one.data)), one.source, one.target, one.reason) for one in about]
 
     def expect_moves(self, world: World, *expected: Told, of: str = "flip flip1 flip2") -> None:
         """All of these nodes have told the same."""

@@ -12,12 +12,12 @@ PHASES = 12
 
 
 class DetectionTimeTests(ClusterTestCase):
-    def world(self):
-        """Return three nodes that started at the same instant, and have run for 5 s."""
-        world = World(larger(3, 1), seed=1)
+    def world(self, size=3):
+        """Return nodes that started at the same instant, and have run for 10 s."""
+        world = World(larger(size, 1), seed=1)
         self.addCleanup(world.close)
         world.start()
-        world.run(5)
+        world.run(10)
         return world
 
     def wait_beyond_timeout(self, phase):
@@ -35,9 +35,22 @@ class DetectionTimeTests(ClusterTestCase):
         assert_that(fmean(waits), less_than(0.35))
         assert_that(max(waits), less_than(0.75))
 
-    def test_no_extra_traffic_at_rest(self):
-        world = self.world()
-        traffic = world["n1"].running_node.parts.membership.protocol.traffic
-        before = traffic["sent"]
-        world.run(100)
-        assert_that(traffic["sent"] - before, close_to(400, 4))
+    def test_one_exchange_per_pair_at_rest(self):
+        for size in (2, 3):
+            world = self.world(size)
+            nodes = [one.running_node.parts.membership for one in world.machines.values()]
+            before = sum(node.protocol.traffic["sent"] for node in nodes)
+            world.run(100)
+            sent = sum(node.protocol.traffic["sent"] for node in nodes) - before
+            assert_that(sent, close_to(100 * size * (size - 1), 6))
+
+    def test_outbound_failure(self):
+        """A node notices that its packets are lost, although it still receives pings."""
+        for phase in range(PHASES):
+            world = self.world()
+            world.run(phase / PHASES)
+            membership = world["n1"].running_node.parts.membership
+            membership.protocol.transport.write = lambda packet, address: None
+            seconds = world.run_until(lambda one=membership: not one.in_touch, 10)
+            config = world.base
+            assert_that(seconds, less_than(config.gossip_interval + 1.2 * config.ping_timeout))

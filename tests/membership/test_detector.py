@@ -19,10 +19,11 @@ from hamcrest import (
 )
 
 from flip.membership.detector import Detector
+from flip.membership.dissemination import SMALL
 from flip.membership.health import WORST, Health
 from flip.membership.member import WITNESS
 from flip.membership.probe import Probe
-from flip.membership.quorum import QuorumTracker
+from flip.membership.quorum import STARTUP_GAP, QuorumTracker
 from flip.membership.roster import State
 from flip.wire.messages import Status, Update
 from tests.matchers import is_not
@@ -105,6 +106,8 @@ class DetectorTestCase(ClockTestCase):
     ) -> Detector:
         """A detector in touch with everybody."""
         detector = self.prepare(servers, per_interval, seed)
+        if len(servers) > SMALL + 1:
+            self.clock.advance(STARTUP_GAP * TIMEOUT)  # no more members are expected
         detector.start()
         self.run_for(0.5)
         self.network.pings.clear()

@@ -24,10 +24,10 @@ class Sent:
         self.answers: dict[Any, Any] = {}
         self.messages: list[tuple[Any, ...]] = []
 
-    def ping(self, peer: str, nonce: int) -> None:
+    def ping(self, peer: str, nonce: int, response: int) -> None:
         self.messages.append(("ping", peer, nonce))
 
-    def ack(self, peer: str, nonce: int, target: str, incarnation: int) -> None:
+    def ack(self, peer: str, nonce: int, target: str, incarnation: int, challenge: int = 0) -> None:
         self.messages.append(("ack", peer, nonce, target, incarnation))
 
     def ping_req(self, peer: str, nonce: int, target: str) -> None:

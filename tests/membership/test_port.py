@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import socket
+from types import SimpleNamespace
 from typing import Any
 
 from hamcrest import assert_that, calling, contains_exactly, empty, equal_to, has_item, has_length
@@ -82,6 +83,7 @@ class GossipPortTests(SynchronousTestCase):
         self.port = GossipPort(2200, self.listener, "10.0.0.1", 8192, self.reactor)
         self.socket = FakeSocket()
         self.port.socket = self.socket
+        self.port._readable = SimpleNamespace(poll=lambda timeout: self.socket.queue)
 
     def arrive(self, *arrivals: bytes | OSError) -> None:
         """Let datagrams wait in the socket, or errors."""

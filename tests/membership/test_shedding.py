@@ -2,6 +2,7 @@
 
 from hamcrest import assert_that, empty, equal_to, has_item, less_than
 
+from flip.membership.quorum import STARTUP_GAP
 from flip.membership.shedding import HESITATION
 from tests.membership.test_detector import TIMEOUT, DetectorTestCase
 
@@ -35,10 +36,43 @@ class SheddingTests(DetectorTestCase):
         self.lag_for(8)
         assert_that(self.voters("n0"), has_item("a"))
 
-    def test_follows_a_vote_without_delay(self):
+    def accuse(self, *voters):
+        self.roster.accuse("n0", self.roster["n0"].incarnation, voters)
+
+    def test_follows_several_votes_without_delay(self):
         self.start(LARGE)
         self.lag_for(4)
         self.network.dead.add("n0")
-        self.roster.accuse("n0", self.roster["n0"].incarnation, ["n1"])
+        self.network.pings.clear()
+        self.accuse("n1")
+        assert_that(self.network.pings, empty())
+        self.accuse("n2", "n3")
         self.lag_for(4 * TIMEOUT + 2)
+        assert_that(self.voters("n0"), has_item("a"))
+
+    def test_follows_a_single_vote_in_its_rotation(self):
+        self.start(LARGE)
+        self.lag_for(4)
+        self.network.dead.add("n0")
+        self.accuse("n1")
+        self.lag_for(2 * len(LARGE) + 4 * TIMEOUT)
+        assert_that(self.voters("n0"), has_item("a"))
+
+    def test_no_retries_before_it_may_vote(self):
+        self.start(LARGE)
+        self.lag_for(4)
+        self.network.dead.add("n0")
+        self.network.pings.clear()
+        self.detector.probe_soon(["n0"])
+        self.lag_for(4 * TIMEOUT - 1)
+        assert_that(self.network.pings.count("n0"), equal_to(1))
+        assert_that(self.network.requests, empty())
+
+    def test_no_vote_while_members_are_starting(self):
+        self.prepare(LARGE)
+        self.network.dead.add("n0")
+        self.detector.start()
+        self.run_for(STARTUP_GAP * TIMEOUT - 0.1)
+        assert_that(self.voters("n0"), empty())
+        self.run_for(2 * TIMEOUT + 0.2)
         assert_that(self.voters("n0"), has_item("a"))

@@ -119,12 +119,12 @@ class ProcessTests(ClusterTestCase):
     def test_killed(self) -> None:
         """Another process of the machine outlives its daemon."""
         self.machine.kill()
-        assert_that((self.ticked(5), self.machine.running), equal_to((5, False)))
+        assert_that((self.ticked(5.5), self.machine.running), equal_to((5, False)))
 
     def test_frozen(self) -> None:
         """One process may stand still while another goes on, either of them."""
         self.machine.freeze()
-        assert_that(self.ticked(5), equal_to(5))
+        assert_that(self.ticked(5.5), equal_to(5))
         self.machine.thaw()
         self.machine.freeze("other")
         assert_that((self.ticked(5), self.machine.running), equal_to((0, True)))

@@ -127,7 +127,7 @@ class PictureTests(SynchronousTestCase):
 
     def test_short_cut(self) -> None:
         """Where two owners are narrow, one word has to do."""
-        assert_that(texts(drawn(run("freeze flip@20-26", duration=180))), has_item("two"))
+        assert_that(texts(drawn(run("freeze flip@20-26.5", duration=180))), has_item("two"))
 
     def test_long_gap(self) -> None:
         """Minutes without an owner are written as people write them."""
@@ -169,9 +169,9 @@ class PictureTests(SynchronousTestCase):
     def test_summary(self) -> None:
         """The second line says what it came to, for clients first."""
         summary = texts(drawn(run("cut flip,flip2/flip1@20-40")))[1]
-        assert_that(summary, starts_with("Longest without a live owner: 2."))
-        assert_that(summary, contains_string("; longest with two owners: 17."))
-        assert_that(summary, contains_string("; 1 of 1 failure detected by all, within 2."))
+        assert_that(summary, starts_with("Longest without a live owner: 1."))
+        assert_that(summary, contains_string("; longest with two owners: 18."))
+        assert_that(summary, contains_string("; 1 of 1 failure detected by all, within 1."))
 
     def test_word_beside_bars(self) -> None:
         """What a node suffers is written where it serves nothing, if there is such a place."""

@@ -70,7 +70,7 @@ class RehearsalTests(SynchronousTestCase):
         leased = addresses | {"config": {"interface": "eth0", "kernel_lease": 2000}}
         for fault, settings, seconds in (
             ("kill flip1@20", {}, 0.0),  # a job goes on
-            ("reboot flip1@20", {}, DETECTION),
+            ("reboot flip1@20", {}, DETECTION - 0.5),  # on average
             ("kill flip1@20", addresses, 0.0),
             ("freeze flip1@20", addresses, 0.0),
             ("kill flip1@20", leased, DETECTION - 2.0),  # but not for longer than its lease

@@ -66,8 +66,8 @@ class CodecTests(SynchronousTestCase):
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
         for message, expected in (
-            (Ping(5, 9, 8, (update,)), [1, 5, 9, 8, raw]),
-            (Ack(5, 9, 8, "b", 7, (update,)), [2, 5, 9, 8, "b", 7, raw]),
+            (Ping(5, 9, 8, (update,), 3), [1, 5, 9, 8, raw, 3]),
+            (Ack(5, 9, 8, "b", 7, (update,), 3), [2, 5, 9, 8, "b", 7, raw, 3]),
             (PingReq(5, 9, 8, "b", (update,)), [3, 5, 9, 8, "b", raw]),
             (Nack(5, 9, 8, (update,)), [4, 5, 9, 8, raw]),
             (Gossip(5, 9, (update,)), [5, 5, 9, raw]),
