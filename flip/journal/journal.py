@@ -203,9 +203,15 @@ class Journal:
         self._contents.trust[system] = trust
         self._writer.write(partial(Store.remember_trust, system=system, trust=trust))
 
-    def note_event(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
-        """Append an event to the history, which keeps the last 10,000."""
-        self._writer.note_event(kind, text.encode(errors="backslashreplace").decode(), about)
+    def note_event(
+        self, kind: str, text: str, about: EventDetails = NOTHING, *, defer: bool = False
+    ) -> None:
+        """Append an event to the history, which keeps the last 10,000.
+
+        :param defer: leave the write to the next transaction, `batch` or `tend`.
+        """
+        text = text.encode(errors="backslashreplace").decode()
+        self._writer.note_event(kind, text, about, defer=defer)
 
     def on_event(self, observer: Callable[[], None]) -> None:
         """Call `observer` synchronously after each event is recorded."""

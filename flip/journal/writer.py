@@ -138,10 +138,13 @@ class Writer:
             self.error = None
             _log.info("state database {path}: writable again, nothing lost", path=self._disk.name)
 
-    def note_event(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
-        """Record and persist an event."""
+    def note_event(
+        self, kind: str, text: str, about: EventDetails = NOTHING, *, defer: bool = False
+    ) -> None:
+        """Record an event, and persist it now or, with `defer`, at the next flush."""
         self._note(kind, text, about)
-        self.write()
+        if not defer:
+            self.write()
 
     def _note(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         now = self._now()

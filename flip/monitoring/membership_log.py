@@ -12,7 +12,7 @@ from flip.membership.service import Membership
 from flip.wire.eligibility import EligibilityState, penalty_changes, standing
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
-VOTES_TOLD = 8  # the largest quorum for which every vote is logged
+VOTES_TOLD = 8  # the largest quorum for which every vote and every new peer is logged
 LABELS = {EligibilityState.FIT: "healthy", EligibilityState.UNFIT: "unhealthy"}
 
 _log = Logger()
@@ -46,9 +46,10 @@ class MembershipLogger:
         _log.info("{text}", text=text)
         self._journal.note_event(kind, text, about)
 
-    def _note_member(self, member: str, kind: str, text: str) -> None:
-        """Log and record an event about a member."""
-        self.note(kind, text, EventDetails(source=member))
+    def _note_member(self, member: str, kind: str, text: str, *, routine: bool = False) -> None:
+        """Log and record an event about a member; the pass that reacts to it writes it to disk."""
+        (_log.debug if routine else _log.info)("{text}", text=text)
+        self._journal.note_event(kind, text, EventDetails(source=member), defer=True)
 
     def _changed(self, change: Change) -> None:
         mine = change.member == self._config.id
@@ -96,9 +97,8 @@ class MembershipLogger:
         if after is None or member == self._config.id:
             return
         if before is None:
-            self._note_member(
-                member, "seen", f"discovered peer {member} (incarnation {after.incarnation})"
-            )
+            text = f"discovered peer {member} (incarnation {after.incarnation})"
+            self._note_member(member, "seen", text, routine=self._config.quorum > VOTES_TOLD)
         elif after.boot != before.boot and after.status != Status.LEFT:
             self._note_member(
                 member, "restarted", f"{member} restarted (incarnation {after.incarnation})"

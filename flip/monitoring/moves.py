@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -174,7 +174,7 @@ class MoveTracker:
             return
         has = after if after is not None and change.state.present else NO_CLAIMS
         had = before if before is not None and change.state_before.present else NO_CLAIMS
-        for system, old, new, turned in _transitions(had, has):
+        for system, old, new, turned in _transitions(had, has, self._losses):
             known = self._losses[system]
             for loss, data in _parts(turned, list(map(known.get, turned))):
                 if new is Phase.HELD and not (old is Phase.RELEASING and _leaves(member, loss)):
@@ -399,16 +399,17 @@ class MoveTracker:
         text = message(kind, about, cause.text)
         log = _log.warn if kind == UNSERVED else _log.info
         log("{text}", text=text)
-        self._journal.note_event(kind, text, about)
+        self._journal.note_event(kind, text, about, defer=bool(self._membership.backoff()))
         for observer in self.observers:
             observer(kind, about)
 
 
-def _transitions(had: Claims, has: Claims) -> Iterator[_Transition]:
+def _transitions(had: Claims, has: Claims, lost: Mapping[str, Sized]) -> Iterator[_Transition]:
     """Yield the data points whose phase changed, grouped by system, old phase and new phase."""
     for system in {**had, **has}:
         old, new = had.get(system, {}), has.get(system, {})
-        turned = differing(old, new)
+        # A move begins with a change to or from the held phase.
+        turned = differing(old, new) if lost.get(system) else differing(old, new, (Phase.HELD,))
         ways = list(zip(map(old.get, turned), map(new.get, turned), strict=True))
         for (before, after), data in _parts(turned, ways):
             yield system, before, after, data

@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 
 from flip.durations import Durations
 from flip.errors import HookFailed
-from flip.exclusive.permit import Permit
+from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.programs.call import HookCall, HookResult
@@ -129,7 +129,10 @@ class Attempts:
         """Prepare an `alive` call, and register the matching `down` call with the permit."""
         holding.started, holding.begun, holding.again = True, True, False
         holding.cleaning = False
-        call, down = self._resource_table.alive(datum), self._resource_table.down(datum, holding)
+        call = self._resource_table.alive(datum)
+        if isinstance(self._permit, UnrestrictedPermit) and len(call.members) == 1:
+            return call
+        down = self._resource_table.down(datum, holding)
         self._permit.begin(datum, down)
         if holding.phase is Phase.TAKING and len(call.members) > 1:
             # Roll back only a first acquisition: a held group stays up if a re-announcement fails

@@ -26,6 +26,7 @@ class ClaimBatcher:
         self._clock = clock
         self._turn = turn
         self._pause: IDelayedCall | None = None
+        self._withheld = False  # whether an update is waiting for the end of the pause
 
     def is_due(self, told: Claims, claims: Claims, crowded: Collection[str]) -> bool:
         """Return whether to publish the claims now; if not, a later pass is already scheduled.
@@ -34,18 +35,23 @@ class ClaimBatcher:
         :param crowded: the systems with many outstanding hooks.
         """
         if not crowded:
+            self._withheld = False
             return True
         backoff = self._turn.pause()
-        if self._pause is None or not self._pause.active():
-            if claims != told:
-                self._pause = self._clock.callLater(max(PAUSE, PASSES * backoff), self._turn.ask)
-            return True
         batched = ACQUIRED | CLEANED_UP if backoff else ACQUIRED
-        return told.keys() != claims.keys() or any(
-            name not in crowded or (told[name].get(one), now.get(one)) not in batched
+        if self._pause is None or not self._pause.active():
+            if claims == told:
+                return True
+            self._pause = self._clock.callLater(max(PAUSE, PASSES * backoff), self._turn.ask)
+            if self._withheld or not backoff:
+                self._withheld = False
+                return True
+        self._withheld = told.keys() == claims.keys() and all(
+            name in crowded and (told[name].get(one), now.get(one)) in batched
             for name, now in claims.items()
             for one in differing(told[name], now)
         )
+        return not self._withheld
 
     def stop(self) -> None:
         """Cancel the scheduled reconciliation pass."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Set
+from itertools import chain
 from typing import NamedTuple
 
 from flip.config import Config
@@ -27,6 +28,12 @@ STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least bl
 def rank(record: Record) -> tuple[int, bytes]:
     """Return a configuration's precedence: the higher version wins, then the greater digest."""
     return record.config_version, record.config_digest
+
+
+def decisive(record: Record | None) -> object:
+    """Return the fields of a record that affect the decisions for many data points."""
+    eligibility = record and (record.status, record.ineligible, record.standings)
+    return record and (eligibility, rank(record))
 
 
 class RivalClaims(NamedTuple):
@@ -272,18 +279,21 @@ class ClusterView:
         phases, mine = set(claims.values()), self.own_rank
         # Unsure and releasing claims are no reason to yield.
         served = not phases.isdisjoint(SERVING)
-        serving = [id for id, phase in claims.items() if phase in SERVING] if served else []
+        # The generators stop early, which matters when hundreds of new nodes claim everything.
+        serving = (id for id, phase in claims.items() if phase in SERVING)
         # A non-candidate with an unsure claim releases it for any node that wants it (R4).
-        unsure = {id for id, phase in claims.items() if phase is Phase.UNSURE}
-        lasting = claims.keys() - (unsure - self.candidates(system).servers)
+        servers = self.candidates(system).servers
+        lasting = (id for id, phase in claims.items() if id in servers or phase is not Phase.UNSURE)
+        rival = next(lasting, None)
         return RivalClaims(
             contested=True,
             blocked=hindered or phases != {Phase.TAKING},
             served=served,
-            outranked=any((self.rank_of(id) or mine) > mine for id in serving),
-            outranking=all((self.rank_of(id) or mine) < mine for id in lasting),
+            outranked=served and any((self.rank_of(id) or mine) > mine for id in serving),
+            outranking=rival is None
+            or all((self.rank_of(id) or mine) < mine for id in chain((rival,), lasting)),
             first=claims.keys() <= self._later(system),
-            vacant=not lasting,
+            vacant=rival is None,
         )
 
     def _later(self, system: str) -> frozenset[str]:

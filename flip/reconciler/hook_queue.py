@@ -23,6 +23,7 @@ class PassScheduler:
 
     :param take: runs one pass.
     :param pause: returns the minimum seconds between two passes.
+    :param start_hooks: starts the hooks that an earlier pass queued.
     """
 
     def __init__(
@@ -30,8 +31,11 @@ class PassScheduler:
         clock: IReactorTime,
         take: Callable[[], None],
         pause: Callable[[], float] = lambda: 0.0,
+        start_hooks: Callable[[], None] = lambda: None,
     ) -> None:
         self.pause = pause
+        self._start_hooks = start_hooks
+        self._interim: IDelayedCall | None = None
         self._last = -math.inf
         self._clock = clock
         self._take = take
@@ -45,17 +49,21 @@ class PassScheduler:
             self._call = self._clock.callLater(wait, self._begin)
 
     def hurry(self) -> None:
-        """Schedule a pass for the next event-loop iteration, regardless of the pause."""
+        """Schedule a pass; if it has to wait, start the queued hooks in the meantime."""
         self.ask()
-        if self._call is not None and self._call.getTime() > self._clock.seconds():
-            self._call.reset(0)
+        if self._call and not self._interim and self._call.getTime() > self._clock.seconds():
+            self._interim = self._clock.callLater(0, self._continue)
 
     def stop(self) -> None:
         """Cancel the pending pass, and ignore further requests."""
         self._stopped = True
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+        for call in filter(None, (self._call, self._interim)):
+            call.cancel()
+        self._call = self._interim = None
+
+    def _continue(self) -> None:
+        self._interim = None
+        self._start_hooks()
 
     def _begin(self) -> None:
         self._call, self._last = None, self._clock.seconds()

@@ -14,7 +14,7 @@ from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status
 
 CANNOT_SETTLE = "not ready: the initial sync with a quorum has not finished"
-INDULGENCE = 6  # timeout multiplier for a slow node in a large cluster
+INDULGENCE = 6  # timeout multiplier for a slow or new node in a large cluster
 
 
 class Readiness:
@@ -155,11 +155,20 @@ class Readiness:
         self._after(name, seconds, partial(self._waited, name, seconds, times))
 
     def _waited(self, name: str, seconds: float, times: int) -> None:
-        if self._large and times < INDULGENCE and not self._membership.health.keeps_up:
+        excused = self._new or not self._membership.health.keeps_up
+        if self._large and not self._has_active_peer():
+            self._cancel(name)
+            self._wait(name, seconds)  # no node could take over
+        elif self._large and times < INDULGENCE and excused:
             self._cancel(name)
             self._wait(name, seconds, times + 1)
         else:
             self._eligibility.exclude(CANNOT_SETTLE, None, standing=EligibilityState.FAILING)
+
+    def _has_active_peer(self) -> bool:
+        roster = self._membership.roster
+        records = (roster[id].record for id in roster.others if roster.present(id))
+        return any(record and record.status == Status.ACTIVE for record in records)
 
     def _after(self, name: str, seconds: float, call: Callable[[], None]) -> None:
         """Schedule a call, unless the named timer is pending or has fired since `_cancel`."""

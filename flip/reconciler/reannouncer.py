@@ -72,7 +72,7 @@ class Reannouncer:
             if reconciler is None or not reconciler.single_owner:
                 continue
             phase = claims.get(name, {}).get(datum)
-            if phase is None:  # the peer released it
+            if phase is None and datum in reconciler.holdings:  # the peer released it
                 reconciler.announce((datum,))
             elif phase is Phase.HELD:
                 self._conflicts.setdefault((name, datum), False)

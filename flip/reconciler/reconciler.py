@@ -26,7 +26,7 @@ from flip.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.claim_batcher import ClaimBatcher
 from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
-from flip.reconciler.cluster_view import SERVING, ClusterView, Point, rank
+from flip.reconciler.cluster_view import SERVING, ClusterView, Point, decisive, rank
 from flip.reconciler.eligibility import Eligibility, count_down
 from flip.reconciler.failback import Failback
 from flip.reconciler.hook_queue import PassScheduler
@@ -42,7 +42,6 @@ from flip.reconciler.system import SystemReconciler
 from flip.reconciler.timing import pass_pause, propagation_time, readiness_timing
 from flip.reconciler.transition import Hooks, interim, outlives
 from flip.wire.claims import Phase
-from flip.wire.messages import Record
 
 _log = Logger()
 
@@ -72,7 +71,7 @@ class Reconciler:
         self._runner = runner
         self._grants = grants
         self._turn = PassScheduler(
-            clock, self._take_turn, lambda: pass_pause(self._config, membership)
+            clock, self._take_turn, lambda: pass_pause(self._config, membership), self._start_hooks
         )
         self._claim_batcher = ClaimBatcher(clock, self._turn)
         self._stopped = self._in_touch = self._all_due = False
@@ -309,7 +308,7 @@ class Reconciler:
             self._reannouncer.heed(change, touched)
             self.failback.heed(change)
             self._forward_releases(change, touched)
-        if _standing(change.record) != _standing(change.record_before) or (
+        if decisive(change.record) != decisive(change.record_before) or (
             change.state is not change.state_before
             or (change.claims is None) != (change.claims_before is None)
         ):
@@ -400,6 +399,12 @@ class Reconciler:
             for waiting in emptied:
                 waiting.callback(None)
 
+    def _start_hooks(self) -> None:
+        self._membership.check_pulse()
+        if self.readiness.open:
+            for system in self.systems.values():
+                system.run_hooks()
+
     def _update_eligibility(self) -> None:
         """Update and publish this node's eligibility."""
         for system in self.systems.values():
@@ -438,9 +443,3 @@ class Reconciler:
 
 def _nothing() -> None:
     """Do nothing; the default for the `vacated` callback."""
-
-
-def _standing(record: Record | None) -> object:
-    """Return the fields of a record that affect the decisions for many data points."""
-    eligibility = record and (record.status, record.ineligible, record.standings)
-    return record and (eligibility, rank(record))

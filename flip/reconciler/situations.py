@@ -10,7 +10,7 @@ from flip.config import System
 from flip.config.declarations import ONE_OWNER
 from flip.exclusive.permit import Permit
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
-from flip.reconciler.cluster_view import SERVING, ClusterView
+from flip.reconciler.cluster_view import SERVING, ClusterView, RivalClaims
 from flip.reconciler.decision import Situation, Step, decide
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.resource_table import Holding
@@ -33,15 +33,21 @@ class Situations:
     acting: bool
     ending: bool
     _steps: dict[Hashable, Step] = field(default_factory=dict)
+    _summaries: dict[Hashable, RivalClaims] = field(default_factory=dict)
 
     def step(self, datum: str, holding: Holding) -> Step:
         """Return the next step for a data point."""
         name, division = self.system.name, self.division
         permitted, heard = self.permit.permitted(datum), self.conflict_check.over(name, datum)
         if not self._uniform:
-            return decide(self._situation(datum, holding, permitted, heard))
+            return decide(self._situation(datum, holding, self._rivals(datum), permitted, heard))
         if permitted and self._waits(datum, holding):
             return Step.REST
+        claimants = self.cluster_view.claimants(name, datum)
+        claims = *claimants, *claimants.values()
+        rivals = self._summaries.get(claims)
+        if rivals is None:
+            rivals = self._summaries[claims] = self._rivals(datum)
         likeness = (  # every per-data-point input of `_situation`
             holding.phase,
             holding.started,
@@ -51,14 +57,16 @@ class Situations:
             holding.outdated is None,
             datum in division.wanted,
             datum in division.deputed,
-            division.owners.get(datum),
-            tuple(self.cluster_view.claimants(name, datum).items()),
+            owner := division.owners.get(datum),
+            claimants.get(owner) if owner else None,
+            rivals,
             permitted,
             heard,
         )
         step = self._steps.get(likeness)
         if step is None:
-            step = self._steps[likeness] = decide(self._situation(datum, holding, permitted, heard))
+            situation = self._situation(datum, holding, rivals, permitted, heard)
+            step = self._steps[likeness] = decide(situation)
         return step
 
     def _waits(self, datum: str, holding: Holding) -> bool:
@@ -75,10 +83,16 @@ class Situations:
     def _uniform(self) -> bool:
         return self.cluster_view.uniform(self.system.name)
 
-    def _situation(self, datum: str, holding: Holding, permitted: bool, heard: bool) -> Situation:
+    def _rivals(self, datum: str) -> RivalClaims:
+        view = self.cluster_view
+        summarize = view.rivals if self.system.type in ONE_OWNER else view.hindrance
+        return summarize(self.system.name, datum)
+
+    def _situation(
+        self, datum: str, holding: Holding, rivals: RivalClaims, permitted: bool, heard: bool
+    ) -> Situation:
         cluster_view, division, name = self.cluster_view, self.division, self.system.name
         single_owner = self.system.type in ONE_OWNER
-        rivals = (cluster_view.rivals if single_owner else cluster_view.hindrance)(name, datum)
         owner = division.owners.get(datum)
         idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
         begins = idle and checks_conflicts(self.system)

@@ -87,10 +87,17 @@ class Phases(dict[str, Phase]):
         return new
 
 
-def differing(old: Mapping[str, Phase], new: Mapping[str, Phase]) -> list[str]:
-    """Return the data points of one system whose claim was added, removed or changed phase."""
+def differing(
+    old: Mapping[str, Phase], new: Mapping[str, Phase], phases: Sequence[Phase] = _PHASES
+) -> list[str]:
+    """Return the data points of one system whose claim was added, removed or changed phase.
+
+    :param phases: changes that involve none of these may be omitted.
+    """
+    if isinstance(new, Phases) and not old:
+        old = Phases(new.points)
     if isinstance(old, Phases) and isinstance(new, Phases) and old.points is new.points:
-        toggled = reduce(or_, (old.bits.get(one, 0) ^ new.bits.get(one, 0) for one in _PHASES))
+        toggled = reduce(or_, (old.bits.get(one, 0) ^ new.bits.get(one, 0) for one in phases))
         found = _marked(new.points, toggled)
         return list(dict.fromkeys(found + differing(old.named, new.named)))
     both = {**old, **new}

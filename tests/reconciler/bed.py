@@ -208,6 +208,9 @@ class StandIn:
             doubled=lambda younger: None,
         )
 
+    def backoff(self) -> float:
+        return self.health.backoff
+
     def as_membership(self) -> Membership:
         """For those who ask for all of it; they use no more than is here."""
         return cast(Membership, self)

@@ -6,11 +6,13 @@ from hamcrest import assert_that, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.claim_batcher import PAUSE, ClaimBatcher
+from flip.reconciler.claim_batcher import PASSES, PAUSE, ClaimBatcher
 from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.claims import Phase
 
 TOLD = {"ip": {"a": Phase.TAKING, "b": Phase.TAKING}}
+UNSURE = {"ip": dict.fromkeys("ab", Phase.UNSURE)}
+RELEASING = {"ip": dict.fromkeys("ab", Phase.RELEASING)}
 HELD = {"ip": {"a": Phase.HELD, "b": Phase.TAKING}}
 
 
@@ -38,3 +40,26 @@ class BulletinTests(SynchronousTestCase):
         others = ({"ip": TOLD["ip"] | new}, {"ip": {"a": Phase.TAKING}}, TOLD | {"job": new}, {})
         found = [*map(self.due, others), self.due(HELD, ()), self.due(HELD, ["job"])]
         assert_that(set(found), equal_to({True}))
+
+
+class BackoffTests(SynchronousTestCase):
+    """A node of a large cluster that pauses between passes."""
+
+    def setUp(self):
+        self.clock, self.turns = Clock(), []
+        turn = PassScheduler(self.clock, lambda: self.turns.append(self.due()), lambda: 1.0)
+        self.claim_batcher = ClaimBatcher(self.clock, turn)
+
+    def due(self, crowded=("ip",)):
+        return self.claim_batcher.is_due(UNSURE, RELEASING, crowded)
+
+    def test_cleanup_is_published_after_the_pause(self):
+        assert_that([self.due(), self.due()], equal_to([False, False]))
+        self.clock.advance(PASSES)
+        assert_that(self.turns, equal_to([True]))
+
+    def test_cleanup_is_published_when_the_hooks_are_done(self):
+        assert_that([self.due(), self.due(())], equal_to([False, True]))
+
+    def test_new_claim(self):
+        assert_that(self.claim_batcher.is_due(UNSURE, TOLD, ["ip"]), equal_to(True))

@@ -197,3 +197,31 @@ class HookQueueTests(SynchronousTestCase):
             assert_that(hook_queue.outstanding, equal_to(len(self.running) + len(added)))
         self.end_all()
         assert_that(added - set(self.begun), empty())
+
+
+class PauseTests(SynchronousTestCase):
+    """A scheduler with one second between passes, just after a pass."""
+
+    def setUp(self):
+        self.clock, self.calls = Clock(), []
+        self.turn = PassScheduler(
+            self.clock,
+            lambda: self.calls.append("pass"),
+            lambda: 1.0,
+            lambda: self.calls.append("hooks"),
+        )
+        self.turn.ask()
+        self.clock.advance(0)
+
+    def test_queued_hooks_do_not_wait(self):
+        self.turn.hurry()
+        self.turn.hurry()
+        self.clock.advance(0.9)
+        assert_that(self.calls, equal_to(["pass", "hooks"]))
+        self.clock.advance(0.1)
+        assert_that(self.calls, equal_to(["pass", "hooks", "pass"]))
+
+    def test_stop(self):
+        self.turn.hurry()
+        self.turn.stop()
+        assert_that(self.clock.getDelayedCalls(), empty())

@@ -11,7 +11,7 @@ from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.readiness import CANNOT_SETTLE, INDULGENCE, Readiness
 from flip.wire.messages import Status
 from tests.configuration import config
-from tests.reconciler.bed import StandIn
+from tests.reconciler.bed import Others, StandIn
 
 DELAY, TIMEOUT, PATIENCE = 0.05, 1.5, 5.0
 
@@ -112,6 +112,20 @@ class ReadinessTests(SynchronousTestCase):
         """It has more time while it is slow, but not for ever."""
         self.readiness = self.build(large=True)
         self.membership.health.late(1.0)
+        self.assert_indulged()
+
+    def test_new_node_of_a_large_cluster(self) -> None:
+        self.readiness = self.build(large=True, new=True)
+        self.assert_indulged()
+
+    def test_no_peer_could_take_over(self) -> None:
+        self.readiness = self.build(large=True)
+        self.become(in_touch=True, settled=False)
+        self.clock.pump([PATIENCE] * 2 * INDULGENCE)
+        assert_that(self.unsettled, empty())
+
+    def assert_indulged(self) -> None:
+        Others(config(), self.membership.roster).say("flip1")
         self.become(in_touch=True, settled=False)
         for _ in range(INDULGENCE - 1):
             self.clock.advance(PATIENCE)
