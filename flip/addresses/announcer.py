@@ -23,6 +23,7 @@ from flip.log import Logger
 # Late repeats, in seconds after an address is added; they outlast any switch's forwarding delay.
 LATE = (10.0, 15.0, 20.0, 25.0, 30.0, 35.0, 45.0, 60.0)
 PAUSE, AT_ONCE = 0.2, 10  # seconds, and packets per pause: half a strict switch's rate limit
+LARGE, NEXT_BATCH = 100, 0.1  # addresses in a large batch, and seconds to wait for another
 QUIET = 60.0  # minimum seconds between two logged send failures
 
 _log = Logger()
@@ -69,6 +70,8 @@ class Announcer:
         self._active: deque[_Series] = deque()  # series with a round in progress, round-robin
         self._rounds = 0
         self._call: IDelayedCall | None = None
+        self._incomplete: list[Address] = []  # announced with only one kind of packet so far
+        self._completion: IDelayedCall | None = None
         self._last_sent = -PAUSE
         self._reported = -QUIET
 
@@ -91,12 +94,28 @@ class Announcer:
     def begin(self, addresses: Iterable[Address], times: Sequence[float]) -> None:
         """Announce addresses at `times`, in seconds from now, replacing their previous schedule.
 
-        An announcement at time 0 is sent immediately, without pacing.
+        An announcement at time 0 is sent immediately, without pacing. A large batch is probably
+        one of several, so it sends only the first kind of packet until the last one is done.
         """
         announced = tuple(addresses)
-        if 0.0 in times:
+        if 0.0 in times and len(announced) >= LARGE:
+            self._announce(announced, AnnouncementKind.REQUEST)
+            self._incomplete += announced
+            if self._completion is None:
+                self._completion = self._clock.callLater(NEXT_BATCH, self._complete)
+            else:
+                self._completion.reset(NEXT_BATCH)
+        elif 0.0 in times:
             self._announce(announced)
         self._plan(announced, [after for after in times if after])
+
+    def _complete(self) -> None:
+        self._completion = None
+        addresses, self._incomplete = self._incomplete, []
+        undisputed = [address for address in addresses if not self._disputed(address)]
+        for notice in AnnouncementKind:
+            if notice is not AnnouncementKind.REQUEST:
+                self._announce(undisputed, notice)
 
     def remind(self, addresses: Iterable[Address]) -> None:
         """Queue one paced announcement for each address that has none scheduled."""
@@ -104,9 +123,10 @@ class Announcer:
 
     def stop(self) -> None:
         """Cancel all scheduled announcements."""
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+        for call in filter(None, (self._call, self._completion)):
+            call.cancel()
+        self._call = self._completion = None
+        self._incomplete.clear()
         self._waiting.clear()
         self._active.clear()
         self._latest.clear()

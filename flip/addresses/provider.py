@@ -285,6 +285,7 @@ class AddressProvider:
     def _applied(self, jobs: list[_Job], errors: list[AddressError | None]) -> None:
         now, at = self._clock.seconds(), 0
         taken: list[ManagedPoint] = []
+        done: list[_Job] = []
         with self._together():
             for job in jobs:
                 own, at = errors[at : at + len(job.changes)], at + len(job.changes)
@@ -295,8 +296,10 @@ class AddressProvider:
                 else:
                     taken.append(ManagedPoint(job.point, job.assignment, LifetimeTerm(job.ends)))
                     self._managed.keep(taken[-1])
+                done.append(job)
+            self._announcer.tell(taken)  # first, because the outage lasts until then
+            for job in done:
                 job.batch.end(job.place, HookResult(now - job.batch.began))
-        self._announcer.tell(taken)
         self._taken([kept.point for kept in taken])
 
     def _has_failed(self, job: _Job, errors: Sequence[AddressError | None]) -> bool:

@@ -12,7 +12,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_length, 
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.announcer import Announcer
+from flip.addresses.announcer import LARGE, NEXT_BATCH, Announcer
 from flip.addresses.conflicts import TOGETHER, ConflictDetector
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.links import LinkMonitor, interfaces
@@ -509,11 +509,25 @@ class AnnouncerTests(SynchronousTestCase):
         assert_that(max(b - a for a, b in pairwise(times) if a < 35) <= 5.0)
         assert_that(times[-1], equal_to(60.0))
 
+    def test_large_batches(self) -> None:
+        """Every address gets its first packet before any gets the others."""
+        many = self.keep(3 * LARGE)
+        for at in range(0, len(many), LARGE):
+            self.announcer.begin(many[at : at + LARGE], (0.0,))
+            self.clock.advance(0.6 * NEXT_BATCH)
+        assert_that(self.kernel.notices, equal_to([AnnouncementKind.REQUEST] * len(many)))
+        self.clock.advance(NEXT_BATCH)
+        expected = [notice for notice in AnnouncementKind for _ in many]
+        assert_that(self.kernel.notices == expected)
+
     def test_many(self) -> None:
         """All at once first; then so few a second that a strict switch passes each of them."""
         many = self.keep(400)
         self.announcer.begin(many, (0.0, 1.0, 5.0, 30.0))
-        assert_that(self.kernel.announced, equal_to([(0.0, tuple(many))]))
+        self.clock.advance(NEXT_BATCH)
+        assert_that([*dict.fromkeys(self.kernel.notices)], equal_to([*AnnouncementKind]))
+        assert_that({some for _, some in self.kernel.announced}, equal_to({tuple(many)}))
+        del self.kernel.announced[1:]
         heard: set[Address] = set()
         orders: list[list[Address]] = [[], []]
         for second in range(60):
