@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from twisted.application.service import MultiService
 from twisted.internet.defer import Deferred
@@ -32,7 +32,6 @@ from flip.control.commands import commands
 from flip.control.server import ControlService
 from flip.control.socket_discovery import directories
 from flip.errors import BAD_CONFIGURATION, FlipError
-from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import Journal
 from flip.kernel.interface import Kernel
@@ -56,6 +55,9 @@ from flip.reconfiguration.reload import Reload
 from flip.reconfiguration.restart_command import RestartCommand, encode_ticket
 from flip.web.service import WebService
 from flip.wire.seal import stretch
+
+if TYPE_CHECKING:
+    from flip.guard.daemon import RemoteGuard
 
 _log = log.Logger()
 
@@ -191,7 +193,6 @@ class Daemon(MultiService):
         self._reporter.start(self.node.parts)
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
         # allocations would trigger that scan in the middle of a failover.
-        gc.unfreeze()
         gc.collect()
         gc.freeze()
         release_free_memory()
@@ -224,7 +225,7 @@ class Daemon(MultiService):
     async def _switch(self, loaded: ActiveConfig) -> None:
         """Activate a different configuration, completely or not at all."""
         config, reactor, before = loaded.config, self._reactor, self.node.config
-        longest = longest_hook(config)
+        longest = _longest_hook(config)
         if self._guard is None:
             self._guard = _guard(config, reactor, self._runner)
         elif longest is not None:
@@ -294,11 +295,21 @@ class Daemon(MultiService):
             self._reactor.stop()
 
 
+def _longest_hook(config: Config) -> float | None:
+    """Return `flip.guard.daemon.longest_hook`, which is imported only for exclusive systems."""
+    if not any(config.systems[name].exclusive for name in config.me.systems):
+        return None
+    from flip.guard.daemon import longest_hook
+
+    return longest_hook(config)
+
+
 def _guard(config: Config, reactor: Any, runner: HookRunner) -> RemoteGuard | None:
     """Return the guard for this node's exclusive systems, or None if none of them needs one."""
-    longest = longest_hook(config)
+    longest = _longest_hook(config)
     if longest is None:
         return None
+    from flip.guard.daemon import RemoteGuard
     from flip.guard.link import ProcessLink
     from flip.guard.lock import GuardLock
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from flip.addresses.managed import with_addresses
 from flip.addresses.provider import HookDispatcher
-from flip.addresses.service import AddressService, with_addresses
 from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
@@ -47,6 +47,9 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RELEASE_LIMIT, leave
 from flip.reconciler.state_hooks import StateHooks
 from flip.wire.seal import Cipher, Ciphers, Seal
+
+if TYPE_CHECKING:
+    from flip.addresses.service import AddressService
 
 STATE_HOOK_GRACE = 1.0  # seconds for `on_release` or `notify_stop` if `down` used up the time
 
@@ -341,6 +344,8 @@ class Node(OrderedService):
         provided = {one.config for one in held if Hook.of_record(one.down).provided}
         if self._kernel is None or not (systems or provided):
             return None
+        from flip.addresses.service import AddressService
+
         return AddressService(
             self.reactor,
             self._kernel(),

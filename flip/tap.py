@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import os
 import secrets
 import sys
@@ -17,6 +16,7 @@ from flip import log
 from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import BAD_CONFIGURATION, ConfigError, FlipError
 from flip.process import pidfile, reexec
+from flip.process.memory import collector_paused
 from flip.process.output import Output, print_error
 from flip.process.reactor import daemon_reactor
 from flip.process.systemd import SystemdLink
@@ -71,17 +71,17 @@ def makeService(options: Mapping[str, Any]) -> IService:
     An invalid configuration is reported on standard error, with exit status `BAD_CONFIGURATION`.
     This happens before twistd daemonizes, while the operator can still see the output.
     """
-    reactor = daemon_reactor()  # before anything else imports Twisted's transports
+    with collector_paused():
+        reactor = daemon_reactor()  # before anything else imports Twisted's transports
 
-    from flip.checks.resolver import ThreadedResolver
-    from flip.consensus.active_config import start
-    from flip.daemon import Daemon
-    from flip.reconfiguration.file_watch import summary
-    from flip.reconfiguration.restart_command import decode_ticket
+        from flip.checks.resolver import ThreadedResolver
+        from flip.consensus.active_config import start
+        from flip.daemon import Daemon
+        from flip.reconfiguration.file_watch import summary
+        from flip.reconfiguration.restart_command import decode_ticket
 
     sys.setswitchinterval(GIVE_WAY)
     reactor.installNameResolver(ThreadedResolver(reactor))
-    gc.freeze()  # `Daemon.startService` runs one full collection after startup
     inherited = reexec.inherited_state()
     systemd = SystemdLink(os.environ)
     try:

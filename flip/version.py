@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import subprocess
 from functools import cache
-from importlib import metadata
 from pathlib import Path
 
 NEXT = "0.2.0"  # the version of the next release
@@ -25,6 +24,8 @@ def find(root: Path) -> str:
     """
     if (root / ".git").exists():
         return _of_checkout(root)
+    from importlib import metadata  # slow to import, and of no use in a checkout
+
     if (root / "PKG-INFO").exists():  # an unpacked source release
         return str(metadata.PathDistribution(root).version)
     try:

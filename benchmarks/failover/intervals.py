@@ -18,6 +18,7 @@ from statistics import median
 from benchmarks.failover.ending import end_in_order
 from benchmarks.failover.flips import BASELINE, ROOT
 from benchmarks.failover.grid import Grid, Results, trials
+from benchmarks.failover.lab import MEGABYTE
 from benchmarks.failover.measures import Outcome
 from benchmarks.failover.programs import missing
 from tests.network.namespaces import unavailable
@@ -65,7 +66,7 @@ def report(found: dict[tuple[str, str, int], list[list[Outcome]]]) -> None:
         )
     for timers, title in TIMERS.items():
         cost(f"idle CPU, {title}", timers, "{:.2f} %", lambda one: one.costs.idle)
-    cost("memory (RSS)", "", "{:.1f} MiB", lambda one: one.costs.rss)
+    cost("memory (RSS)", "", "{:.1f} MiB", lambda one: one.costs.rss * MEGABYTE / 2**20)
     for at, name in enumerate(PROGRAMS):
         runs = [one for programs in found.values() for one in programs[at]]
         overlaps = sum(one.two.worst > 0 for one in runs)

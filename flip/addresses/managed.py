@@ -13,6 +13,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from itertools import chain
 from typing import NamedTuple
 
+from flip.config import Config, System
 from flip.config.address_settings import DEFAULT_LABEL, VIRTUAL_MAC
 from flip.config.schema import fits
 from flip.errors import HookFailed
@@ -315,3 +316,9 @@ def macvlan_of(parent: str, virtual_mac: object) -> Macvlan | None:
 def default_label(interface: str) -> str | None:
     """Return the default IPv4 label, or None if the interface name leaves no room for one."""
     return DEFAULT_LABEL[: room_for_label(interface)] or None
+
+
+def with_addresses(config: Config, names: Iterable[str]) -> dict[str, System]:
+    """Return those of the named systems that use the address provider."""
+    systems = (config.systems[name] for name in names)
+    return {system.name: system for system in systems if system.provider == "address"}

@@ -418,9 +418,3 @@ class AddressService:
                 for address in kept.assignment.addresses
             ]
         )
-
-
-def with_addresses(config: Config, names: Iterable[str]) -> dict[str, System]:
-    """Return those of the named systems that use the address provider."""
-    systems = (config.systems[name] for name in names)
-    return {system.name: system for system in systems if system.provider == "address"}

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.service import AddressService
 from flip.checks.health import HealthChecks
 from flip.config import Config
 from flip.consensus.service import ConsensusService
@@ -22,6 +22,9 @@ from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.state_hooks import StateHooks
+
+if TYPE_CHECKING:
+    from flip.addresses.service import AddressService
 
 
 @dataclass(frozen=True)

@@ -1,8 +1,25 @@
-"""Returns the memory that was needed only for startup to the operating system."""
+"""Memory management during startup."""
 
 from __future__ import annotations
 
 import ctypes
+import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+
+@contextmanager
+def collector_paused() -> Iterator[None]:
+    """Keep the garbage collector away from the objects that exist when the context ends.
+
+    Imports create little garbage, but trigger many collections.
+    """
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def release_free_memory() -> None:
