@@ -7,7 +7,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from hamcrest import assert_that, contains_string, empty, equal_to, not_none
+from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.end_to_end.alone import Alone
@@ -36,7 +36,7 @@ class LogTests(SynchronousTestCase):
         process = self.node.start("-n", output=here)
         os.close(here)
         self.node.serve()
-        assert_that(self.node.status(), not_none())
+        self.node.wait(lambda: self.node.status()["systems"]["s"]["held"], "has run its hook")
         process.send_signal(signal.SIGTERM)
         self.node.wait(lambda: not self.node.held, "lets go of its data")
         text = reader.read().decode()
