@@ -15,7 +15,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.membership.probe import PROMPT, TRIES
 from flip.membership.quorum import QuorumTracker
 
-# The jitter estimate is that of TCP's retransmission timer (RFC 6298).
+# The jitter estimate is modelled on TCP's retransmission timer (RFC 6298).
 DEVIATIONS = 4
 GAIN = 1 / 8
 
