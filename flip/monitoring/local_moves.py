@@ -93,9 +93,23 @@ class LocalMoves:
     def _expire(self) -> None:
         limit = self._clock.seconds() - GATHER
         self._timer = None
-        self._report([resource for resource, since in self._unreported.items() if since < limit])
+        due = [resource for resource, since in self._unreported.items() if since < limit]
+        self._report(self._without_pending(due))
         if self._unreported and self._timer is None:
             self._timer = self._clock.callLater(DELAY, self._expire)
+
+    def _without_pending(self, resources: Sequence[Resource]) -> list[Resource]:
+        """Omit the resources whose move is still to be reported, as on a node that lags."""
+        held, claims = self._reconciler.ownership.held, self._reconciler.claims()
+        pending = {
+            system: self._moves.pending(system, claims.get(system, {}))
+            for system in {system for system, _ in resources}
+        }
+        return [
+            one
+            for one in resources
+            if held.get(one, self._reported.get(one)) not in pending[one[0]]
+        ]
 
     def _report(self, resources: Sequence[Resource]) -> None:
         held = self._reconciler.ownership.held

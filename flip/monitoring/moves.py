@@ -129,6 +129,14 @@ class MoveTracker:
             self._unserved_call.cancel()
             self._unserved_call = None
 
+    def pending(self, system: str, claims: Mapping[str, Phase]) -> set[str]:
+        """Return the data points whose event is being gathered, or awaits a claim update.
+
+        :param claims: this node's current claims, which it may not have published yet.
+        """
+        gathered = (move.data for (_, name, *_), move in self._moves.items() if name == system)
+        return set(differing(self._membership.own.claims.get(system, {}), claims)).union(*gathered)
+
     def report_released(self, system: str, members: Mapping[str, str]) -> None:
         """Report that this node released resources whose next owner is unknown.
 

@@ -1,7 +1,8 @@
 """Many nodes on few processors: an overloaded node must do less work, not more."""
 
-from hamcrest import assert_that, less_than
+from hamcrest import assert_that, equal_to, less_than
 
+from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
 from tests.cluster.case import ClusterTestCase, larger
 
@@ -55,3 +56,20 @@ class CrowdTests(ClusterTestCase):
             machine.thaw()
         self.world.run(5)
         self.assert_calms_down()
+
+
+class LaggingNodeTests(ClusterTestCase):
+    def test_postponed_claims_are_no_reannouncement(self):
+        """A node that publishes its acquisitions late reports one event per `alive` hook."""
+        world = self.cluster(larger(10, 200))
+        lagging = world["n0"]
+        lagging.hook_time = Uniform(0.1, 0.2)
+        world.start()
+        for _ in range(30):
+            lagging.running_node.parts.membership.health.late(0.2)
+            world.run(1)
+        world.run(20)
+        events = lagging.running_node.journal.events(1000)
+        own = [one.about for one in events if one.kind == "taken" and one.about.target == "n0"]
+        hooks = lagging.running_node.parts.reconciler.systems["ip"].durations["alive", True]
+        assert_that(sum(len(about.data) for about in own), equal_to(sum(hooks.counts)))
