@@ -61,7 +61,7 @@ class Repair:
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Mark a held address as present, regardless of what added it."""
         kept = self._managed.owner(address)
-        if kept is not None:
+        if kept is not None and kept.missing:
             self._managed.miss(kept, kept.missing - {address})
 
     def vanished(self, address: Address) -> None:

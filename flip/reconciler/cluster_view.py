@@ -7,13 +7,14 @@ what changed in the record.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Set
-from itertools import chain
+from collections.abc import Callable, Iterable, Mapping, Set
+from itertools import chain, groupby, repeat
+from operator import itemgetter
 from typing import NamedTuple
 
 from flip.config import Config
 from flip.config.declarations import ONE_OWNER
-from flip.membership.roster import NO_CLAIMS, Change, Claims, Roster
+from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
 from flip.wire.claims import Phase, differing
 from flip.wire.eligibility import EligibilityState, penalties, standing
@@ -22,6 +23,7 @@ from flip.wire.messages import Record, Status
 Point = tuple[str, str]  # system, datum
 SERVING = (Phase.TAKING, Phase.HELD)
 Obstacle = Callable[[str, str], str | None]
+_Claimants = defaultdict[str, dict[str, Phase]]  # of one system, by data point and peer
 STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least blocking first
 
 
@@ -34,6 +36,14 @@ def decisive(record: Record | None) -> object:
     """Return the fields of a record that affect the decisions for many data points."""
     eligibility = record and (record.status, record.ineligible, record.standings)
     return record and (eligibility, rank(record))
+
+
+def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
+    """Group data points by system, preserving their order."""
+    data: dict[str, list[str]] = {}
+    for system, some in groupby(points, itemgetter(0)):
+        data.setdefault(system, []).extend(map(itemgetter(1), some))
+    return data
 
 
 class RivalClaims(NamedTuple):
@@ -63,7 +73,7 @@ class ClusterView:
         self.divided = False
         self._roster = roster
         self._reachable = reachable
-        self._claimants: defaultdict[Point, dict[str, Phase]] = defaultdict(dict)
+        self._claimants: defaultdict[str, _Claimants] = defaultdict(lambda: defaultdict(dict))
         # A peer whose claims have not been received in this run may hold anything (R2).
         self._unknown = set(roster.others)
         self._newcomers: set[str] = set()  # just added to the configuration: they hold nothing
@@ -111,14 +121,12 @@ class ClusterView:
         return left
 
     def _forget(self, gone: Set[str]) -> list[Point]:
-        left = []
-        for point, claimants in list(self._claimants.items()):
-            if not claimants.keys().isdisjoint(gone):
-                left.append(point)
-                for id in claimants.keys() & gone:
-                    del claimants[id]
-                if not claimants:
-                    del self._claimants[point]
+        left: list[Point] = []
+        for system, index in self._claimants.items():
+            data = [datum for datum, claims in index.items() if not gone.isdisjoint(claims)]
+            for id in gone:
+                self._index(id, system, data, {})
+            left += zip(repeat(system), data)
         return left
 
     def hinder(
@@ -168,15 +176,25 @@ class ClusterView:
             self._unknown.discard(change.member)
         if change.claims is change.claims_before:
             return []
-        touched = dict(_differing(change.claims_before or NO_CLAIMS, change.claims or NO_CLAIMS))
-        for point, phase in touched.items():
-            if phase is not None:
-                self._claimants[point][change.member] = phase
+        before, after = change.claims_before or NO_CLAIMS, change.claims or NO_CLAIMS
+        touched: list[Point] = []
+        for system in {**before, **after}:
+            phases = after.get(system, {})
+            data = differing(before.get(system, {}), phases)
+            self._index(change.member, system, data, phases)
+            touched += zip(repeat(system), data)
+        return [self._group.get(point, point) for point in touched] if self._group else touched
+
+    def _index(self, id: str, system: str, data: list[str], phases: Mapping[str, Phase]) -> None:
+        """Record a peer's current claims on the given data points."""
+        index = self._claimants[system]
+        for datum in data:
+            if datum in phases:
+                index[datum][id] = phases[datum]
             else:
-                self._claimants[point].pop(change.member, None)
-                if not self._claimants[point]:
-                    del self._claimants[point]
-        return [self._group.get(point, point) for point in touched]
+                index[datum].pop(id, None)
+                if not index[datum]:
+                    del index[datum]
 
     def standings(self, system: str) -> Mapping[str, EligibilityState]:
         """Return the eligibility state of each node of a system that is present and staying."""
@@ -223,7 +241,7 @@ class ClusterView:
 
     def serving(self, system: str) -> frozenset[str]:
         """Return the healthy peers that hold or are acquiring any data point of a system."""
-        points = (claims for (name, _), claims in self._claimants.items() if name == system)
+        points = self._claimants[system].values()
         serve = {id for claims in points for id, phase in claims.items() if phase in SERVING}
         return frozenset(serve & self.fit(system))
 
@@ -246,16 +264,16 @@ class ClusterView:
 
     def claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
         """Return the claims of all peers on a data point, including peers that are absent."""
-        return self._claimants.get((system, datum), {})
+        return self._claimants[system].get(datum, {})
 
     def claims(self, system: str, datum: str) -> dict[str, Phase | None]:
         """Return present peers' claims on a data point; None marks a peer with unknown claims."""
-        claimants, absent = self._claimants.get((system, datum), {}), self._roster.absent
+        claimants, absent = self._claimants[system].get(datum, {}), self._roster.absent
         found: dict[str, Phase | None] = dict(claimants)
         if not claimants.keys().isdisjoint(absent):
             found = {id: phase for id, phase in claimants.items() if id not in absent}
         for member in self._members.get((system, datum), ()):
-            for id, phase in self._claimants.get((system, member), {}).items():
+            for id, phase in self.claimants(system, member).items():
                 if self._roster.present(id):
                     found[id] = max(phase, found.get(id) or phase, key=STRENGTH.index)
         return found | self._silent(system) if self._unknown else found
@@ -334,7 +352,7 @@ class ClusterView:
         record = self._roster[id].record
         if record is None or not self._reachable.get(id):
             return False
-        holds = self._claimants.get((system, datum), {}).get(id) is Phase.HELD
+        holds = self.claimants(system, datum).get(id) is Phase.HELD
         if rank(record) < self.own_rank:
             return holds  # it acquires nothing until it runs this configuration (R7)
         state = standing(record, system)
@@ -390,11 +408,3 @@ def _rank(record: Record | None) -> tuple[int, bytes] | None:
 def _eligibility(record: Record | None) -> object:
     """Return the fields of a record on which `standings` depends."""
     return (record.status, record.ineligible, record.standings) if record is not None else None
-
-
-def _differing(before: Claims, after: Claims) -> Iterator[tuple[Point, Phase | None]]:
-    """Yield each data point whose claim changed, with its new phase or None if dropped."""
-    for system in {**before, **after}:
-        old, new = before.get(system, {}), after.get(system, {})
-        for datum in differing(old, new):
-            yield (system, datum), new.get(datum)

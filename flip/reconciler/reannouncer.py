@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
+from itertools import filterfalse
 
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
 from flip.membership.detector import rotation
 from flip.membership.roster import Change
-from flip.reconciler.cluster_view import ClusterView, Point
+from flip.reconciler.cluster_view import ClusterView, Point, by_system
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
 
@@ -63,19 +64,18 @@ class Reannouncer:
         claims = change.claims
         if claims is None:
             return
-        points = dict.fromkeys(touched)
         if back:
             # A returning peer may have held its claimed data points throughout its absence.
-            points |= {(name, datum): None for name in claims for datum in claims[name]}
-        for name, datum in points:
-            reconciler = self._systems.get(name)
+            touched = [*touched, *((name, datum) for name in claims for datum in claims[name])]
+        for name, data in by_system(touched).items():
+            reconciler, phases = self._systems.get(name), claims.get(name, {})
             if reconciler is None or not reconciler.single_owner:
                 continue
-            phase = claims.get(name, {}).get(datum)
-            if phase is None and datum in reconciler.holdings:  # the peer released it
-                reconciler.announce((datum,))
-            elif phase is Phase.HELD:
-                self._conflicts.setdefault((name, datum), False)
+            reconciler.announce(filterfalse(phases.__contains__, data))  # the peer released these
+            if Phase.HELD in phases.values():
+                for datum in data:
+                    if phases.get(datum) is Phase.HELD:
+                        self._conflicts.setdefault((name, datum), False)
 
     def _suspect_conflicts(self, member: str, *, back: bool) -> None:
         """Suspect a conflict on every data point acquired since a peer last answered.

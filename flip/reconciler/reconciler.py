@@ -7,7 +7,6 @@ only then starts hooks, so a claim is always published before its hook runs.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 
 from twisted.internet.defer import Deferred
@@ -26,7 +25,7 @@ from flip.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.claim_batcher import ClaimBatcher
 from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
-from flip.reconciler.cluster_view import SERVING, ClusterView, Point, decisive, rank
+from flip.reconciler.cluster_view import SERVING, ClusterView, Point, by_system, decisive, rank
 from flip.reconciler.eligibility import Eligibility, count_down
 from flip.reconciler.failback import Failback
 from flip.reconciler.hook_queue import PassScheduler
@@ -315,12 +314,9 @@ class Reconciler:
             self._mark_all()
 
     def _claims_changed(self, touched: Iterable[Point]) -> None:
-        data = defaultdict[str, list[str]](list)
-        for name, datum in touched:
-            data[name].append(datum)
-        for name, points in data.items():
+        for name, data in by_system(touched).items():
             if name in self.systems:
-                self.systems[name].heed(points)
+                self.systems[name].heed(data)
         self._turn.ask()
 
     def _forward_releases(self, change: Change, touched: Iterable[Point]) -> None:

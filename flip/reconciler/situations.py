@@ -41,7 +41,7 @@ class Situations:
         permitted, heard = self.permit.permitted(datum), self.conflict_check.over(name, datum)
         if not self._uniform:
             return decide(self._situation(datum, holding, self._rivals(datum), permitted, heard))
-        if permitted and self._waits(datum, holding):
+        if permitted and holding.phase is Phase.UNSURE and self._waits(datum, holding):
             return Step.REST
         claimants = self.cluster_view.claimants(name, datum)
         claims = *claimants, *claimants.values()
@@ -74,7 +74,7 @@ class Situations:
 
         When a new cluster starts, every node has such a claim on every data point.
         """
-        if self.acting or self.ending or holding.phase is not Phase.UNSURE:
+        if self.acting or self.ending:
             return False
         claims = self.cluster_view.claimants(self.system.name, datum)
         return holding.error is None and set(claims.values()).isdisjoint(SERVING)
