@@ -12,7 +12,7 @@ from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Roster
 from flip.wire.claims import Phase
 from flip.wire.messages import Update
-from tests.membership.samples import ClockTestCase, record, roster, with_claims
+from tests.membership.samples import FIVE, ClockTestCase, record, roster, with_claims
 
 INTERVAL = 1.0
 
@@ -28,15 +28,19 @@ class States:
         return peer in self.agreeing
 
 
-class ReconciliationTests(ClockTestCase):
-    """Node a among five."""
+class AntiEntropyTestCase(ClockTestCase):
+    """Node a among `servers`."""
+
+    servers = FIVE
 
     def setUp(self) -> None:
         super().setUp()
         self.states = States()
         self.begun: list[str] = []
+        self.probed: list[str] = []
+        self.busy = False
         self.failing: set[str] = set()
-        self.reconciliation = self.build(roster())
+        self.reconciliation = self.build(roster(servers=self.servers))
 
     def build(self, members: Roster) -> AntiEntropy:
         """One that knows of these members."""
@@ -53,12 +57,62 @@ class ReconciliationTests(ClockTestCase):
             INTERVAL,
             self.begun.append,
             failing=lambda: self.failing,
+            busy=lambda: self.busy,
+            probe=self.probed.extend,
         )
 
     def in_touch(self) -> None:
-        for member in "bcde":
+        for member in self.roster.others:
             self.quorum_tracker.acked(member, self.clock.seconds())
         self.quorum_tracker.judge()
+
+
+class LargeClusterTests(AntiEntropyTestCase):
+    """The initial sync of a node among twenty."""
+
+    servers = tuple("abcdefghijklmnopqrst")
+
+    def test_matching_digests_need_no_exchange(self):
+        """Each matching digest leads to probes of further peers, until a quorum agrees."""
+        self.in_touch()
+        self.states.agreeing.update(self.roster.others)
+        self.probed.append("b")
+        for peer in self.probed:  # grows with each ack
+            self.reconciliation.acked(peer)
+        self.quorum_tracker.judge()
+        assert_that((self.begun, self.quorum_tracker.settled), equal_to(([], True)))
+
+    def test_differing_digests_start_one_exchange(self):
+        self.in_touch()
+        for peer in self.roster.others:
+            self.reconciliation.acked(peer)
+        self.reconciliation.look()
+        assert_that((len(self.begun), self.probed), equal_to((1, [])))
+
+    def test_running_exchange_postpones_the_next(self):
+        self.in_touch()
+        self.reconciliation.look()
+        self.busy = True
+        self.clock.advance(INTERVAL / 2)
+        self.reconciliation.look()
+        assert_that(self.begun, has_length(1))
+        self.clock.advance(INTERVAL / 2)
+        self.reconciliation.look()
+        assert_that(self.begun, has_length(2))
+
+    def test_lag_postpones_the_next_exchange(self):
+        self.in_touch()
+        self.reconciliation.look()
+        self.health.late(1.0)
+        self.reconciliation.look()
+        assert_that(self.begun, has_length(1))
+        self.clock.advance(self.health.backoff)
+        self.reconciliation.look()
+        assert_that(self.begun, has_length(2))
+
+
+class ReconciliationTests(AntiEntropyTestCase):
+    """Node a among five."""
 
     def test_agreement(self) -> None:
         """Equal digests are as good as an exchange."""
