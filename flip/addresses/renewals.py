@@ -97,8 +97,8 @@ class RenewalScheduler:
             elif self._gains(kept, first, now, worth):
                 self._maintainer.renew_together(kept, first)
         each = [keeping[point] for point in keeping.apart[system]]
-        gaining = [one.point for one in each if self._gains(one, one.point, now, worth)]
-        self._maintainer.renew(gaining)
+        if gaining := [one.point for one in each if self._gains(one, one.point, now, worth)]:
+            self._maintainer.renew(gaining)
         if self._lifetimes.exclusive(system):
             self._schedule_exact(system, now)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import mmap
 import socket
 from collections import deque
 from collections.abc import Callable
@@ -80,7 +81,8 @@ class NetlinkReader(Reader):
         self._pace = pace
         self._received = received
         self._lost = lost
-        self._buffer = memoryview(bytearray(LARGEST))
+        # Unlike a bytearray, a mapping takes memory only for the pages that are used.
+        self._buffer = memoryview(mmap.mmap(-1, LARGEST, mmap.MAP_PRIVATE))
         super().__init__(reactor, sock)
 
     def read(self) -> None:

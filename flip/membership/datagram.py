@@ -87,6 +87,7 @@ class GossipProtocol(DatagramProtocol):
         self._clock = clock
         self._seal = seal
         self._roster = roster
+        self._own = roster[roster.me]
         self._dissemination = dissemination
         self._addresses = dict(addresses)
         self._largest = largest_message(addresses)
@@ -157,7 +158,7 @@ class GossipProtocol(DatagramProtocol):
         if sender != self._roster.me and self._rate_limit_allows(f"show {sender}", SHOW_PAUSE):
             update = self._dissemination.about(sender)
             if update is not None:
-                self._write(sender, Gossip(self._incarnation, self._roster.digest, (update,)))
+                self._write(sender, Gossip(self._own.incarnation, self._roster.digest, (update,)))
 
     def agrees(self, peer: str) -> bool:
         """Return whether the last packet from `peer` carried this node's current digest."""
@@ -189,26 +190,24 @@ class GossipProtocol(DatagramProtocol):
             self._seal.renumber()
 
     def ping(self, peer: str, nonce: int, response: int = 0) -> None:
-        piggyback = self._piggyback(peer)
-        self._write(peer, Ping(self._incarnation, self._roster.digest, nonce, piggyback, response))
+        piggyback, digest = self._piggyback(peer), self._roster.digest
+        self._write(peer, Ping(self._own.incarnation, digest, nonce, piggyback, response))
 
     def ack(self, peer: str, nonce: int, target: str, incarnation: int, challenge: int = 0) -> None:
-        piggyback, digest = self._piggyback(peer), self._roster.digest
-        self._write(
-            peer, Ack(self._incarnation, digest, nonce, target, incarnation, piggyback, challenge)
-        )
+        piggyback, own, digest = self._piggyback(peer), self._own.incarnation, self._roster.digest
+        self._write(peer, Ack(own, digest, nonce, target, incarnation, piggyback, challenge))
 
     def ping_req(self, peer: str, nonce: int, target: str) -> None:
-        piggyback = self._piggyback(peer)
-        self._write(peer, PingReq(self._incarnation, self._roster.digest, nonce, target, piggyback))
+        piggyback, digest = self._piggyback(peer), self._roster.digest
+        self._write(peer, PingReq(self._own.incarnation, digest, nonce, target, piggyback))
 
     def nack(self, peer: str, nonce: int) -> None:
         self._write(
-            peer, Nack(self._incarnation, self._roster.digest, nonce, self._piggyback(peer))
+            peer, Nack(self._own.incarnation, self._roster.digest, nonce, self._piggyback(peer))
         )
 
     def gossip(self, peer: str) -> None:
-        self._write(peer, Gossip(self._incarnation, self._roster.digest, self._piggyback(peer)))
+        self._write(peer, Gossip(self._own.incarnation, self._roster.digest, self._piggyback(peer)))
 
     def grant(self, peer: str, message: GrantMessage) -> None:
         """Send a lease message, filling in the sender's incarnation, digest and updates.
@@ -217,25 +216,19 @@ class GossipProtocol(DatagramProtocol):
         """
         if peer not in self._roster:
             return
-        message.incarnation, message.digest = self._incarnation, self._roster.digest
+        message.incarnation, message.digest = self._own.incarnation, self._roster.digest
         size = len(encode(message)) + 2  # a longer array has a longer header
         message.updates = self._piggyback(peer, max(0, size - self._largest))
         self._write(peer, message)
 
-    @property
-    def _incarnation(self) -> int:
-        return self._roster[self._roster.me].incarnation
-
     def _piggyback(self, peer: str, taken: int = 0) -> tuple[Update, ...]:
-        return self._dissemination.updates(peer, differs=self._differs(peer), taken=taken)
-
-    def _differs(self, peer: str) -> bool:
-        """Return whether `peer` is likely to lack updates that are no longer queued."""
         if len(self._roster.others) <= SMALL:
-            return self._digests.get(peer) != self._roster.digest
-        # In a large cluster, most peers were last seen before the latest change, which is still on
-        # its way to them. Only peers whose digest differed at the time are behind.
-        return peer in self.differing or peer not in self._digests
+            differs = self._digests.get(peer) != self._roster.digest
+        else:
+            # Most peers were last seen before the latest change, which is still on its way to them.
+            # Only peers whose digest differed at the time are behind.
+            differs = peer in self.differing or peer not in self._digests
+        return self._dissemination.updates(peer, differs=differs, taken=taken)
 
     def _write(self, peer: str, message: Datagram) -> None:
         transport: IUDPTransport | None = self.transport

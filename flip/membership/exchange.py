@@ -25,7 +25,7 @@ from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq
 ERRANDS = 64
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class _Request:
     probe: Probe
     asked: str

@@ -72,8 +72,7 @@ class Member:
         Incarnations in votes count too. If each voter targeted only the incarnation it had seen
         itself, a member whose last run reached only one voter would never be marked down.
         """
-        heard = self.heard
-        return heard if heard > self.accused else self.accused
+        return max(self.record.incarnation if self.record else 0, self.witnessed, self.accused)
 
     @property
     def outdated(self) -> bool:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -49,6 +49,10 @@ class Roster:
     :param servers: all configured IDs, including this node's.
     :param quorum: the number of votes that marks a member down.
     :param lists: data lists by digest, used to decode claims.
+    :ivar others: the IDs of all members except this node.
+    :ivar left: the IDs of the members that left.
+    :ivar confirmed: the IDs of the members that an operator confirmed down.
+    :ivar absent: the IDs of the members that are down or left.
     """
 
     def __init__(
@@ -67,9 +71,9 @@ class Roster:
         self._members: dict[str, Member] = {}
         self._list(servers)
         self._former_quorum: dict[str, int] = {}  # incarnation voted down under an earlier quorum
-        self._left: set[str] = set()
-        self._confirmed: set[str] = set()
-        self._absent: set[str] = set()  # down, or left
+        self.left: set[str] = set()
+        self.confirmed: set[str] = set()
+        self.absent: set[str] = set()
         self._unread: set[str] = set()
         self._observers: list[Callable[[Change], None]] = []
         self._buried_observers: list[Callable[[], None]] = []
@@ -80,7 +84,7 @@ class Roster:
         members = self._members
         self._members = {id: members.get(id) or Member(id, update=Update(id)) for id in servers}
         self._voters = frozenset(self._members) | OUTSIDERS
-        self._others = tuple(id for id in self._members if id != self.me)
+        self.others = tuple(id for id in self._members if id != self.me)
 
     def switch(
         self, servers: Iterable[str], quorum: int, lists: Mapping[bytes, tuple[str, ...]]
@@ -119,7 +123,7 @@ class Roster:
     def _forget(self, member: Member) -> None:
         self.digest ^= member.fingerprint
         self._former_quorum.pop(member.id, None)
-        for ids in (self._left, self._confirmed, self._absent, self._unread):
+        for ids in (self.left, self.confirmed, self.absent, self._unread):
             ids.discard(member.id)
 
     def __contains__(self, id: str) -> bool:
@@ -133,26 +137,6 @@ class Roster:
 
     def __len__(self) -> int:
         return len(self._members)
-
-    @property
-    def others(self) -> tuple[str, ...]:
-        """The IDs of all members except this node."""
-        return self._others
-
-    @property
-    def left(self) -> Set[str]:
-        """The IDs of the members that left."""
-        return self._left
-
-    @property
-    def confirmed(self) -> Set[str]:
-        """The IDs of the members that an operator confirmed down."""
-        return self._confirmed
-
-    @property
-    def absent(self) -> Set[str]:
-        """The IDs of the members that are down or left."""
-        return self._absent
 
     @property
     def unread(self) -> list[Member]:
@@ -192,7 +176,7 @@ class Roster:
 
     def present(self, id: str) -> bool:
         """Return whether a member is neither down nor left, so that its claims count."""
-        return id not in self._absent
+        return id not in self.absent
 
     def witness(self, sender: str, incarnation: int) -> None:
         """Record the incarnation carried by an authenticated packet from `sender`."""
@@ -337,9 +321,9 @@ class Roster:
         state, record, claims, accused, votes = before
         now = member.votes
         state_now = self.state(member.id)
-        _note(self._left, member.id, state_now is State.LEFT)
-        _note(self._confirmed, member.id, OPERATOR in now)
-        _note(self._absent, member.id, not state_now.present)
+        _note(self.left, member.id, state_now is State.LEFT)
+        _note(self.confirmed, member.id, OPERATOR in now)
+        _note(self.absent, member.id, not state_now.present)
         _note(self._unread, member.id, member.record is not None and member.claims is None)
         change = Change(
             member=member.id,

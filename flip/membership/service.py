@@ -334,8 +334,8 @@ class Membership(Service):
         return self.detector.pinged_by(peer, response)
 
     def _acked(self, peer: str) -> None:
-        self._anti_entropy.acked(peer)
         if not self.quorum_tracker.settled:
+            self._anti_entropy.acked(peer)
             self.judge()
 
     def _learnt(self, peer: str) -> None:

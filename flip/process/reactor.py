@@ -18,6 +18,7 @@ def daemon_reactor() -> Any:
 
     use_monotonic_clock(reactor)
     skip_obsolete_timers(reactor)
+    dispatch_without_log_context(reactor)
     return reactor
 
 
@@ -65,3 +66,23 @@ def skip_obsolete_timers(reactor: Any) -> None:
 
     if hasattr(reactor, "_pendingTimedCalls") and hasattr(reactor, "_cancellations"):
         reactor.timeout = until_active_timer
+
+
+def dispatch_without_log_context(reactor: Any) -> None:
+    """Make the epoll reactor call readers and writers directly.
+
+    Twisted wraps every call in a context for its legacy log, which `twisted.logger` does not read.
+    Exceptions are still logged, and close the descriptor that raised them.
+    """
+    internals = "_poller", "_selectables", "_doReadOrWrite"
+    if type(reactor).__name__ != "EPollReactor" or not all(hasattr(reactor, n) for n in internals):
+        return
+    poller, selectables, dispatch = reactor._poller, reactor._selectables, reactor._doReadOrWrite
+
+    def iterate(timeout: float | None) -> None:
+        for fd, event in poller.poll(timeout, len(selectables)):
+            selectable = selectables.get(fd)
+            if selectable is not None:  # unless an earlier event has removed it
+                dispatch(selectable, fd, event)
+
+    reactor.doIteration = iterate

@@ -1,13 +1,15 @@
 """`flip.process.reactor`, with Twisted's real reactors."""
 
+import socket
 import subprocess
 import sys
 
-from hamcrest import assert_that, close_to, equal_to
+from hamcrest import assert_that, close_to, equal_to, has_length, instance_of
 from twisted.internet.selectreactor import SelectReactor
+from twisted.python import context, log
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.process.reactor import skip_obsolete_timers
+from flip.process.reactor import dispatch_without_log_context, skip_obsolete_timers
 
 LOADS_TLS_LATER = """
 import sys
@@ -35,3 +37,53 @@ class ReactorTests(SynchronousTestCase):
     def test_tls_is_loaded_on_demand(self):
         output = subprocess.check_output([sys.executable, "-c", LOADS_TLS_LATER], text=True)
         assert_that(output.split(), equal_to(["[]", "True"]))
+
+
+class Readable:
+    """A descriptor that has data to read."""
+
+    def __init__(self, case, read):
+        self.ends = socket.socketpair()
+        for end in self.ends:
+            case.addCleanup(end.close)
+        self.ends[1].send(b".")
+        self.fileno, self.doRead, self.lost = self.ends[0].fileno, read, []
+
+    def connectionLost(self, reason):
+        self.lost.append(reason.value)
+
+    def logPrefix(self):
+        return "readable"
+
+
+class DispatchTests(SynchronousTestCase):
+    skip = None if sys.platform == "linux" else "needs epoll"
+
+    def setUp(self):
+        from twisted.internet.epollreactor import EPollReactor
+
+        self.reactor = EPollReactor()
+        self.addCleanup(self.reactor._poller.close)
+        self.addCleanup(self.reactor.waker.connectionLost, None)
+        dispatch_without_log_context(self.reactor)
+
+    def test_no_log_context(self):
+        """This fails if a version of Twisted lacks the internals that the dispatch needs."""
+        seen = []
+        self.reactor.addReader(Readable(self, lambda: seen.append(context.get(log.ILogContext))))
+        self.reactor.doIteration(None)
+        assert_that(seen, equal_to([context.get(log.ILogContext)]))
+
+    def test_removed_by_an_earlier_event(self):
+        removed = []
+        for _ in range(2):
+            self.reactor.addReader(Readable(self, lambda: removed.append(self.reactor.removeAll())))
+        self.reactor.doIteration(0)
+        assert_that(removed, has_length(1))
+
+    def test_exception_closes_the_descriptor(self):
+        reader = Readable(self, lambda: 1 / 0)
+        self.reactor.addReader(reader)
+        self.reactor.doIteration(0)
+        assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
+        assert_that(reader.lost[0], instance_of(ZeroDivisionError))
