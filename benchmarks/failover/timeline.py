@@ -1,0 +1,123 @@
+"""The stages of an outage after a crash, from timestamps in the daemons.
+
+Run it as root: python -m benchmarks.failover.timeline
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from functools import partial
+from itertools import accumulate, pairwise
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple
+
+from benchmarks.failover.contest import LEASE
+from benchmarks.failover.ending import end_in_order
+from benchmarks.failover.flips import FASTEST, Flip, provided
+from benchmarks.failover.lab import Lab
+from benchmarks.failover.programs import missing
+from benchmarks.failover.trial import MEMORY, Trial, probing
+from tests.network.namespaces import unavailable
+
+STAGES = (
+    "until the first voter probes",
+    "until the second voter probes",
+    "the second voter's probe",
+    "until the next owner has both votes",
+    "placement, claim and journal, and earlier batches",
+    "adding the address",
+    "announcement, and the client's next probe",
+)
+
+
+class Mark(NamedTuple):
+    """One line of `benchmarks.failover.tracer`."""
+
+    at: float
+    stage: str
+    addresses: int
+
+
+class Traced(Flip):
+    """flip under the tracer."""
+
+    one_owner = True
+
+    def command(self, node: int) -> Sequence[str]:
+        words = list(super().command(node))
+        at = words.index("-n")
+        tracer = [sys.executable, "-m", "benchmarks.failover.tracer", str(self._trace(node))]
+        return [*words[: at - 1], *tracer, *words[at:]]
+
+    def marks(self, node: int, since: float) -> list[Mark]:
+        """Return a node's timestamps from `since` on."""
+        lines = map(str.split, self._trace(node).read_text().splitlines())
+        return [Mark(float(at), stage, int(n)) for at, stage, n in lines if float(at) >= since]
+
+    def _trace(self, node: int) -> Path:
+        return self.directory / f"{self.name(node)}.trace"
+
+
+def reached(marks: Sequence[Mark], stage: str, addresses: int = 0) -> float:
+    """Return the time at which a stage had first been reached for a number of addresses."""
+    own = [mark for mark in marks if mark.stage == stage]
+    totals = accumulate(mark.addresses for mark in own)
+    return next(mark.at for mark, total in zip(own, totals, strict=True) if total >= addresses)
+
+
+def crash(times: tuple[int, int], count: int) -> list[float]:
+    """Crash the owner of all addresses; return the seconds of each stage for the median address."""
+    program = partial(Traced, times=times, system=provided(kernel_lease=LEASE))
+    sample, slower = probing(Trial("flip", "crash", count, 1))
+    with (
+        tempfile.TemporaryDirectory(prefix="flip-lab-", dir=MEMORY) as directory,
+        Lab(program, Path(directory), count, sample=sample, slower=slower) as lab,
+    ):
+        assert isinstance(lab.program, Traced)
+        lab.start()
+        time.sleep(random.random())
+        lab.crash(0)
+        lab.calm(1, 30)
+        silences, crashed = lab.finish(), lab.died[0]
+        heir, other = (lab.program.marks(node, crashed) for node in (1, 2))
+    sampled = lab.addresses[:: -(-count // sample)]
+    answered = median(max(heard or 0.0 for _, heard in silences[one]) for one in sampled)
+    half = count // 2 + 1
+    moments = [
+        crashed,
+        *sorted(reached(marks, "probing") for marks in (heir, other)),
+        max(reached(marks, "vote") for marks in (heir, other)),
+        reached(heir, "down"),
+        reached(heir, "claimed", half),
+        reached(heir, "added", half),
+        answered,
+    ]
+    return [later - earlier for earlier, later in pairwise(moments)]
+
+
+def main() -> None:
+    """Print the median duration of each stage as a Markdown table."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument(
+        "--timers", nargs=2, type=int, default=FASTEST, help="gossip_interval and ping_timeout"
+    )
+    parser.add_argument("--addresses", type=int, default=1, help="VIPs (%(default)s)")
+    parser.add_argument("--runs", type=int, default=9, help="crashes (%(default)s)")
+    args = parser.parse_args()
+    if lacking := missing(["ip", "bridge", "nft"]) or unavailable():
+        parser.error(lacking)
+    end_in_order()
+    runs = [crash(args.timers, args.addresses) for _ in range(args.runs)]
+    columns = [*zip(*runs, strict=True), [sum(run) for run in runs]]
+    for stage, seconds in zip((*STAGES, "total"), columns, strict=True):
+        print(f"| {stage} | {1000 * median(seconds):.1f} ms |")
+
+
+if __name__ == "__main__":
+    main()
