@@ -21,6 +21,7 @@ from benchmarks.failover.grid import Grid, Results, trials
 from benchmarks.failover.lab import MEGABYTE
 from benchmarks.failover.measures import Outcome
 from benchmarks.failover.programs import missing
+from benchmarks.failover.trial import Trial
 from tests.network.namespaces import unavailable
 
 PROGRAMS = ("flip", "baseline", "keepalived")
@@ -40,6 +41,11 @@ def export(commit: str, directory: str) -> None:
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
     for root in (Path(directory), ROOT):
         compileall.compile_dir(root / "flip", quiet=1)
+
+
+def is_brief(trial: Trial) -> bool:
+    """Return whether an outage is so short that another lab's startup could double it."""
+    return trial.fault != "crash" or trial.program.endswith("-fastest")
 
 
 def row(title: str, cells: list[str], values: list[float]) -> None:
@@ -92,12 +98,13 @@ def main() -> int:
         for fault, timers, count, divisor in CELLS
     }
     results = Results(args.results)
-    grid = Grid(results, args.parallel)
     everything = [trial for cell in wanted.values() for runs in cell for trial in runs]
+    everything.sort(key=lambda trial: trial.run)
     with tempfile.TemporaryDirectory(prefix="flip-baseline-") as directory:
         export(args.baseline, directory)
         os.environ[BASELINE] = directory
-        grid.run(sorted(everything, key=lambda trial: trial.run))
+        Grid(results, args.parallel).run([one for one in everything if not is_brief(one)])
+        Grid(results, 1).run([one for one in everything if is_brief(one)])
     if lacking_trials := results.missing(everything):
         print(f"{len(lacking_trials)} trials failed; run the same command again to repeat them")
         return 1

@@ -29,6 +29,7 @@ MEMORY = "/dev/shm"  # where programs write, if it is there: no trial is to meas
 SAMPLE, OF_MANY = 10, 25  # addresses
 LONG = 30.0  # seconds
 IDLE = 2.0  # seconds of which CPU and traffic are counted before the fault
+GOLDEN, SCATTER = 0.618034, 0.1  # seconds; multiples of the golden ratio never cluster
 FEW = 100  # addresses; more are never all probed at every tick
 
 
@@ -64,7 +65,7 @@ def perform(trial: Trial, directory: Path) -> Outcome:
         concerned = [one for one, nodes in lab.owners().items() if nodes == {target}]
         costs = _at_rest(lab, target)
         fault.before(lab, target)
-        time.sleep(random.Random(repr(trial)).random())  # the moment within an interval
+        time.sleep(phase(trial.run))
         if fault.loops:
             _synchronise(READY)
         owners, died = lab.owners(), set(lab.died)
@@ -83,6 +84,14 @@ def perform(trial: Trial, directory: Path) -> Outcome:
         timeline = {"window": asdict(window), "events": lab.events, "silences": silences}
         (directory / "timeline.json").write_text(json.dumps(timeline))
         return outcome
+
+
+def phase(run: int) -> float:
+    """Return a random moment within a second; successive runs cover that second evenly.
+
+    Independent moments would leave a median of 15 crashes uncertain by a tenth of an interval.
+    """
+    return (run * GOLDEN + random.uniform(0, SCATTER)) % 1
 
 
 def _at_rest(lab: Lab, owner: int) -> Costs:
