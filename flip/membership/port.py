@@ -21,7 +21,8 @@ from flip.log import Logger
 LARGEST = 8192  # bytes; `max_packet` cannot be set higher
 BURST = 512  # datagrams read from the socket at once; a burst of junk costs 2 ms
 TURN = 0.02  # seconds of processing before yielding to timers
-LEAST = 32  # minimum datagrams per event-loop iteration, however little CPU is available
+LEAST = 32  # datagrams that may overrun a turn, so that a node short of CPU still drains its queue
+LONGEST = 0.25  # seconds after which even those yield, because a longer turn would become a stall
 STALE = 1.5  # seconds after which a queued datagram is discarded; its sender has already retried
 
 RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; buffers about 10,000 datagrams during a stall
@@ -78,7 +79,7 @@ class GossipPort(Port):
             protocol.receive_failed(error)
         handled = 0
         try:
-            while waiting and (handled < LEAST or now - began < TURN):
+            while waiting and now - began < (LONGEST if handled < LEAST else TURN):
                 arrived, (datagram, address) = waiting.popleft()
                 if now - arrived < STALE:
                     handled += 1

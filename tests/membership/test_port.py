@@ -20,6 +20,7 @@ from flip.membership.port import (
     BURST,
     CS6,
     LEAST,
+    LONGEST,
     RECEIVE_BUFFER,
     SO_RCVBUFFORCE,
     STALE,
@@ -101,7 +102,7 @@ class GossipPortTests(SynchronousTestCase):
 
     def test_slow_handling(self) -> None:
         """Where that takes long timers have their turn earlier, and the rest comes next."""
-        self.listener.takes = TURN
+        self.listener.takes = TURN / 4
         self.arrive(*(b"%d" % number for number in range(LEAST + 2)))
         self.port.doRead()
         assert_that(self.listener.received, has_length(LEAST))
@@ -109,10 +110,17 @@ class GossipPortTests(SynchronousTestCase):
         assert_that(self.listener.received, has_length(LEAST + 2))
         assert_that(self.reactor.getDelayedCalls(), empty())
 
+    def test_turn_is_no_stall(self):
+        """However slow the datagrams are, timers run after `LONGEST` seconds."""
+        self.listener.takes = LONGEST / 2
+        self.arrive(*[b""] * LEAST)
+        self.port.doRead()
+        assert_that(self.listener.received, has_length(2))
+
     def test_stale(self) -> None:
         """What has waited for so long that nobody waits for an answer is passed over."""
-        self.listener.takes = STALE / LEAST
-        self.arrive(*[b"old"] * (LEAST + 5))
+        self.listener.takes = STALE
+        self.arrive(*[b"old"] * 6)
         self.port.doRead()
         self.arrive(b"new")
         self.listener.received.clear()
