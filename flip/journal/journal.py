@@ -131,9 +131,9 @@ class Journal:
         """Insert or replace the record of a data point."""
         self._writer.hold((held.system, held.datum), held)
 
-    def forget(self, system: str, datum: str) -> None:
-        """Delete the record of a data point."""
-        self._writer.hold((system, datum), None)
+    def forget(self, system: str, datum: str, *, defer: bool = False) -> None:
+        """Delete the record of a data point; see `note_event` for `defer`."""
+        self._writer.hold((system, datum), None, defer=defer)
 
     @property
     def release_duties(self) -> tuple[ReleaseDuty, ...]:

@@ -95,8 +95,8 @@ class Writer:
         if not self._batching:
             self.flush()
 
-    def hold(self, point: tuple[str, str], held: Held | None) -> None:
-        """Update and persist the record of a data point; None deletes it."""
+    def hold(self, point: tuple[str, str], held: Held | None, *, defer: bool = False) -> None:
+        """Update the record of a data point, or delete it; see `note_event` for `defer`."""
         self._held[point] = held
         if held is None:
             self.contents.held.pop(point, None)
@@ -105,7 +105,7 @@ class Writer:
         if not self.contents.complete:
             self.contents.complete = True
             self._changes.append(partial(Store.remember, name="complete", value=1))
-        if not self._batching:
+        if not (self._batching or defer):
             self.flush()
 
     @contextmanager

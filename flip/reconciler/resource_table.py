@@ -228,7 +228,8 @@ class ResourceTable:
         """Drop the claim on a data point, and delete its journal record."""
         self._changed[datum] = None
         self._ownership.lost(self.system.name, datum, self._members(datum))
-        self._journal.forget(self.system.name, datum)
+        # The next pass commits the deletion, before it tells the peers.
+        self._journal.forget(self.system.name, datum, defer=True)
 
     def present(self, datum: str) -> tuple[tuple[str, ...], str]:
         """Return a data point's currently configured members, and its hook config as JSON."""

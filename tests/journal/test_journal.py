@@ -152,6 +152,16 @@ class MemoryTests(JournalTestCase):
             assert_that(self.after_crash().held(), empty())
         assert_that(self.after_crash().held(), has_length(2))
 
+    def test_deferred_deletion(self):
+        """A deferred deletion is visible at once, and reaches the disk with the next batch."""
+        journal = self.journal()
+        journal.hold(ONE)
+        journal.forget(ONE.system, ONE.datum, defer=True)
+        assert_that((journal.held(), self.after_crash().held()), equal_to(([], [ONE])))
+        with journal.batch():
+            pass
+        assert_that(self.after_crash().held(), empty())
+
     def test_failed_batch(self) -> None:
         """Disk and memory agree after a batch that an exception ended."""
         journal = self.journal()
