@@ -214,6 +214,10 @@ class Detector:
             return 0
         return self._passive.pinged(id, response, rounds.interval, self._timeout)
 
+    def monitors(self, id: str) -> bool:
+        """Return whether a peer's pings arrive on time, and replace this node's probes of it."""
+        return id == self._passive.peer
+
     def _is_calm(self) -> bool:
         """Return whether this node is ready and healthy, and has no sign of a failed peer."""
         tracker = self._quorum_tracker

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from itertools import filterfalse
 
 from twisted.internet.interfaces import IReactorTime
@@ -21,6 +21,7 @@ class Reannouncer:
 
     :param systems: this node's systems, by name.
     :param answered: by peer, the send time of the last ping that it answered.
+    :param monitored: returns whether a peer is monitored passively, so that `answered` lags.
     """
 
     def __init__(
@@ -30,11 +31,13 @@ class Reannouncer:
         clock: IReactorTime,
         answered: Mapping[str, float],
         config: Config,
+        monitored: Callable[[str], bool] = lambda member: False,
     ) -> None:
         self._systems = systems
         self._cluster_view = cluster_view
         self._clock = clock
         self._answered = answered
+        self._monitored = monitored
         # Ordered, so that hook order is deterministic. True: the peer may already have released.
         self._conflicts: dict[Point, bool] = {}
         self.switch(config)
@@ -85,7 +88,8 @@ class Reannouncer:
         the claims made before its last answer.
         """
         answered = self._answered.get(member, math.inf)
-        if not back and self._clock.seconds() - answered <= self._rotation:
+        responsive = self._clock.seconds() - answered <= self._rotation or self._monitored(member)
+        if responsive and not back:
             return  # the peer answers its regular probes, so packets were only reordered
         for name, reconciler in self._systems.items():
             if reconciler.single_owner:

@@ -105,8 +105,9 @@ class Reconciler:
         self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
         self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
+        answered, monitored = membership.quorum_tracker.last_ack, membership.detector.monitors
         self._reannouncer = Reannouncer(
-            self.systems, self.cluster_view, clock, membership.quorum_tracker.last_ack, config
+            self.systems, self.cluster_view, clock, answered, config, monitored
         )
         self._ending: frozenset[str] = frozenset()  # systems that `prepare` found not yet empty
         self._vacated: Callable[[], None] = _nothing
