@@ -85,6 +85,7 @@ class StaticNeighbourTests(AddressTestCase):
         cluster.lan.unplug(first)
         cluster.kill(FIRST)
         cluster.await_served(SECOND)
+        cluster.await_on(FIRST, set())  # a macvlan that still has addresses is not a leftover
         cluster.start(FIRST)  # without a quorum, so it does not want the macvlan again
         cluster.wait(lambda: not macvlans(first), 30, "the leftover is deleted")
         self.assert_no_traceback(cluster)
