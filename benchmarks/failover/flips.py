@@ -32,6 +32,13 @@ def provided(**settings: Any) -> dict[str, Any]:
     return {"provider": "address", "config": {"interface": INTERFACE, **settings}}
 
 
+def wrapped(command: Sequence[str], module: str, output: Path) -> list[str]:
+    """Return a node's command, with twistd replaced by a module that instruments it."""
+    at = command.index("-n")
+    wrapper = [sys.executable, "-m", f"benchmarks.failover.{module}", str(output)]
+    return [*command[: at - 1], *wrapper, *command[at:]]
+
+
 class Flip(Program):
     """One configuration of it.
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from benchmarks.failover.flips import wrapped
 from benchmarks.failover.lab import Lab
 from benchmarks.failover.leak import ADDRESSES, Drained, hand_over
 
@@ -45,10 +45,7 @@ class Sampled(Drained):
     one_owner = True
 
     def command(self, node: int) -> Sequence[str]:
-        words = list(super().command(node))
-        at = words.index("-n")
-        sampler = [sys.executable, "-m", "benchmarks.failover.sampler", str(self.samples(node))]
-        return [*words[: at - 1], *sampler, *words[at:]]
+        return wrapped(super().command(node), "sampler", self.samples(node))
 
     def samples(self, node: int) -> Path:
         """Where it does."""

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import random
-import sys
 import tempfile
 import time
 from collections.abc import Sequence
@@ -19,7 +18,7 @@ from typing import NamedTuple
 
 from benchmarks.failover.contest import LEASE
 from benchmarks.failover.ending import end_in_order
-from benchmarks.failover.flips import FASTEST, Flip, provided
+from benchmarks.failover.flips import FASTEST, Flip, provided, wrapped
 from benchmarks.failover.lab import Lab
 from benchmarks.failover.programs import missing
 from benchmarks.failover.trial import MEMORY, Trial, probing
@@ -50,10 +49,7 @@ class Traced(Flip):
     one_owner = True
 
     def command(self, node: int) -> Sequence[str]:
-        words = list(super().command(node))
-        at = words.index("-n")
-        tracer = [sys.executable, "-m", "benchmarks.failover.tracer", str(self._trace(node))]
-        return [*words[: at - 1], *tracer, *words[at:]]
+        return wrapped(super().command(node), "tracer", self._trace(node))
 
     def marks(self, node: int, since: float) -> list[Mark]:
         """Return a node's timestamps from `since` on."""
