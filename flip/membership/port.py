@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import math
 import select
 import socket
 import sys
@@ -23,6 +24,7 @@ BURST = 512  # datagrams read from the socket at once; a burst of junk costs 2 m
 TURN = 0.02  # seconds of processing before yielding to timers
 LEAST = 32  # datagrams that may overrun a turn, so that a node short of CPU still drains its queue
 LONGEST = 0.25  # seconds after which even those yield, because a longer turn would become a stall
+CONGESTED = 0.5  # seconds of continuous backlog after which the newest datagram is handled first
 STALE = 1.5  # seconds after which a queued datagram is discarded; its sender has already retried
 
 RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; buffers about 10,000 datagrams during a stall
@@ -40,14 +42,15 @@ class GossipPort(Port):
     parses the address of every outgoing datagram three times, a fifth of the cost of answering a
     ping.
 
-    An overloaded node discards datagrams that were queued for too long. If it processed them all in
-    order, every reply would be late for as long as peers kept retrying.
+    An overloaded node handles the newest datagrams first, and discards the oldest. If it processed
+    them all in order, every reply would be late, so its peers would never stop retrying.
     """
 
     def __init__(self, port: int, protocol: DatagramProtocol, *options: Any) -> None:
         super().__init__(port, protocol, *options)
         self._seconds = self.reactor.seconds  # type: ignore[attr-defined]
         self._waiting: deque[tuple[float, tuple[bytes, Any]]] = deque()  # with the time of reading
+        self._backlog_since = math.inf
         self._rest: IDelayedCall | None = None
 
     def startListening(self) -> None:
@@ -68,19 +71,13 @@ class GossipPort(Port):
     def _read(self) -> None:
         waiting, protocol = self._waiting, self.protocol
         began = now = self._seconds()
-        try:
-            while len(waiting) < BURST:
-                waiting.append((now, self.socket.recvfrom(LARGEST)))
-                if not self._readable.poll(0):  # cheaper than the exception
-                    break
-        except BlockingIOError:
-            pass
-        except OSError as error:
-            protocol.receive_failed(error)
+        congested = now - self._backlog_since > CONGESTED
+        # A datagram's time in the socket is unknown, so a lasting backlog must not stay there.
+        self._receive(BURST if congested else BURST - len(waiting), now)
         handled = 0
         try:
             while waiting and now - began < (LONGEST if handled < LEAST else TURN):
-                arrived, (datagram, address) = waiting.popleft()
+                arrived, (datagram, address) = waiting.pop() if congested else waiting.popleft()
                 if now - arrived < STALE:
                     handled += 1
                     protocol.datagramReceived(datagram, address)
@@ -88,8 +85,25 @@ class GossipPort(Port):
                     protocol.passed_over()
                 now = self._seconds()
         finally:
+            self._backlog_since = min(self._backlog_since, began) if waiting else math.inf
             if waiting and self._rest is None:
                 self._rest = self.reactor.callLater(0, self._resume)  # type: ignore[attr-defined]
+
+    def _receive(self, count: int, now: float) -> None:
+        """Move up to `count` datagrams from the socket to the queue, which keeps the newest."""
+        waiting = self._waiting
+        try:
+            for _ in range(count):
+                waiting.append((now, self.socket.recvfrom(LARGEST)))
+                if len(waiting) > BURST:
+                    waiting.popleft()
+                    self.protocol.passed_over()
+                if not self._readable.poll(0):  # cheaper than the exception
+                    break
+        except BlockingIOError:
+            pass
+        except OSError as error:
+            self.protocol.receive_failed(error)
 
     def _resume(self) -> None:
         self._rest = None

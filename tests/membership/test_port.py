@@ -7,7 +7,16 @@ import socket
 from types import SimpleNamespace
 from typing import Any
 
-from hamcrest import assert_that, calling, contains_exactly, empty, equal_to, has_item, has_length
+from hamcrest import (
+    assert_that,
+    calling,
+    contains_exactly,
+    empty,
+    equal_to,
+    has_item,
+    has_length,
+    less_than,
+)
 from hamcrest import raises as fails
 from twisted.internet.error import ConnectionDone
 from twisted.internet.protocol import DatagramProtocol, Factory
@@ -116,6 +125,29 @@ class GossipPortTests(SynchronousTestCase):
         self.arrive(*[b""] * LEAST)
         self.port.doRead()
         assert_that(self.listener.received, has_length(2))
+
+    def test_standing_queue(self):
+        """A node that gets twice as many datagrams as it can handle still answers promptly.
+
+        It handles a full queue in less than `STALE`, so the backlog would grow in the socket.
+        """
+        self.listener.takes = 0.9 * STALE / BURST
+        self.arrive(*[b"0"] * 4 * BURST)
+        for _ in range(100):
+            self.listener.received.clear()
+            self.arrive(*[b"%f" % self.reactor.seconds()] * 2 * LEAST)
+            self.port.doRead()
+        oldest = min(map(float, self.listener.received))
+        assert_that(self.reactor.seconds() - oldest, less_than(STALE / 10))
+
+    def test_short_backlog(self):
+        """A burst is handled completely and in order."""
+        self.listener.takes = TURN / 100
+        burst = [b"%d" % number for number in range(3 * BURST)]
+        self.arrive(*burst)
+        for _ in range(30):
+            self.port.doRead()
+        assert_that(self.listener.received, equal_to(burst))
 
     def test_stale(self) -> None:
         """What has waited for so long that nobody waits for an answer is passed over."""
