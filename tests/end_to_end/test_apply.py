@@ -91,6 +91,7 @@ class ApplyTests(DaemonTestCase):
         """The first change takes all servers; nothing has changed without one of them."""
         cluster = self.story()
         cluster.kill("flip2")
+        cluster.await_log("flip", "flip2 is down")
         path = self.changed(cluster)
         refused = cluster.flip("apply", "-c", path, "--id", "flip", "--yes")
         assert_that(refused.returncode, equal_to(1))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 from twisted.internet.defer import Deferred, succeed
@@ -195,6 +196,7 @@ class StandIn:
         self.quorum_tracker = QuorumTracker(self.roster, config.ping_timeout, lambda: 0.0)
         self.quorum_tracker.reachable.update(dict.fromkeys(self.roster.others, True))
         self.health = Health(lambda: 0.0)
+        self.detector = SimpleNamespace(monitors=lambda id: False)
         self.concerned: list[str] = []
         self.pushes = 0
         self._quorum_tracker: list[Callable[[], None]] = []
