@@ -703,6 +703,18 @@ class _AliasingLoader(SourceFileLoader):
         _add_aliases(module, self._paths)
 
 
+class _Adapter:
+    """A released member of a class. Its implementation is imported on first use."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+
+    def __get__(self, instance: object, owner: type | None = None) -> object:
+        member = _resolve(self._path)
+        bind = getattr(member, "__get__", None)
+        return member if bind is None else bind(instance, owner)
+
+
 def _module_of(path: str) -> str:
     """Return the module in a path that ends in a function, a class or a member of a class."""
     parent = path.rpartition(".")[0]
@@ -721,7 +733,7 @@ def _add_aliases(module: ModuleType, paths: Sequence[str]) -> None:
         if "." in new and owner is module and not hasattr(module, "__path__"):
             elsewhere[old] = new
         elif "." in new:
-            setattr(owner, old, _resolve(new))
+            setattr(owner, old, _resolve(new) if owner is module else _Adapter(new))
         elif path in ARGUMENTS:
             setattr(owner, old, _accepting(ARGUMENTS[path], getattr(owner, new)))
         elif owner is module or callable(getattr(owner, new, None)):

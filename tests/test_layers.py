@@ -86,7 +86,7 @@ LAYERS: dict[str, set[str]] = {
     | CONSENSUS
     | {"flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration"},
 }
-ABOVE_ALL = {"flip.cli", "flip.cutover", "flip.demo"}  # what people type may ask for anything
+ABOVE_ALL = {"flip.adapters", "flip.cli", "flip.cutover", "flip.demo"}  # may import anything
 
 # Below control, time and chance are arguments: what reads them at import or by
 # itself could not run on a virtual clock.
