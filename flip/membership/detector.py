@@ -21,7 +21,7 @@ from flip.membership.health import Health
 from flip.membership.member import WITNESS
 from flip.membership.passive import PassiveMonitor
 from flip.membership.probe import PROMPT, TRIES, Probe, Verdict
-from flip.membership.quorum import QuorumTracker
+from flip.membership.quorum import OTHERS, QuorumTracker
 from flip.membership.restart_grace import RestartGrace
 from flip.membership.roster import Change, Roster, State
 from flip.membership.rotation import Rotation
@@ -31,7 +31,6 @@ from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
 from flip.wire.messages import RESTART_GRACE
 
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
-OTHERS = 3  # upper limit on the peers that must respond before a voter trusts its own network
 ROUND_TRIPS = 3  # an ack is not overdue before this many times the latest round trip
 
 _log = Logger()
@@ -349,7 +348,7 @@ class Detector:
             self.probe_soon((probe.target,))
 
     def _hears_others(self, since: float, suspect: str, witnessed: bool) -> bool:
-        needed = min(self._quorum_tracker.needed(witnessed=witnessed) - 1, OTHERS)
+        needed = min(self._quorum_tracker.needed_to_vote(witnessed=witnessed) - 1, OTHERS)
         return self._quorum_tracker.signs_since(since, other_than=suspect) >= needed
 
     def _vote(self, suspect: str, incarnation: int, witnessed: bool) -> None:

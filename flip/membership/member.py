@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from flip.config.quorum import votes_needed
 from flip.wire.claims import Phase
 from flip.wire.messages import Record, Update, encode
 
@@ -17,7 +18,7 @@ NO_CLAIMS: Claims = {}
 
 # Pseudo-voters. They cannot collide with members because server IDs contain no slash. Older nodes
 # ignore them, like any voter that is not in their configuration.
-WITNESS = "/witness"  # one extra vote, added by a voter that could reach a witness
+WITNESS = "/witness"  # breaks a tie; added by a voter that could reach a witness
 OPERATOR = "/operator"  # an operator confirmed that the member is down: a quorum by itself
 OUTSIDERS = frozenset((WITNESS, OPERATOR))
 
@@ -90,6 +91,16 @@ class Member:
         if not self.voters or self.accused >= self.heard:
             return self.voters
         return frozenset()
+
+
+def counted(votes: frozenset[str], servers: int, quorum: int) -> frozenset[str]:
+    """Return the votes that count: the witness's only where it breaks a tie.
+
+    Older nodes cast it in clusters of any size, and it is relayed so that all digests agree.
+    """
+    if WITNESS in votes and votes_needed(servers, quorum, witnessed=True) == quorum:
+        return votes - {WITNESS}
+    return votes
 
 
 def enough(votes: frozenset[str], quorum: int) -> bool:

@@ -11,14 +11,44 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator
 
+from flip.config import Config
+from flip.config.quorum import nodes_needed, votes_needed
 from flip.durations import Durations
 from flip.membership.dissemination import SMALL
 from flip.membership.roster import Change, Roster, State
 
 GROWTH = 1.5  # the largest factor by which one ack raises the estimated round-trip time
+OTHERS = 3  # upper limit on the peers that must respond before a voter trusts its own network
 STARTUP_GAP = 4  # timeouts without a new member, after which no more are expected to start
 
 Reached = Callable[[float], bool]
+
+
+def has_quorum(config: Config, reachable: int, *, witnessed: bool, confirmed: int = 0) -> bool:
+    """Return whether a node with this configuration has quorum.
+
+    :param reachable: the members that it reaches, including itself and those confirmed down.
+    :param witnessed: whether its witness responds; ignored if it has none.
+    :param confirmed: how many of `reachable` are members that an operator confirmed down.
+    """
+    witness = None if config.witness is None else witnessed
+    return reachable >= _needed(len(config.servers), config.quorum, witness, confirmed)
+
+
+def can_vote_down(config: Config, voters: int, *, witnessed: bool) -> bool:
+    """Return whether the votes of `voters` running nodes, each with quorum, mark a member down.
+
+    Members that are confirmed down count towards quorum, but they cast no votes.
+    """
+    servers, witness = len(config.servers), None if config.witness is None else witnessed
+    heard = min(nodes_needed(servers, config.quorum, witnessed=witness), OTHERS + 1)
+    return voters >= max(heard, votes_needed(servers, config.quorum, witnessed=bool(witness)))
+
+
+def _needed(servers: int, quorum: int, witnessed: bool | None, confirmed: int) -> int:
+    # Both sides of a partition count a member that is confirmed down, so a side that reaches only
+    # half with it is a minority of the others, and not in a tie.
+    return nodes_needed(servers, quorum, witnessed=witnessed and not confirmed)
 
 
 class QuorumTracker:
@@ -29,7 +59,7 @@ class QuorumTracker:
         before this node becomes ready without it.
     :param seconds: the monotonic clock.
     :param witness: returns whether a witness recently replied to a ping sent since the given time;
-        None without witnesses. A witness counts as one more reachable member.
+        None without witnesses. A witness only breaks an exact tie.
     :ivar round_trips: round-trip times of direct pings.
     :ivar round_trip: each member's latest round-trip time, with outliers damped.
     """
@@ -199,18 +229,14 @@ class QuorumTracker:
         return (self.in_touch, self.settled) != before
 
     def needed(self, *, witnessed: bool) -> int:
-        """Return how many members, including itself, this node must reach to have quorum.
+        """Return how many members, including itself, this node must reach to have quorum."""
+        roster, witness = self._roster, None if self._witness is None else witnessed
+        return _needed(len(roster), roster.quorum, witness, len(roster.confirmed))
 
-        A responding witness lowers the number by one. If witnesses are configured and none
-        responds, this node may well be isolated, so at least a majority is required, whatever the
-        configured quorum.
-        """
-        quorum = self._roster.quorum
-        if self._witness is None:
-            return quorum
-        if witnessed:
-            return quorum - 1
-        return max(quorum, len(self._roster) // 2 + 1)
+    def needed_to_vote(self, *, witnessed: bool) -> int:
+        """Return how many running members, including itself, this node must hear to vote."""
+        roster, witness = self._roster, None if self._witness is None else witnessed
+        return nodes_needed(len(roster), roster.quorum, witnessed=witness)
 
     def witnessed(self, since: float) -> bool:
         """Return whether a witness recently replied to a ping sent since `since`."""

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from flip.errors import MalformedPacket
 from flip.membership.member import NO_CLAIMS as NO_CLAIMS
-from flip.membership.member import OPERATOR, OUTSIDERS, enough
+from flip.membership.member import OPERATOR, OUTSIDERS, counted, enough
 from flip.membership.member import Change as Change
 from flip.membership.member import Claims as Claims
 from flip.membership.member import Member as Member
@@ -170,9 +170,12 @@ class Roster:
         ):
             return State.LEFT
         votes = member.votes
-        if votes and (enough(votes, self.quorum) or self._former_quorum.get(id) == member.accused):
+        if votes and (self._enough(votes) or self._former_quorum.get(id) == member.accused):
             return State.DOWN
         return State.PROBABLY_DOWN if votes else State.ALIVE
+
+    def _enough(self, votes: frozenset[str]) -> bool:
+        return enough(counted(votes, len(self), self.quorum), self.quorum)
 
     def present(self, id: str) -> bool:
         """Return whether a member is neither down nor left, so that its claims count."""
@@ -299,7 +302,7 @@ class Roster:
         # This node refutes on the first vote that it sees. Votes that arrive later still show that
         # a quorum had marked it down.
         known = me.voters if accused == me.accused else frozenset()
-        if enough(voters | known, self.quorum):
+        if self._enough(voters | known):
             self.buried = max(self.buried, accused)
 
     def _refingerprint(self, member: Member) -> None:

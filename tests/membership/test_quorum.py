@@ -353,10 +353,10 @@ class WitnessTests(ContactTestCase):
         assert_that(self.judged(quorum_tracker)[0], is_(True))
 
     def test_needed(self) -> None:
-        """One fewer with it; a majority without; and where there is none, the quorum."""
+        """Half with it; a majority without; and where there is none, the quorum."""
         quorum_tracker = self.two(quorum=1)
         assert_that(
-            [quorum_tracker.needed(witnessed=one) for one in (True, False)], equal_to([0, 2])
+            [quorum_tracker.needed(witnessed=one) for one in (True, False)], equal_to([1, 2])
         )
         assert_that(self.quorum_tracker(FIVE, 2).needed(witnessed=False), equal_to(2))
 

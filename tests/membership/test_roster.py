@@ -278,8 +278,8 @@ class VoteTests(SynchronousTestCase):
         assert_that([change.new_votes for change in changes], equal_to([frozenset("c")] * 2))
 
     def test_witness(self) -> None:
-        """A witness is one more vote, however many voters reached it."""
-        view = roster()
+        """A witness is one more vote in a tie, however many voters reached it."""
+        view = roster("a", ("a", "b", "c", "d"))
         view.merge((Update("b", record("b", 5), None, 5, ("a", WITNESS)),), "a")
         view.merge((votes("b", 5, "c", WITNESS),), "c")
         assert_that(view.state("b"), equal_to(State.DOWN))

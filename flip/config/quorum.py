@@ -1,0 +1,35 @@
+"""The arithmetic of quorum and failure verdicts, in numbers of servers.
+
+A witness cannot tell the two sides of a partition apart, and answers both. It therefore only breaks
+an exact tie: it lets half of the servers act, and never fewer.
+"""
+
+from __future__ import annotations
+
+
+def can_tie(servers: int, quorum: int) -> bool:
+    """Return whether a witness can decide anything: half of the servers, plus one, suffice."""
+    return servers % 2 == 0 and quorum <= servers // 2 + 1
+
+
+def nodes_needed(servers: int, quorum: int, *, witnessed: bool | None) -> int:
+    """Return how many nodes, including itself, a node must reach to have quorum.
+
+    A node that has a witness needs half of the servers in a tie, and otherwise at least a
+    majority, even if `quorum` is lower.
+
+    :param witnessed: whether the witness responds; None if the node has none.
+    """
+    if witnessed is None:
+        return quorum
+    if witnessed and can_tie(servers, quorum):
+        return servers // 2
+    return max(quorum, servers // 2 + 1)
+
+
+def votes_needed(servers: int, quorum: int, *, witnessed: bool) -> int:
+    """Return how many nodes must vote against a member to mark it down.
+
+    :param witnessed: whether any of the voters reached a witness.
+    """
+    return min(quorum, servers // 2) if witnessed and can_tie(servers, quorum) else quorum
