@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.addresses.links import EligibilityReporter
 from flip.addresses.managed import ManagedAddresses, placed
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System, values
@@ -26,7 +25,8 @@ from flip.kernel.interface import Address, Assigned, Kernel, Link
 from flip.kernel.subnets import Subnets, attaches, attachments
 from flip.log import Logger, few
 from flip.programs.call import HookCall
-from flip.wire.eligibility import UnhealthyReason
+from flip.reconciler.eligibility import Eligibility
+from flip.wire.eligibility import ExclusionCause
 
 GRACE = 2.0  # seconds for which a subnet may be missing, as while DHCP or networkd reconfigures it
 NOWHERE = "(no interface)"  # Linux allows no such name
@@ -251,7 +251,7 @@ class DetectionReport:
     """
 
     def __init__(
-        self, eligibility: EligibilityReporter, recovered: Callable[[str], None], alarm: ReportAlarm
+        self, eligibility: Eligibility, recovered: Callable[[str], None], alarm: ReportAlarm
     ) -> None:
         self._eligibility = eligibility
         self._recovered = recovered
@@ -263,12 +263,11 @@ class DetectionReport:
         before, self._problems = self._problems, problems
         for name, problem in problems.items():
             if problem != before.get(name):
-                self._eligibility.exclude(problem, None, (name,), ailment=UnhealthyReason.LINK)
+                self._eligibility.add(ExclusionCause.LINK, (name,), message=problem)
                 self._alarm(AlarmCode.INTERFACE_UNDETECTED, f"{name}: {problem}", name)
-        for name, problem in before.items():
-            if problem != problems.get(name):
-                self._eligibility.admit(problem, name)
+        for name in before:
             if name not in problems:
+                self._eligibility.remove(ExclusionCause.LINK, name)
                 self._alarm(AlarmCode.INTERFACE_UNDETECTED, None, name)
                 self._recovered(name)
 

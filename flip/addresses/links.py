@@ -3,31 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
 from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem
-from flip.wire.eligibility import UnhealthyReason
-
-
-class EligibilityReporter(Protocol):
-    """The subset of `flip.reconciler.eligibility.Eligibility` that `LinkMonitor` uses."""
-
-    def exclude(
-        self,
-        cause: str,
-        seconds: float | None,
-        systems: Iterable[str] = ...,
-        *,
-        ailment: UnhealthyReason = ...,
-    ) -> None:
-        """Make this node ineligible for systems because of `cause`."""
-
-    def admit(self, cause: str | None = None, system: str | None = None) -> None:
-        """Withdraw an exclusion."""
+from flip.reconciler.eligibility import Eligibility
+from flip.wire.eligibility import ExclusionCause
 
 
 class LinkMonitor:
@@ -46,7 +29,7 @@ class LinkMonitor:
         clock: IReactorTime,
         kernel: Kernel,
         systems: Mapping[str, System],
-        eligibility: EligibilityReporter,
+        eligibility: Eligibility,
         recovered: Callable[[str], None],
         *,
         note: Callable[[str, str], None],
@@ -143,16 +126,16 @@ class LinkMonitor:
             self._problems[name] = problem, since
             self._note("link", problem)
 
-    def _update_eligibility(self, key: tuple[str, str], cause: str | None) -> None:
+    def _update_eligibility(self, key: tuple[str, str], problem: str | None) -> None:
+        system, interface = key
         before = self._causes.pop(key, None)
-        if cause is not None:
-            self._causes[key] = cause
-            if cause != before:
-                self._eligibility.exclude(cause, None, (key[0],), ailment=UnhealthyReason.LINK)
-        if before is not None and before != cause:
-            self._eligibility.admit(before, key[0])
-            if cause is None:
-                self._recovered(key[0])
+        if problem is not None:
+            self._causes[key] = problem
+            if problem != before:
+                self._eligibility.add(ExclusionCause.LINK, (system,), interface, message=problem)
+        elif before is not None:
+            self._eligibility.remove(ExclusionCause.LINK, system, interface)
+            self._recovered(system)
 
 
 def interfaces(system: System, version: int | None = None) -> frozenset[str]:

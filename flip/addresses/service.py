@@ -41,9 +41,9 @@ from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Roster
 from flip.reconciler.reconciler import Reconciler
+from flip.wire.eligibility import ExclusionCause
 
 RETRY = 5.0  # seconds between attempts to reach the kernel
-UNREACHED = "cannot manage addresses"  # the cause of ineligibility while the kernel is unavailable
 
 _log = Logger()
 
@@ -329,7 +329,7 @@ class AddressService:
             reconciler = self._cluster.reconciler
             dry_run = AddressDryRun(self._kernel, partial(self._configured, reconciler))
             for name in systems:
-                reconciler.eligibility.admit(UNREACHED, name)
+                reconciler.eligibility.remove(ExclusionCause.KERNEL, name)
                 reconciler.systems[name].quarantine.try_with(partial(dry_run.run, name))
         self._detector.look()
         self._shared_lease.watch(self._systems)
@@ -365,7 +365,7 @@ class AddressService:
             return
         reason = failure.getErrorMessage()
         if self._cluster is not None and self._systems:
-            self._cluster.reconciler.eligibility.exclude(UNREACHED, None, tuple(self._systems))
+            self._cluster.reconciler.eligibility.add(ExclusionCause.KERNEL, tuple(self._systems))
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, f"this node cannot manage VIPs: {reason}")
         self.provider.open(f"address: {reason}")
         self._again = self._clock.callLater(RETRY, self._open)

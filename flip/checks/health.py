@@ -25,12 +25,9 @@ from flip.errors import CheckFailed
 from flip.journal.journal import EventDetails
 from flip.log import Logger
 from flip.membership.health import LagMonitor
-from flip.reconciler.eligibility import Eligibility
-from flip.wire.eligibility import EligibilityState, UnhealthyReason
+from flip.reconciler.eligibility import Eligibility, Exclusion
+from flip.wire.eligibility import ExclusionCause
 
-# The causes of ineligibility for a check without a name.
-UNKNOWN = "the first health check has not completed yet"
-FAILS = "the health check is failing"
 PATIENCE = 3.0  # seconds past its timeout after which a running check is considered stuck
 PERIOD = 0.25  # seconds between checks for an event loop stall
 
@@ -77,7 +74,7 @@ class HealthCheck:
         self.check = check
         self._system = system
         self._others_pass = others_pass
-        self._cause: str | None = None  # of the exclusion that this check currently imposes
+        self._exclusion: Exclusion | None = None  # that this check currently imposes
         self._clock = clock
         self._prober = prober
         self._eligibility = eligibility
@@ -117,8 +114,7 @@ class HealthCheck:
         """Stop checking, and withdraw the effect on this node's eligibility."""
         self.stop()
         self._eligibility.penalize(self._system, self.check.name, 0)
-        if self._cause is not None:
-            self._eligibility.admit(self._cause, self._system)
+        self._withdraw(self._exclusion)
 
     def link_changed(self, problem: str | None) -> None:
         """Handle the current state of a link check's interface."""
@@ -236,18 +232,28 @@ class HealthCheck:
 
     def _apply(self) -> None:
         """Impose the effect of the current state, and only then withdraw the previous one."""
-        check, systems, fit = self.check, (self._system,), self.condition.fit
-        before, self._cause = self._cause, None
+        check, fit = self.check, self.condition.fit
+        before, self._exclusion = self._exclusion, None
         if fit is None:
-            self._cause = f"the {check.title} has no result yet" if check.name else UNKNOWN
-            self._eligibility.exclude(self._cause, None, systems, EligibilityState.UNKNOWN)
+            self._impose(ExclusionCause.UNCHECKED, "has no result yet")
         elif not fit and not check.penalty:
-            self._cause = f"the {check.title} is failing" if check.name else FAILS
-            ailment = UnhealthyReason.LINK if check.kind == "link" else UnhealthyReason.CHECK
-            self._eligibility.exclude(self._cause, None, systems, ailment=ailment)
+            cause = ExclusionCause.LINK if check.kind == "link" else ExclusionCause.CHECK
+            self._impose(cause, "is failing")
         self._eligibility.penalize(self._system, check.name, check.penalty if fit is False else 0)
-        if before not in (None, self._cause):
-            self._eligibility.admit(before, self._system)
+        if before != self._exclusion:
+            self._withdraw(before)
+
+    def _impose(self, cause: ExclusionCause, state: str) -> None:
+        # An interface name has no spaces, so this subject differs from those of a VIP's links.
+        subject = f"check {self.check.name}"
+        detailed = self.check.name or cause is ExclusionCause.LINK
+        message = f"the {self.check.title} {state}" if detailed else None
+        self._exclusion = Exclusion(self._system, cause, subject)
+        self._eligibility.add(cause, (self._system,), subject, message=message)
+
+    def _withdraw(self, exclusion: Exclusion | None) -> None:
+        if exclusion is not None:
+            self._eligibility.remove(exclusion.cause, exclusion.system, exclusion.subject)
 
 
 class HealthChecks:

@@ -15,7 +15,7 @@ from flip.membership.member import OPERATOR, spoken
 from flip.membership.roster import Change, State
 from flip.wire.eligibility import (
     EligibilityState,
-    UnhealthyReason,
+    ExclusionCause,
     ailment,
     penalty_changes,
     standing,
@@ -42,15 +42,12 @@ DIVIDED = Cause("division", "the placement was recomputed")
 ISOLATED = Cause("isolated", "this node lost quorum")
 REANNOUNCED = Cause("reannounced", "a different node may have been the owner in the meantime")
 CONFIGURATION = Cause("configuration", "the configuration changed")
+# For a member that advertises a state without its cause, as older versions do.
 WORDS = {
     EligibilityState.RETURNED: Cause("returned", "{} rejoined and is waiting for failback"),
     EligibilityState.DRAINED: Cause("drained", "{} is drained"),
     EligibilityState.FAILING: Cause("failing", "{} failed to hold its resources"),
     EligibilityState.UNFIT: Cause("unfit", "{} is unhealthy"),
-}
-AILMENTS = {
-    UnhealthyReason.CHECK: Cause("check", "the health check is failing on {}"),
-    UnhealthyReason.LINK: Cause("link", "a network link is down on {}"),
 }
 
 
@@ -148,11 +145,12 @@ class MoveCauses:
         return CONFIGURATION if self.of_plan("") is CONFIGURATION else NOBODY_HAD_IT
 
     def _ineligibility(self, record: Record, system: str, state: EligibilityState) -> Cause:
-        member, cause = record.member, WORDS[state]
-        if state is EligibilityState.UNFIT:
-            cause = AILMENTS.get(ailment(record, system), cause)
+        member, cause = record.member, ailment(record, system)
         why = self._own(system) if member == self._me else None
-        return cause._replace(text=f"{member}: {why}" if why else cause.text.format(member))
+        if cause is not ExclusionCause.UNTOLD and cause.state is state:
+            return Cause(cause.reason, f"{member}: {why or cause.message}")
+        reason, text = WORDS[state]
+        return Cause(reason, f"{member}: {why}" if why else text.format(member))
 
     def _recovery(self, member: str, was: EligibilityState) -> Cause:
         if was is EligibilityState.DRAINED:

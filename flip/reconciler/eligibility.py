@@ -18,29 +18,33 @@ from flip.log import Logger
 from flip.membership.roster import Roster
 from flip.membership.service import Membership
 from flip.reconciler.hook_queue import PassScheduler
-from flip.wire.eligibility import EligibilityState, UnhealthyReason, encode_standings
+from flip.wire.eligibility import EligibilityState, ExclusionCause, encode_standings
 
-FLAPPING = "flapping: voted down repeatedly"
 FLAPPING_WINDOW = 600.0  # seconds in which being voted down twice counts as flapping
 LONGEST_PENALTY = 60.0  # seconds
 
 _log = Logger()
 
 
-class _Exclusion(NamedTuple):
-    standing: EligibilityState
-    end: IDelayedCall | None
-    ailment: UnhealthyReason
+class Exclusion(NamedTuple):
+    """One reason why this node is not eligible for a system.
+
+    :ivar subject: the health check or interface, where a cause can apply several times.
+    """
+
+    system: str
+    cause: ExclusionCause
+    subject: str = ""
 
 
 class Eligibility:
     """The systems for which this node declares itself ineligible, and the causes.
 
-    A cause is a message for operators and also the key by which `admit` removes it. A worse state
-    is published immediately. A better state waits for the next reconciliation pass, which may find
-    a different cause.
+    A worse state is published immediately. A better state waits for the next reconciliation pass,
+    which may find a different cause.
 
     :param systems: all systems configured for this node.
+    :ivar exclusions: the current exclusions, each with its message for operators.
     """
 
     def __init__(
@@ -54,20 +58,21 @@ class Eligibility:
         self._turn = turn
         self._membership = membership
         self._systems = tuple(systems)
-        self._causes: dict[tuple[str, str], _Exclusion] = {}
+        self.exclusions: dict[Exclusion, str] = {}
+        self._expiry: dict[Exclusion, IDelayedCall] = {}
         self._penalties: dict[tuple[str, str], int] = {}  # by system and health check
 
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration, dropping the causes of systems that were removed."""
         before, self._systems = self._systems, tuple(systems)
-        for system in before:
-            if system not in self._systems:
-                self.admit(system=system)
+        removed = set(before) - set(self._systems)
+        for one in [one for one in self.exclusions if one.system in removed]:
+            self.remove(one.cause, one.system, one.subject)
 
     @property
     def ineligible(self) -> tuple[str, ...]:
         """The sorted names of the systems for which this node is ineligible."""
-        return tuple(sorted({system for system, _ in self._causes}))
+        return tuple(sorted({one.system for one in self.exclusions}))
 
     @property
     def standings(self) -> list[EligibilityState]:
@@ -76,13 +81,13 @@ class Eligibility:
 
     def standing(self, system: str) -> EligibilityState:
         """Return the worst eligibility state among a system's causes."""
-        found = (one.standing for (name, _), one in self._causes.items() if name == system)
+        found = (one.cause.state for one in self.exclusions if one.system == system)
         return max(found, default=EligibilityState.FIT)
 
-    def ailment(self, system: str) -> UnhealthyReason:
-        """Return the reason that peers are given for this node being unhealthy for a system."""
-        found = (one.ailment for (name, _), one in self._causes.items() if name == system)
-        return max(found, default=UnhealthyReason.UNTOLD)
+    def ailment(self, system: str) -> ExclusionCause:
+        """Return the cause that peers are given for this node's state in a system."""
+        found = (one.cause for one in self.exclusions if one.system == system)
+        return max(found, key=lambda cause: (cause.state, cause), default=ExclusionCause.UNTOLD)
 
     def penalty(self, system: str) -> int:
         """Return the sum of the penalties that currently demote this node in a system."""
@@ -104,44 +109,48 @@ class Eligibility:
 
     def reasons(self, system: str) -> str | None:
         """Return why this node is ineligible for a system, or None if it is eligible."""
-        return "; ".join(cause for name, cause in self._causes if name == system) or None
+        found = (text for one, text in self.exclusions.items() if one.system == system)
+        return "; ".join(dict.fromkeys(found)) or None
 
-    def unfit(self, system: str) -> set[str]:
-        """Return the causes, such as health checks and links, that make this node unhealthy."""
-        causes = self._causes.items()
+    def unhealthy(self, system: str) -> dict[Exclusion, str]:
+        """Return the exclusions, such as health checks and links, that make this node unhealthy."""
         return {
-            why
-            for (name, why), one in causes
-            if name == system and one.standing is EligibilityState.UNFIT
+            one: text
+            for one, text in self.exclusions.items()
+            if one.system == system and one.cause.state is EligibilityState.UNFIT
         }
 
-    def excluded(self, cause: str, system: str) -> bool:
-        """Return whether the given cause currently excludes this node from a system."""
-        return (system, cause) in self._causes
+    def has(self, cause: ExclusionCause, system: str) -> bool:
+        """Return whether a cause without a subject currently excludes this node from a system."""
+        return Exclusion(system, cause) in self.exclusions
 
-    def exclude(
+    def add(
         self,
-        cause: str,
-        seconds: float | None,
+        cause: ExclusionCause,
         systems: Iterable[str] = (),
-        standing: EligibilityState = EligibilityState.UNFIT,
-        ailment: UnhealthyReason = UnhealthyReason.UNTOLD,
+        subject: str = "",
+        *,
+        message: str | None = None,
+        seconds: float | None = None,
     ) -> None:
-        """Become ineligible for `systems` (all if empty), for `seconds` or until `admit`."""
+        """Become ineligible for `systems` (all if empty), for `seconds` or until `remove`.
+
+        :param message: replaces the cause's message, to give details.
+        """
         for system in tuple(systems) or self._systems:
-            self._forget(system, cause)
-            end = None
+            one = Exclusion(system, cause, subject)
+            self._forget(one)
+            self.exclusions[one] = message or cause.message
             if seconds is not None:
-                end = self._clock.callLater(seconds, self._expire, system, cause)
-            self._causes[system, cause] = _Exclusion(standing, end, ailment)
+                self._expiry[one] = self._clock.callLater(seconds, self._expire, one)
         self.declare()
         self._turn.ask()
 
-    def admit(self, cause: str | None = None, system: str | None = None) -> None:
-        """Remove the exclusions that match a cause and a system; None matches any."""
-        for name, why in list(self._causes):
-            if (system is None or name == system) and (cause is None or why == cause):
-                self._forget(name, why)
+    def remove(self, cause: ExclusionCause, system: str | None = None, subject: str = "") -> None:
+        """End an exclusion from one system, or by default from all."""
+        for one in list(self.exclusions):
+            if one.cause is cause and one.subject == subject and system in (None, one.system):
+                self._forget(one)
         self._turn.ask()
 
     def declare(self) -> None:
@@ -153,17 +162,19 @@ class Eligibility:
 
     def stop(self) -> None:
         """Cancel all timers."""
-        for system, cause in list(self._causes):
-            self._forget(system, cause)
+        for one in list(self.exclusions):
+            self._forget(one)
 
-    def _forget(self, system: str, cause: str) -> None:
-        known = self._causes.pop((system, cause), None)
-        if known is not None and known.end is not None and known.end.active():
-            known.end.cancel()
+    def _forget(self, one: Exclusion) -> None:
+        self.exclusions.pop(one, None)
+        timer = self._expiry.pop(one, None)
+        if timer is not None and timer.active():
+            timer.cancel()
 
-    def _expire(self, system: str, cause: str) -> None:
-        self._forget(system, cause)
-        _log.info("eligible for {system} again (expired: {cause})", system=system, cause=cause)
+    def _expire(self, one: Exclusion) -> None:
+        why = self.exclusions[one]
+        self._forget(one)
+        _log.info("eligible for {system} again (expired: {why})", system=one.system, why=why)
         self._turn.ask()
 
 
@@ -192,5 +203,5 @@ def count_down(roster: Roster, journal: Journal, eligibility: Eligibility, *, ac
         )
         _log.warn("{text}", text=text)
         journal.note_event("flapping", text)
-        eligibility.exclude(FLAPPING, seconds, standing=EligibilityState.FAILING)
+        eligibility.add(ExclusionCause.FLAPPING, seconds=seconds)
     return is_new and not late

@@ -27,11 +27,8 @@ from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.reconciler.cluster_view import SERVING, ClusterView
 from flip.reconciler.eligibility import Eligibility
-from flip.wire.eligibility import EligibilityState
+from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.messages import Status
-
-DRAINED = "drained until 'flip undrain'"
-RETURNED = "failback is deferred; run 'flip undrain' to fail back now"
 
 _log = Logger()
 
@@ -77,7 +74,7 @@ class Failback:
         self._undecided -= self._resumed
         drained = [name for name in self._systems if name in self._journal.drained]
         if drained:
-            self._eligibility.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
+            self._eligibility.add(ExclusionCause.DRAINED, drained)
 
     def switch(self, config: Config, systems: Iterable[str]) -> None:
         """Apply a new configuration.
@@ -97,7 +94,7 @@ class Failback:
             del self._incumbents[name]
         drained = [name for name in added if name in self._journal.drained]
         if drained:
-            self._eligibility.exclude(DRAINED, None, drained, EligibilityState.DRAINED)
+            self._eligibility.add(ExclusionCause.DRAINED, drained)
         for name in added:
             # Peers with unreadable claims have not switched yet, so they do not know this system.
             self._return(name, added=True)
@@ -148,7 +145,7 @@ class Failback:
             if not self._awaits(system):
                 self._return(system)
         for system, incumbents in list(self._incumbents.items()):
-            if not self._eligibility.excluded(RETURNED, system):
+            if not self._eligibility.has(ExclusionCause.RETURNED, system):
                 del self._incumbents[system]
             elif not self._as_healthy(system, fit := incumbents & self._cluster_view.fit(system)):
                 del self._incumbents[system]
@@ -156,7 +153,7 @@ class Failback:
                 why = f"the penalty of {gone} is higher" if fit else f"{gone} can no longer serve"
                 text = f"{system}: failback to {self._me}, because {why}"
                 self._note(system, "undrained", text)
-                self._eligibility.admit(RETURNED, system)
+                self._eligibility.remove(ExclusionCause.RETURNED, system)
 
     def drain(self, systems: Iterable[str]) -> Deferred[bool]:
         """Make this node a last resort for these systems until `undrain`.
@@ -167,20 +164,20 @@ class Failback:
             if system not in self._journal.drained:
                 self._journal.drain(system)
                 self._note(system, "drained", f"{system}: {self._me} is drained")
-            self._eligibility.exclude(DRAINED, None, (system,), EligibilityState.DRAINED)
+            self._eligibility.add(ExclusionCause.DRAINED, (system,))
         return self._journal.durable()
 
     def undrain(self, systems: Iterable[str]) -> Deferred[bool]:
         """End any drain or deferred failback; the result is the same as for `drain`."""
         for system in systems:
             waits = system in self._incumbents or system in self._returning
-            if self._eligibility.excluded(DRAINED, system) or waits:
+            if self._eligibility.has(ExclusionCause.DRAINED, system) or waits:
                 self._note(system, "undrained", f"{system}: {self._me} is no longer drained")
             self._journal.undrain(system)
             self._incumbents.pop(system, None)
             self._returning.discard(system)
-            self._eligibility.admit(DRAINED, system)
-            self._eligibility.admit(RETURNED, system)
+            self._eligibility.remove(ExclusionCause.DRAINED, system)
+            self._eligibility.remove(ExclusionCause.RETURNED, system)
         self._eligibility.declare()
         return self._journal.durable()
 
@@ -208,7 +205,7 @@ class Failback:
             self._note(system, "returned", text)
             self._keep_out(system, seconds)
         elif system in self._returning:
-            self._eligibility.admit(RETURNED, system)
+            self._eligibility.remove(ExclusionCause.RETURNED, system)
         self._returning.discard(system)
 
     def _awaits(self, system: str) -> bool:
@@ -228,7 +225,7 @@ class Failback:
 
     def _keep_out(self, system: str, seconds: float) -> None:
         limit = None if math.isinf(seconds) else seconds
-        self._eligibility.exclude(RETURNED, limit, (system,), EligibilityState.RETURNED)
+        self._eligibility.add(ExclusionCause.RETURNED, (system,), seconds=limit)
 
     def _note(self, system: str, kind: str, text: str) -> None:
         _log.info("{text}", text=text)

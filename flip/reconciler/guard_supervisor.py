@@ -6,9 +6,7 @@ from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config
 from flip.guard.interface import Guard
 from flip.reconciler.eligibility import Eligibility
-from flip.wire.eligibility import EligibilityState
-
-UNGUARDED = "the lease watchdog is not running"
+from flip.wire.eligibility import ExclusionCause
 
 
 class GuardSupervisor:
@@ -48,9 +46,9 @@ class GuardSupervisor:
         systems = (self._config.systems[name] for name in self._config.me.systems)
         guarded = [one.name for one in systems if one.exclusive and one.provider is None]
         self._absent = absent
-        self._eligibility.admit(UNGUARDED)
+        self._eligibility.remove(ExclusionCause.UNGUARDED)
         if absent and guarded:
-            self._eligibility.exclude(UNGUARDED, None, guarded, EligibilityState.FAILING)
+            self._eligibility.add(ExclusionCause.UNGUARDED, guarded)
 
 
 def guards_of(config: Config, process: Guard | None, kernel: Guard | None) -> dict[str, Guard]:

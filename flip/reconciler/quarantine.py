@@ -35,13 +35,11 @@ from flip.errors import HookFailed
 from flip.journal.journal import EventDetails, Held, Journal, QuarantineRecord
 from flip.log import Logger
 from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.eligibility import Eligibility, Exclusion
 from flip.reconciler.resource_table import ResourceTable
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
+from flip.wire.eligibility import EligibilityState, ExclusionCause
 
-FAILING = "the alive hook failed repeatedly"
-VANISHING = "resources disappeared repeatedly"
 CALM = 60.0  # seconds of holding resources without failure that count as stable
 LOSSES = 3  # disappearances of a data point, each within `CALM` of the last, before quarantine
 BRIEF = 1.5  # seconds within which disappearances count as one, as in a network restart
@@ -74,15 +72,15 @@ class Quarantine:
         self._eligibility = eligibility
         self._cluster_view = cluster_view
         self._journal = journal
-        self._cause: str | None = None
+        self._cause: ExclusionCause | None = None
         self._earned = False  # entitled to one retry
         self._trying = False  # that retry is in progress
         self._failed: set[str] = set()
         self._nothing_held = False  # at the start of the quarantine, so any hold is a recovery
         self._reviews = 0  # reviews since the quarantine began or the failed claims were dropped
         self._still_claimed = False  # a failed data point is still claimed
-        self._unfit: set[str] = set()  # health check and link causes as of the last pass
-        self._recovered_causes: set[str] = set()  # causes that ended a quarantine since last stable
+        self._unfit: dict[Exclusion, str] = {}  # health checks and links, as of the last pass
+        self._recovered_causes: set[Exclusion] = set()  # that ended a quarantine since last stable
         self._losses: dict[str, tuple[int, float]] = {}  # consecutive count, latest time
         self._trial: Trial | None = None
         self._dry_run_failed: bool | None = (
@@ -104,7 +102,9 @@ class Quarantine:
         if self._trust == 0 and any(held.phase is Phase.HELD for held in recorded):
             self._trust = PROVEN
         elif self._trust <= DISTRUSTED:
-            self._begin_quarantine(FAILING, "the alive hook failed repeatedly in previous runs")
+            self._begin_quarantine(
+                ExclusionCause.ALIVE_FAILED, "the alive hook failed repeatedly in previous runs"
+            )
 
     def switch(self) -> None:
         """Apply the resource table's new configuration; changed hooks end the quarantine."""
@@ -139,7 +139,8 @@ class Quarantine:
         """The alarm message; empty unless this node is quarantined."""
         if self._cause is None:
             return ""
-        return f"{self._system.name}: {self._cause}, so other nodes take over; {self._outlook()}"
+        what = self._cause.message
+        return f"{self._system.name}: {what}, so other nodes take over; {self._outlook()}"
 
     @property
     def lasts(self) -> bool:
@@ -157,7 +158,7 @@ class Quarantine:
             return
         if self._cause is None:
             self._distrust()
-            self._begin_quarantine(FAILING, "the alive hook failed repeatedly")
+            self._begin_quarantine(ExclusionCause.ALIVE_FAILED, "the alive hook failed repeatedly")
         self.given_up[datum] = error
 
     def lost(self, datum: str) -> None:
@@ -176,7 +177,7 @@ class Quarantine:
         if times >= LOSSES and self._cause is None and self._can_yield():
             self._distrust()
             self.given_up[datum] = f"disappeared {times} times"
-            self._begin_quarantine(VANISHING, f"{datum} disappeared {times} times")
+            self._begin_quarantine(ExclusionCause.VANISHING, f"{datum} disappeared {times} times")
 
     def _can_yield(self) -> bool:
         """Return whether a peer could take over this node's data points."""
@@ -191,19 +192,19 @@ class Quarantine:
 
     def update(self) -> None:
         """Check for stability and for evidence of recovery; call once per pass."""
-        before, self._unfit = self._unfit, self._eligibility.unfit(self._system.name)
-        for what in sorted(before - self._unfit - self._recovered_causes):
+        before, self._unfit = self._unfit, self._eligibility.unhealthy(self._system.name)
+        for what in sorted(before.keys() - self._unfit.keys() - self._recovered_causes):
             # The same fault may also have caused the hook failures.
             if self._cause is not None:
                 self._recovered_causes.add(what)
-                self._end_quarantine(f"resolved: {what}")
+                self._end_quarantine(f"resolved: {before[what]}")
         holds = Phase.HELD in self._resource_table.claims().values()
         if self._cause is None:
             if not holds:
                 self._reset_stability()
             elif self._stability_timer is None and (self._trust < PROVEN or self._trying):
                 self._stability_timer = self._clock.callLater(CALM, self._mark_stable)
-        elif self._cause == FAILING:
+        elif self._cause is ExclusionCause.ALIVE_FAILED:
             up = (self._holds(datum) for datum in self._failed if datum not in self.given_up)
             if any(up) or (self._nothing_held and holds):
                 self._end_quarantine("the alive hook succeeded")
@@ -262,7 +263,7 @@ class Quarantine:
             self._stability_timer.cancel()
             self._stability_timer = None
 
-    def _begin_quarantine(self, cause: str, what: str) -> None:
+    def _begin_quarantine(self, cause: ExclusionCause, what: str) -> None:
         self._reset_stability()
         self._cause, self._trying, self._still_claimed = cause, False, False
         self._reviews, self._dry_run_failed = 0, None
@@ -274,7 +275,7 @@ class Quarantine:
         )
         _log.error("{text}", text=text)
         self._journal.note_event("gave-up", text, EventDetails(self._system.name))
-        self._eligibility.exclude(cause, None, (self._system.name,), EligibilityState.FAILING)
+        self._eligibility.add(cause, (self._system.name,))
         self._schedule_review()
 
     def _outlook(self) -> str:
@@ -293,7 +294,7 @@ class Quarantine:
         text = f"{self._system.name}: quarantine ended ({why})"
         _log.info("{text}", text=text)
         self._journal.note_event("let-in", text, EventDetails(self._system.name))
-        self._eligibility.admit(cause, self._system.name)
+        self._eligibility.remove(cause, self._system.name)
 
     def _schedule_review(self) -> None:
         if self._stopped or self._review_timer is not None:
@@ -341,7 +342,7 @@ class Quarantine:
     def _is_steady(self) -> bool:
         """Return whether the resources that disappeared are still held and stable for `CALM`."""
         now = self._clock.seconds()
-        return self._cause == VANISHING and all(
+        return self._cause is ExclusionCause.VANISHING and all(
             self._holds(datum) and now - self._losses[datum][1] >= CALM for datum in self._failed
         )
 

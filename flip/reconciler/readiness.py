@@ -10,10 +10,9 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.membership.service import Membership
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
-from flip.wire.eligibility import EligibilityState
+from flip.wire.eligibility import ExclusionCause
 from flip.wire.messages import Status
 
-CANNOT_SETTLE = "not ready: the initial sync with a quorum has not finished"
 INDULGENCE = 6  # timeout multiplier for a slow or new node in a large cluster
 
 
@@ -83,7 +82,7 @@ class Readiness:
         if self._membership.settled:
             self._cancel("patience")
             self._new = False
-            self._eligibility.admit(CANNOT_SETTLE)
+            self._eligibility.remove(ExclusionCause.NOT_READY)
             if not self.open and not self._suspended:
                 self._after("opening", self._delay, self.enter)
         else:
@@ -163,7 +162,7 @@ class Readiness:
             self._cancel(name)
             self._wait(name, seconds, times + 1)
         else:
-            self._eligibility.exclude(CANNOT_SETTLE, None, standing=EligibilityState.FAILING)
+            self._eligibility.add(ExclusionCause.NOT_READY)
 
     def _has_active_peer(self) -> bool:
         roster = self._membership.roster

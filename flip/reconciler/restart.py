@@ -24,10 +24,9 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.state_hooks import StateHooks
 from flip.reconciler.verification import CHECK
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
+from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.messages import RESTART_GRACE, RestartState
 
-RESTARTING = "handing over for a restart"
 PREPARE_LIMIT = 30.0  # seconds to wait for running hooks, handovers and other nodes' restarts
 ACK_LIMIT = 3.0  # seconds for the peers to acknowledge the announcement
 BACKOFF = 1.0  # maximum seconds to wait after two nodes have announced a restart at once
@@ -150,9 +149,9 @@ class GracefulRestart:
 
     def _hand_over(self, system: str) -> None:
         eligibility = self._reconciler.eligibility
-        if not eligibility.excluded(RESTARTING, system):
+        if not eligibility.has(ExclusionCause.RESTARTING, system):
             self._reconciler.readiness.vacate(system)
-            eligibility.exclude(RESTARTING, None, (system,), EligibilityState.FAILING)
+            eligibility.add(ExclusionCause.RESTARTING, (system,))
 
     def _publish(self, state: RestartState) -> None:
         self._reconciler.readiness.suspend(state is RestartState.RESTARTING)

@@ -41,8 +41,8 @@ DROP_COUNTERS = (*LOST, *(DROPPED + error.__name__ for error in WireError.__subc
 HOOK_OUTCOMES = tuple(product(("alive", "down"), (True, False)))
 MOVE_REASONS = (
     "back", "check", "configuration", "confirmed-down", "division", "double", "down", "drained",
-    "failing", "fit", "isolated", "link", "penalty", "restarted", "returned", "stopped",
-    "undrained", "unfit", "vacant",
+    "failing", "fit", "isolated", "link", "not-ready", "penalty", "restarted", "restarting",
+    "returned", "stopped", "undrained", "unfit", "unguarded", "vacant",
 )  # fmt: skip
 
 

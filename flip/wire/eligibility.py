@@ -25,17 +25,58 @@ class EligibilityState(enum.IntEnum):
     FIT = 0
     RETURNED = 1  # able to serve, but back from an absence and waiting for failback
     DRAINED = 2  # able to serve, but drained by an operator
-    FAILING = 3  # `alive` kept failing, or the node is flapping or cannot become ready
+    FAILING = 3  # unable to serve for a reason other than its health
     UNFIT = 4  # unhealthy: a health check fails, or a link is down
     UNKNOWN = 5  # the first health check has not finished
 
 
-class UnhealthyReason(enum.IntEnum):
-    """The reason for the UNFIT state; informational only."""
+_State = EligibilityState
 
-    UNTOLD = 0
-    CHECK = 1  # a health check fails
-    LINK = 2  # an interface is down or missing
+
+class ExclusionCause(enum.IntEnum):
+    """Why a member is not eligible for a system. The values are part of the wire format.
+
+    Of several causes, a member advertises the one with the worst state, then the highest value.
+
+    :ivar state: the eligibility state that the cause imposes.
+    :ivar reason: the `reason` of the move events that it leads to.
+    :ivar message: its description for operators.
+    """
+
+    state: EligibilityState
+    reason: str
+    message: str
+
+    def __new__(
+        cls, value: int, state: EligibilityState = _State.UNFIT, reason: str = "", message: str = ""
+    ) -> ExclusionCause:
+        member = int.__new__(cls, value)
+        member._value_, member.state, member.reason, member.message = value, state, reason, message
+        return member
+
+    UNTOLD = 0, _State.UNFIT, "unfit", "unhealthy"
+    CHECK = 1, _State.UNFIT, "check", "the health check is failing"
+    LINK = 2, _State.UNFIT, "link", "a network link is down"
+    KERNEL = 3, _State.UNFIT, "unfit", "cannot manage addresses"
+    UNCHECKED = 4, _State.UNKNOWN, "check", "the first health check has not completed yet"
+    RETURNED = (
+        5,
+        _State.RETURNED,
+        "returned",
+        "failback is deferred; run 'flip undrain' to fail back now",
+    )
+    DRAINED = 6, _State.DRAINED, "drained", "drained until 'flip undrain'"
+    RESTARTING = 7, _State.FAILING, "restarting", "handing over for a restart"
+    NOT_READY = (
+        8,
+        _State.FAILING,
+        "not-ready",
+        "not ready: the initial sync with a quorum has not finished",
+    )
+    UNGUARDED = 9, _State.FAILING, "unguarded", "the lease watchdog is not running"
+    FLAPPING = 10, _State.FAILING, "failing", "flapping: voted down repeatedly"
+    VANISHING = 11, _State.FAILING, "failing", "resources disappeared repeatedly"
+    ALIVE_FAILED = 12, _State.FAILING, "failing", "the alive hook failed repeatedly"
 
 
 def standing(record: Record | None, system: str) -> EligibilityState:
@@ -55,13 +96,13 @@ def standing(record: Record | None, system: str) -> EligibilityState:
     )
 
 
-def ailment(record: Record, system: str) -> UnhealthyReason:
-    """Return why a member is unhealthy, or UNTOLD if it gives no reason, as older nodes do."""
+def ailment(record: Record, system: str) -> ExclusionCause:
+    """Return why a member is not eligible, or UNTOLD if it gives no cause known to this version."""
     if system not in record.ineligible:
-        return UnhealthyReason.UNTOLD
+        return ExclusionCause.UNTOLD
     place = len(record.ineligible) + record.ineligible.index(system)
     value = record.standings[place] if place < len(record.standings) else 0
-    return UnhealthyReason(value) if value <= max(UnhealthyReason) else UnhealthyReason.UNTOLD
+    return ExclusionCause(value) if value < len(ExclusionCause) else ExclusionCause.UNTOLD
 
 
 def penalties(record: Record | None) -> Mapping[str, int]:
@@ -83,16 +124,16 @@ def penalty_changes(before: Record | None, after: Record) -> Iterator[tuple[str,
 
 def encode_standings(
     standings: Iterable[EligibilityState],
-    ailments: Iterable[UnhealthyReason] = (),
+    ailments: Iterable[ExclusionCause] = (),
     penalties: Mapping[str, int] = NO_PENALTIES,
 ) -> bytes:
     """Encode a record's `standings`, in the order of the systems in its `ineligible`.
 
-    The reasons and the penalties follow the one byte per system. Older nodes ignore them there but
+    The causes and the penalties follow the one byte per system. Older nodes ignore them there but
     relay them, whereas they would drop a new field of the record.
     """
-    states, reasons = bytes(standings), bytes(ailments)
+    states, causes = bytes(standings), bytes(ailments)
     if not penalties:
-        return states + (reasons if any(reasons) else b"")
+        return states + (causes if any(causes) else b"")
     by_system = msgspec.msgpack.encode(dict(sorted(penalties.items())))
-    return states + reasons.ljust(len(states), b"\0") + by_system
+    return states + causes.ljust(len(states), b"\0") + by_system

@@ -271,7 +271,7 @@ class TroubleTests(HealthCase):
 
     def test_result_that_raises(self) -> None:
         """What follows from a result may fail; the checks go on."""
-        self.broken = self.patch(self.eligibility, "admit", self.fail_once)
+        self.broken = self.patch(self.eligibility, "remove", self.fail_once)
         self.end(True)
         assert_that(self.prober.begun, equal_to(2))
         assert_that(self.flushLoggedErrors(RuntimeError), has_length(1))

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.wire.eligibility import (
     EligibilityState,
-    UnhealthyReason,
+    ExclusionCause,
     ailment,
     encode_standings,
     penalties,
@@ -62,7 +62,7 @@ class StandingTests(SynchronousTestCase):
     def test_ailments(self) -> None:
         """What makes it unfit comes behind all standings, where older nodes do not look."""
         unfit = (EligibilityState.DRAINED, EligibilityState.UNFIT)
-        ailments = (UnhealthyReason.UNTOLD, UnhealthyReason.LINK)
+        ailments = (ExclusionCause.UNTOLD, ExclusionCause.LINK)
         one = record(("db", "ip"), encode_standings(unfit, ailments))
         assert_that([standing(one, name) for name in ("db", "ip")], equal_to([*unfit]))
         assert_that([ailment(one, name) for name in ("db", "ip")], equal_to([*ailments]))
@@ -71,7 +71,7 @@ class StandingTests(SynchronousTestCase):
             record(("ip",), bytes((4, 99))),
             record((), b""),
         ):
-            assert_that(ailment(untold, "ip"), equal_to(UnhealthyReason.UNTOLD))
+            assert_that(ailment(untold, "ip"), equal_to(ExclusionCause.UNTOLD))
 
 
 class PenaltyTests(SynchronousTestCase):

@@ -1,0 +1,89 @@
+"""Each cause of ineligibility, from the excluded node to the move event on a peer."""
+
+import re
+from pathlib import Path
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.monitoring.move_causes import MoveCauses
+from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.hook_queue import PassScheduler
+from flip.web.metrics import MOVE_REASONS
+from flip.wire.eligibility import EligibilityState, ExclusionCause, ailment, standing
+from tests.configuration import config, system
+from tests.reconciler.bed import StandIn
+
+EVENTS_PAGE = Path(__file__).parents[2] / "docs" / "reference" / "events.md"
+EXPECTED = {
+    "UNTOLD": (0, "UNFIT", "unfit", "unhealthy"),
+    "CHECK": (1, "UNFIT", "check", "the health check is failing"),
+    "LINK": (2, "UNFIT", "link", "a network link is down"),
+    "KERNEL": (3, "UNFIT", "unfit", "cannot manage addresses"),
+    "UNCHECKED": (4, "UNKNOWN", "check", "the first health check has not completed yet"),
+    "RETURNED": (5, "RETURNED", "returned", "failback is deferred"),
+    "DRAINED": (6, "DRAINED", "drained", "drained until 'flip undrain'"),
+    "RESTARTING": (7, "FAILING", "restarting", "handing over for a restart"),
+    "NOT_READY": (8, "FAILING", "not-ready", "not ready"),
+    "UNGUARDED": (9, "FAILING", "unguarded", "the lease watchdog is not running"),
+    "FLAPPING": (10, "FAILING", "failing", "flapping"),
+    "VANISHING": (11, "FAILING", "failing", "resources disappeared repeatedly"),
+    "ALIVE_FAILED": (12, "FAILING", "failing", "the alive hook failed repeatedly"),
+}
+
+
+class CauseTests(SynchronousTestCase):
+    """What a node publishes for a cause, and what its peers make of it."""
+
+    def exclude(self, *causes):
+        """Exclude a new node for these causes; return the last change of its record."""
+        clock, changes, membership = Clock(), [], StandIn(config(system("ip")))
+        membership.roster.subscribe(changes.append)
+        turn = PassScheduler(clock, lambda: None)
+        self.eligibility = Eligibility(clock, turn, membership.as_membership(), ("ip",))
+        for cause in causes:
+            self.eligibility.add(cause)
+        return changes[-1]
+
+    def test_each_cause(self):
+        """A cause has its wire value, eligibility state, event reason and message."""
+        assert_that({cause.name for cause in ExclusionCause}, equal_to(set(EXPECTED)))
+        for name, (value, state, reason, message) in EXPECTED.items():
+            change = self.exclude(ExclusionCause[name])
+            published = ailment(change.record, "ip"), standing(change.record, "ip").name
+            assert_that(published, equal_to((value, state)), name)
+            assert_that(self.eligibility.reasons("ip")[: len(message)], equal_to(message))
+            if state != "UNKNOWN":  # nothing moves until the first result
+                moved = MoveCauses("peer", lambda: 0.0, lambda _: None).of_loss(change, "ip")
+                assert_that((moved.reason, message in moved.text), equal_to((reason, True)), name)
+
+    def test_worst_cause_is_published(self):
+        """The published cause explains the state, and a failure outranks a planned restart."""
+        for first in ExclusionCause:
+            for second in ExclusionCause:
+                record = self.exclude(first, second).record
+                worst = max(first.state, second.state)
+                found = standing(record, "ip"), ailment(record, "ip").state
+                assert_that(found, equal_to((worst, worst)))
+        for cause in ExclusionCause:
+            if cause.state is EligibilityState.FAILING:
+                record = self.exclude(cause, ExclusionCause.RESTARTING).record
+                assert_that(ailment(record, "ip"), equal_to(cause))
+
+    def test_subjects_are_independent(self):
+        """One link's recovery leaves the exclusion by a different link, whatever the messages."""
+        self.exclude(ExclusionCause.DRAINED)
+        for interface in ("eth0", "eth1"):
+            self.eligibility.add(ExclusionCause.LINK, subject=interface, message="link down")
+        self.eligibility.remove(ExclusionCause.LINK, "ip", "eth0")
+        assert_that(self.eligibility.standing("ip"), equal_to(EligibilityState.UNFIT))
+        self.eligibility.remove(ExclusionCause.LINK, "ip", "eth1")
+        assert_that(self.eligibility.standing("ip"), equal_to(EligibilityState.DRAINED))
+
+    def test_reasons_are_documented_and_counted(self):
+        """Each reason is in the manual, and its counter is exported from zero."""
+        reasons = {cause.reason for cause in ExclusionCause}
+        table = EVENTS_PAGE.read_text().partition("## Reasons for a move")[2]
+        assert_that(reasons - set(re.findall(r"`([a-z-]+)`", table)), empty())
+        assert_that(reasons - set(MOVE_REASONS), empty())
