@@ -74,7 +74,8 @@ class AlarmCode(enum.StrEnum):
 
     # Data points
     UNSERVED = "unserved", CRITICAL, "See FAILED and WAITING in 'flip status' on each node"
-    SPLIT_BRAIN = "split-brain", WARNING, "Restore the network between the owners"
+    SPLIT_BRAIN = "split-brain", CRITICAL, "Restore the network between the owners"
+    REPLICA_MISSING = "replica-missing", CRITICAL, "See FAILED in 'flip status' on that node"
     CHECK_FAILED = "check-failed", WARNING, "Fix the checked service"
     NOT_ELIGIBLE = "not-eligible", WARNING, "Fix the cause on this host"
     NO_HEALTHY_NODE = "no-healthy-node", WARNING, "Fix the service, or its health check"
@@ -82,6 +83,11 @@ class AlarmCode(enum.StrEnum):
     STATE_HOOK_FAILED = "state-hook-failed", WARNING, "Fix the hook; flip keeps retrying it"
     QUARANTINED = "quarantined", WARNING, "Fix the cause, then run 'flip retry'"
     RELEASE_FAILED = "release-failed", WARNING, "Fix the down hook, then run 'flip retry'"
+
+    # The loss of one more host
+    NO_STANDBY = "no-standby", WARNING, "Restore a standby before you stop a host"
+    QUORUM_AT_RISK = "quorum-at-risk", WARNING, "Fix this before you stop a host"
+    VOTERS_AT_RISK = "voters-at-risk", WARNING, "Restore or add a voter before you stop a host"
 
     # Addresses
     KERNEL_UNAVAILABLE = "kernel-unavailable", WARNING, "Run 'flip check' as the daemon's user"

@@ -32,6 +32,7 @@ from flip.membership.witness import Echo
 from flip.monitoring.alarm_conditions import derived_alarms
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
+from flip.monitoring.impairments import ImpairmentReporter
 from flip.monitoring.local_moves import LocalMoves
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
@@ -117,6 +118,7 @@ class Node(OrderedService):
         self._ticket = ticket
         self.next_ticket: RestartTicket | None = None
         self._previous = config
+        self._impairments = ImpairmentReporter(lambda: self.parts)
         self._release_deadline = 0.0
         self._left = True
 
@@ -155,6 +157,7 @@ class Node(OrderedService):
         local_moves = LocalMoves(
             config.id, self.reactor, self.journal, parts.reconciler, parts.moves
         )
+        report = self._impairments.update
         ticket = self._ticket or RestartTicket(deadline=0.0)
         roles = self._ticket.roles if self._ticket else {}
         complete = bool(self._ticket and parts.adopted and not self._ticket.state_hooks_pending)
@@ -199,6 +202,7 @@ class Node(OrderedService):
                 stop=parts.reconciler.stop,
                 switch=self._switch_systems,
             ),
+            Component("impairments", start=report, stop=self._impairments.stop, switch=report),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
             Component(
                 "moves",
@@ -435,6 +439,7 @@ class Node(OrderedService):
     def _maintain(self) -> None:
         self.journal.tend()  # retries failed writes
         self._alarms.publish()
+        self._impairments.update()
 
     def _duplicate_id(self, younger: bool) -> None:
         prefix = f"duplicate node ID {self.config.id}"

@@ -25,9 +25,9 @@ def add(subparsers: Any) -> None:
         description="Query a running node and report the cluster's health in one line, in the"
         " plugin format of Nagios and Icinga.",
         notes=[
-            "exit status: 0 OK; 1 WARNING (all resources are served, but a problem needs"
-            " attention); 2 CRITICAL (a resource is not served, failover is not possible, or the"
-            " node is not running); 3 UNKNOWN"
+            "exit status: 0 OK (any one host can be stopped now); 1 WARNING (all resources are"
+            " served, but a problem needs attention); 2 CRITICAL (a resource is not served or is"
+            " served twice, or the node has no quorum or is not running); 3 UNKNOWN"
         ],
         examples=["flip health", "flip health -c /etc/flip/flip.json --id web1"],
     )
@@ -73,5 +73,6 @@ def _performance_data(status: Any) -> str:
     data = status.get("data", {}).values()
     points = sum(system["points"] for system in data)
     unserved = sum(len(system["unserved"]) for system in data)
-    servers = f"servers={there(status)};;;0;{len(status['members'])}"
+    configured = len(status["members"]) + len(status.get("lost", ()))
+    servers = f"servers={there(status)};;;0;{configured}"
     return f"{servers} unserved={unserved};;;0;{points}" if points else servers

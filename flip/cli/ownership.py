@@ -15,10 +15,10 @@ Point = Mapping[str, Any]
 
 
 def found(answer: Mapping[str, Any], what: str) -> int:
-    """Return the exit status, and print an error if no data point matched."""
-    if answer["points"]:
+    """Return the exit status, and print an error if the name is unknown."""
+    if answer["points"] or answer.get("known"):
         return 0
-    text = f"no data point matches {what}; expected a data point, a system, or a node that owns one"
+    text = f"no data point matches {what}; expected a data point, a system, or a node"
     print(f"flip status: {text}", file=sys.stderr)
     return NOTHING_FOUND
 
@@ -30,6 +30,8 @@ def show(answer: Mapping[str, Any], page: Page) -> None:
         _show_one(points[0], page, in_touch=answer["in_touch"])
     elif points:
         _show_all(points, answer["more"], page)
+    elif answer.get("known"):
+        page.line("no data points")
 
 
 def _show_one(point: Point, page: Page, *, in_touch: bool) -> None:

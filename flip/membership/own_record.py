@@ -72,6 +72,7 @@ class OwnRecord:
         standings: bytes | None = None,
         revision: int | None = None,
         restart: int | None = None,
+        impairments: bytes | None = None,
         concerns: frozenset[str] = frozenset(),
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed."""
@@ -86,6 +87,8 @@ class OwnRecord:
             changes["revision"] = revision
         if restart is not None:
             changes["restart"] = int(restart)
+        if impairments is not None:
+            changes["impairments"] = impairments
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding
             self.claims = claims
             self._body = encode_claims(claims, self._data)

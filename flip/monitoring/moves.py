@@ -22,6 +22,7 @@ from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
+from flip.monitoring.handovers import Handovers, Loss
 from flip.monitoring.move_causes import DIVIDED, ISOLATED, REANNOUNCED, Cause, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.wire.claims import Phase, differing
@@ -38,25 +39,6 @@ _Key = tuple[str, str, str | None, str | None, Cause]  # kind, system, source, t
 _log = Logger()
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class _Loss:
-    """An owner's loss, or ongoing release, of some data points.
-
-    :ivar cause: None while nothing indicates that the owner must release them.
-    :ivar since: when the owner last held them; None if unknown, infinite if it still holds them.
-    :ivar taken: the new owner and the time, if its claim arrived before the owner's release did.
-    :ivar reported: whether the `unserved` event has been recorded.
-    :ivar released: whether this node was the owner and has recorded the `released` event.
-    """
-
-    owner: str
-    cause: Cause | None
-    since: float | None = math.inf
-    taken: tuple[str, float] | None = None
-    reported: bool = False
-    released: bool = False
-
-
 @dataclass(slots=True)
 class _Move:
     """A pending event to which more data points may be added."""
@@ -71,6 +53,7 @@ class MoveTracker:
     :param holders: returns the peers that claim a data point, regardless of their state.
     :param own: returns why this node is not eligible for a system, or None if it is eligible.
     :ivar observers: called with the kind and the details of each event.
+    :ivar handovers: the planned moves that are under way.
     """
 
     def __init__(
@@ -93,8 +76,9 @@ class MoveTracker:
         self._causes = MoveCauses(config.id, clock.seconds, own)
         self._unclear: dict[str, Claims] = {}  # last known claims, while the current are unknown
         self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
-        # By system and data point. Data points that are lost together share one `_Loss`.
-        self._losses: defaultdict[str, dict[str, _Loss]] = defaultdict(dict)
+        # By system and data point. Data points that are lost together share one `Loss`.
+        self._losses: defaultdict[str, dict[str, Loss]] = defaultdict(dict)
+        self.handovers = Handovers(config, clock, self._losses)
         self._moves: dict[_Key, _Move] = {}
         self._flush_call: IDelayedCall | None = None
         self._unserved_call: IDelayedCall | None = None
@@ -102,7 +86,7 @@ class MoveTracker:
 
     def start(self) -> None:
         """Start tracking; call this after the node has restored the claims of its previous run."""
-        loss = _Loss(self._me, Cause("restarted", f"{self._me} restarted"), since=None)
+        loss = Loss(self._me, Cause("restarted", f"{self._me} restarted"), since=None)
         claims = self._membership.own.claims
         for held in self._journal.held():
             adopted = claims.get(held.system, {}).get(held.datum) is Phase.HELD
@@ -113,6 +97,7 @@ class MoveTracker:
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
         self._former, self._config = self._config, config
+        self.handovers.switch(config)
         for system, losses in self._losses.items():
             configured = self._points(system)
             self._losses[system] = {
@@ -171,6 +156,7 @@ class MoveTracker:
         elif change.state_before is State.ALIVE:
             self._suspected_at[member] = self._clock.seconds()
         self._causes.learn(change)
+        self.handovers.learn(change)
         before, after = change.claims_before, change.claims
         if before is None:
             before = self._unclear.pop(member, None)
@@ -197,7 +183,7 @@ class MoveTracker:
         change: Change,
         system: str,
         data: Sequence[str],
-        loss: _Loss | None,
+        loss: Loss | None,
         old: Phase | None,
         new: Phase | None,
     ) -> None:
@@ -211,7 +197,8 @@ class MoveTracker:
             self._note(RELEASED, system, data, member, loss.owner, both, None)
         elif old is Phase.HELD and new is Phase.RELEASING:
             if loss is None:
-                self._lose(system, data, _Loss(member, self._causes.of_loss(change, system)))
+                why = self._causes.of_loss(change, system)
+                self._lose(system, data, Loss(member, why, began=self._clock.seconds()))
         elif old is Phase.HELD or (old is Phase.RELEASING and _leaves(member, loss)):
             self._lost(change, system, data, loss)
         elif old is Phase.TAKING and loss is not None and loss.cause is not None:
@@ -224,7 +211,7 @@ class MoveTracker:
         change: Change,
         system: str,
         data: Sequence[str],
-        loss: _Loss | None,
+        loss: Loss | None,
         *,
         known: bool,
     ) -> None:
@@ -247,12 +234,12 @@ class MoveTracker:
                     # member that returns from a partition may have held them all along.
                     moves = change.state_before.present and known
                     cause = None if moves else _both(owner, member)
-                    self._lose(system, part, _Loss(owner, cause, taken=(member, now)))
+                    self._lose(system, part, Loss(owner, cause, taken=(member, now)))
                 elif known:
                     first = self._causes.of_first()
                     self._note(TAKEN, system, part, None, member, first, None)
 
-    def _lost(self, change: Change, system: str, data: Sequence[str], loss: _Loss | None) -> None:
+    def _lost(self, change: Change, system: str, data: Sequence[str], loss: Loss | None) -> None:
         """Handle a member's loss of data points."""
         member, since = change.member, self._since(change)
         cause = loss.cause if loss is not None and loss.owner == member else None
@@ -275,11 +262,11 @@ class MoveTracker:
             if alone:
                 cause = ISOLATED
                 self._note(RELEASED, system, data, member, None, cause, None)
-            self._lose(system, data, _Loss(member, cause, since, released=alone))
+            self._lose(system, data, Loss(member, cause, since, released=alone))
             if self._unserved_call is None:
                 self._unserved_call = self._clock.callLater(LATE, self._report_unserved)
 
-    def _lose(self, system: str, data: Sequence[str], loss: _Loss) -> None:
+    def _lose(self, system: str, data: Sequence[str], loss: Loss) -> None:
         self._losses[system].update(dict.fromkeys(data, loss))
 
     def _forget(self, system: str, data: Sequence[str]) -> None:
@@ -433,7 +420,7 @@ def _parts(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequenc
         yield one, [datum for datum, mark in zip(data, marks, strict=True) if mark == one]
 
 
-def _leaves(member: str, loss: _Loss | None) -> bool:
+def _leaves(member: str, loss: Loss | None) -> bool:
     """Return whether `loss` is a release that `member` has started but not finished."""
     return loss is not None and loss.since == math.inf and loss.owner == member
 

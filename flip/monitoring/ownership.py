@@ -48,7 +48,8 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
         )
     if len(points) == 1:
         _add_details(node, config.systems[points[0]["system"]], points[0])
-    return {"in_touch": node.membership.in_touch, "points": points, "more": more}
+    known = name in config.servers or name in config.systems
+    return {"in_touch": node.membership.in_touch, "points": points, "more": more, "known": known}
 
 
 def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:

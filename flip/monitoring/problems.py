@@ -89,7 +89,12 @@ def troubles(status: NodeStatus) -> list[Trouble]:
         *_member_troubles(status),
         *_own_troubles(status),
     )
-    alarms = (*map(Alarm.plain, observed), *_active(status), *map(Alarm.plain, _slowness(status)))
+    alarms = (
+        *map(Alarm.plain, observed),
+        *_active(status),
+        *_risks(status),
+        *map(Alarm.plain, _slowness(status)),
+    )
     found = [
         Trouble(
             KINDS.get(alarm["code"], "alarm"),
@@ -113,8 +118,11 @@ def headline(status: NodeStatus, found: Sequence[Trouble]) -> str:
     """Return a one-line summary: the most severe problem and its remedy, or "healthy"."""
     if found:
         return found[0].line
-    points = sum(system["points"] for system in status.get("data", {}).values())
+    data = status.get("data", {}).values()
+    points = sum(system["points"] for system in data)
     served = f", all {points} data points served" if points else ""
+    if moving := sum(len(system.get("moving", ())) for system in data):
+        served = f", {moving} of {points} data points being handed over, the others served"
     return f"healthy: {there(status)} of {len(status['members'])} nodes online{served}"
 
 
@@ -197,7 +205,7 @@ def _no_quorum(status: NodeStatus) -> Alarm:
 
 
 def _data_troubles(status: NodeStatus) -> Iterator[Alarm]:
-    """Yield the problems about data points that are unserved or have several owners."""
+    """Yield the problems about data points that have too few or too many owners."""
     if _starts(status) or _is_outcast(status):
         return  # this node's view of the cluster is incomplete
     for name, system in status.get("data", {}).items():
@@ -210,6 +218,16 @@ def _data_troubles(status: NodeStatus) -> Iterator[Alarm]:
         if system["twice"]:
             text = f"{name}: split brain: more than one node holds {few(system['twice'], NAMED)}"
             yield Alarm(AlarmCode.SPLIT_BRAIN, text, name, name)
+        if incomplete := system.get("incomplete"):
+            data = list(dict.fromkeys(datum for some in incomplete.values() for datum in some))
+            text = f"{name}: {few(data, NAMED)} not served on {few(list(incomplete), NAMED)}"
+            yield Alarm(AlarmCode.REPLICA_MISSING, text, name, name)
+
+
+def _risks(status: NodeStatus) -> list[AlarmFields]:
+    """Return what the loss of a host would endanger, unless this node cannot judge that."""
+    judges = status["settled"] and status["status"] in ("joining", "active")
+    return status.get("risks", []) if judges and not _is_outcast(status) else []
 
 
 def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
@@ -217,14 +235,14 @@ def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
     if not status["in_touch"]:
         return
     members, away = status["members"], _away(status)
-    down = [id for id in away if members[id]["state"] == "down"]
+    down = [id for id in away if members[id]["state"] == "down"] + status.get("lost", [])
     left = [id for id in away if members[id]["state"] == "left"]
     after = _after(len(members) - len(away), status.get("needed", status["quorum"]))
     if down:
         text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{after}"
         cure = f"Start flip on {few(down, NAMED)}"
         yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=cure)
-    elif left and after:
+    elif left and (after or status.get("risks")):
         text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{after}"
         cure = f"Start flip on {few(left, NAMED)}"
         yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=cure)

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping
 
 import flip
 from flip.checks.health import CheckResults
-from flip.config.declarations import ONE_OWNER
-from flip.membership.roster import Claims, Member, State
+from flip.membership.roster import Claims, Member
 from flip.membership.service import Membership
 from flip.monitoring import address_status, lease_status
+from flip.monitoring.availability import availability
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import troubles
 from flip.monitoring.status_types import (
     Check,
     Claimed,
-    DataStatus,
     GuardStatus,
     MemberStatus,
     NodeStatus,
@@ -38,6 +36,7 @@ def status(node: NodeParts) -> NodeStatus:
     record, quorum_tracker = membership.own.record, membership.quorum_tracker
     now = node.clock.seconds()
     members = {member.id: _member(node, member, now) for member in membership.roster}
+    verdict, lost = availability(node)
     answer: NodeStatus = {
         "id": config.id,
         "incarnation": record.incarnation,
@@ -60,7 +59,9 @@ def status(node: NodeParts) -> NodeStatus:
         "uptime": round(now - node.started, 3),
         "witness": _witness(membership, now),
         "members": members,
-        "data": _data(node, members),
+        "lost": lost,
+        "data": verdict.data,
+        "risks": [alarm.plain() for alarm in verdict.risks],
         "systems": {name: _system(node, held) for name, held in reconciler.systems.items()},
         "voting": lease_status.voting(node),
         "guard": _guard(node),
@@ -143,42 +144,6 @@ def _unreached(node: NodeParts, id: str, now: float) -> float | None:
     if quorum_tracker.reachable.get(id) is not False:
         return None
     return _ago(quorum_tracker.last_word.get(id, node.started), now)
-
-
-def _data(node: NodeParts, members: Mapping[str, MemberStatus]) -> dict[str, DataStatus]:
-    """Return the cluster-wide availability of each system.
-
-    A member's claims count until the member is marked down. Without quorum no member is marked
-    down, so only the claims of reachable members count. A data point that is being acquired counts
-    as served, unless the acquiring member is ineligible or its hook fails on this node.
-    """
-    present = [
-        member["systems"]
-        for member in members.values()
-        if State(member["state"]).present
-        and (node.membership.in_touch or member["reachable"] is not False)
-    ]
-    found: dict[str, DataStatus] = {}
-    for name, system in node.config.systems.items():
-        claims = [systems[name] for systems in present if name in systems]
-        held = Counter(datum for one in claims for datum in one["held"])
-        served = {
-            datum
-            for one in claims
-            if one["eligible"]
-            for datum, phase in one["claims"].items()
-            if phase == "taking"
-        }
-        if name in node.reconciler.systems:
-            served -= node.reconciler.systems[name].failures().keys()
-        served |= held.keys()
-        doubled = system.type in ONE_OWNER and held.total() > len(held)
-        found[name] = {
-            "points": len(system.data),
-            "unserved": [datum for datum in system.data if datum not in served],
-            "twice": [datum for datum in system.data if held[datum] > 1] if doubled else [],
-        }
-    return found
 
 
 def _ago(then: float | None, now: float) -> float | None:

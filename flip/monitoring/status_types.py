@@ -191,8 +191,10 @@ class DataStatus(TypedDict):
     """The cluster-wide availability of one system, as this node sees it."""
 
     points: int  # number of configured data points
-    unserved: list[str]  # data points without an owner
+    unserved: list[str]  # data points that no node serves, except those in `moving`
     twice: list[str]  # single-owner data points with several owners (split brain)
+    moving: NotRequired[list[str]]  # between two owners, in a planned move that is on schedule
+    incomplete: NotRequired[dict[str, list[str]]]  # by node: the replicas that it is missing
 
 
 class TroubleFields(TypedDict):
@@ -224,7 +226,9 @@ class NodeStatus(TypedDict):
     uptime: float
     witness: WitnessStatus | None  # None without a witness
     members: dict[str, MemberStatus]  # by ID, this node included
+    lost: NotRequired[list[str]]  # configured servers that a forced reconfiguration excluded
     data: NotRequired[dict[str, DataStatus]]  # all systems, by name
+    risks: NotRequired[list[AlarmFields]]  # what would be missing after the loss of one host
     systems: dict[str, SystemStatus]  # this node's systems, by name
     voting: Voting
     guard: GuardStatus | None  # None if no system needs a lease watchdog
@@ -263,6 +267,7 @@ class WhereAnswer(TypedDict):
     in_touch: bool  # this node has quorum
     points: list[OwnershipFields]
     more: int  # number of matches omitted because of the size limit
+    known: NotRequired[bool]  # the name is that of a server or system, which may have no matches
 
 
 def legacy_alarms(status: NodeStatus) -> Iterator[Alarm]:

@@ -64,6 +64,17 @@ def candidates(
     return Candidates(all_nodes, PlacementMode(all_unfit), nobody_fit=True)
 
 
+def replicates(id: str, state: EligibilityState, penalty: int, chosen: Candidates) -> bool:
+    """Return whether a node should hold every data point of a replicated system.
+
+    Failing hooks and flapping do not exclude it, because its peers already hold everything and
+    there is nothing to fail over.
+    """
+    if state is EligibilityState.FAILING or (state is EligibilityState.FIT and not penalty):
+        return True
+    return id in chosen.servers and chosen.way is not PlacementMode.STAY
+
+
 def least_penalized(servers: Collection[str], penalties: Mapping[str, int]) -> frozenset[str]:
     """Return the servers that share the lowest penalty."""
     lowest = min((penalties.get(id, 0) for id in servers), default=0)

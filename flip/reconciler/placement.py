@@ -11,7 +11,7 @@ from flip.allocation.preferences import wishes
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config
 from flip.log import LISTED, Logger
-from flip.reconciler.candidates import Candidates, PlacementMode, stays_with
+from flip.reconciler.candidates import Candidates, PlacementMode, replicates, stays_with
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.resource_table import ResourceTable
@@ -176,18 +176,16 @@ class SystemPlacement:
     def _place_replicated(self) -> None:
         """Place a replicated system: this node wants every data point unless it is excluded.
 
-        Failing hooks and flapping do not exclude it, because its peers already hold everything and
-        there is nothing to fail over. A demoted node keeps its copy until a candidate holds one.
+        A demoted node keeps its copy until a candidate holds one.
         """
         name, data = self._system.name, frozenset(self._system.data)
         state = self._cluster_view.standings(name).get(self._me, EligibilityState.FIT)
-        penalized = state is EligibilityState.FIT and self._cluster_view.penalty(self._me, name)
-        if penalized and self._me not in self.candidates.servers:
+        if replicates(self._me, state, self._cluster_view.penalty(self._me, name), self.candidates):
+            own = data
+        elif state is EligibilityState.FIT:
             own = frozenset(
                 datum for datum in self._resource_table.claims() if not self._replaced(datum)
             )
-        elif state in (EligibilityState.FIT, EligibilityState.FAILING):
-            own = data
         elif self.candidates.way is PlacementMode.STAY:
             mine = self._resource_table.claims()
             own = frozenset(
@@ -196,7 +194,7 @@ class SystemPlacement:
                 if datum in mine or not self._cluster_view.claims(name, datum)
             )
         else:
-            own = data if self._me in self.candidates.servers else frozenset()
+            own = frozenset()
         if own != self.wanted:
             self.wanted = own
 

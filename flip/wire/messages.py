@@ -60,6 +60,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     :ivar revision: the number of the member's active revision plus one; 1 if it has none yet, 0 if
         it does not use revisions.
     :ivar restart: a `RestartState`.
+    :ivar impairments: encoded by `flip.wire.impairments`.
 
     An older node relays a record without the trailing fields. Their defaults must therefore sort
     below every other value, or the truncated copy would supersede the original.
@@ -79,6 +80,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     standings: Standings = b""
     revision: Incarnation = 0
     restart: Incarnation = 0
+    impairments: Standings = b""
 
     @property
     def stamp(self) -> tuple[int, int]:

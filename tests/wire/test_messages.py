@@ -109,7 +109,7 @@ class RollingUpgradeTests(SynchronousTestCase):
 
     def test_newer_records(self) -> None:
         """So are those at the end of an update and of a record."""
-        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, {"new": "field"}]
+        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", {"new": "field"}]
         update = ["a", record, None, 0, [], b"new", ["field"]]
         message = decode_datagram(pack([5, 5, 9, [update], "new field"]))
         expected = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", protocol=2)

@@ -1,0 +1,83 @@
+"""Collects a running node's view of the cluster for the health verdict."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from flip.config import System
+from flip.config.build import Layout, layout
+from flip.membership.roster import Member, State
+from flip.monitoring.impairments import impairments
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.verdict import Host, Transitions, Verdict, verdict
+from flip.wire.impairments import reported
+from flip.wire.messages import RestartState, Status
+
+
+class Availability(NamedTuple):
+    """The verdict, and the configured servers that a forced reconfiguration excluded."""
+
+    verdict: Verdict
+    lost: list[str]
+
+
+def availability(node: NodeParts) -> Availability:
+    """Judge the cluster as this node sees it."""
+    config, lost = node.config, []
+    hosts = {member.id: _host(node, member) for member in node.membership.roster}
+    configured = Layout(dict(config.servers), dict(config.systems))
+    revision = None if node.consensus is None else node.consensus.revision
+    if revision is not None and revision.number == config.revision:
+        outside = sorted(revision.wanted.keys() - hosts.keys())
+        lost = [id for id in outside if id in revision.lost]
+        hosts |= {id: Host("is down" if id in lost else "has not joined") for id in outside}
+        configured = layout(revision.file) if outside else configured
+    transitions = {name: _transitions(node, system) for name, system in config.systems.items()}
+    return Availability(verdict(config, configured, hosts, transitions), lost)
+
+
+def _host(node: NodeParts, member: Member) -> Host:
+    config, membership, record = node.config, node.membership, member.record
+    if member.id == config.id:
+        # The record lags until the reconciliation pass ends. A release counts only once it is
+        # published, because that is when it becomes known as a handover.
+        live, published = node.reconciler.claims(), membership.own.claims
+        own = {name: {**published.get(name, {}), **live.get(name, {})} for name in config.systems}
+        return Host(_absence(member), record, own, impairments=impairments(node))
+    state = membership.roster.state(member.id)
+    if not state.present:
+        absence = "is stopped" if state is State.LEFT else "is down"
+        return Host(absence, confirmed=member.id in membership.roster.confirmed)
+    claims = member.claims or {}
+    if membership.quorum_tracker.reachable.get(member.id) is False:
+        # Without quorum, nothing is known about it. With quorum, it is alive if no node suspects it
+        # any more, although this node has yet to probe it again.
+        known = claims if membership.in_touch else {}
+        return Host("is unreachable", record, known, responds=state is State.ALIVE)
+    same = record is not None and record.config_digest == config.digest
+    impaired = reported(record, config.servers if same else ())
+    return Host(_absence(member), record, claims, impairments=impaired)
+
+
+def _absence(member: Member) -> str | None:
+    """Return why a member that is present cannot be relied on in a failover, or None."""
+    record = member.record
+    if record is None:
+        return "has not responded yet"
+    if record.restart == RestartState.RESTARTING:
+        return "is restarting"
+    if record.status == Status.JOINING:
+        return "is not ready"
+    return None if record.status == Status.ACTIVE else "is shutting down"
+
+
+def _transitions(node: NodeParts, system: System) -> Transitions:
+    """Return a system's planned changes, except those whose hooks have failed on this node."""
+    found = node.moves.handovers.of(system)
+    reconciler = node.reconciler.systems.get(system.name)
+    failed = {} if reconciler is None else reconciler.failures()
+    if not failed:
+        return found
+    moving = {datum: owner for datum, owner in found.moving.items() if datum not in failed}
+    arriving = found.arriving - {node.config.id}
+    return found._replace(moving=moving, arriving=arriving, reconfigured=False)

@@ -1,0 +1,120 @@
+"""Tells a handover from an outage: which gaps in service are planned, and still on schedule."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from twisted.internet.interfaces import IReactorTime
+
+from flip.config import Config, System
+from flip.membership.roster import Change
+from flip.monitoring.move_causes import Cause
+from flip.monitoring.verdict import Transitions
+from flip.wire.messages import Record
+
+# The reasons of planned moves. After a request, the previous owner may also be the next one.
+REQUESTED = frozenset({"configuration", "drained", "restarting", "stopped"})
+PLANNED = REQUESTED | {"back", "division", "fit", "penalty", "returned", "undrained"}
+QUEUED = 0.5  # seconds that each hook may delay those behind it
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Loss:
+    """An owner's loss, or ongoing release, of some data points.
+
+    :ivar cause: None while nothing indicates that the owner must release them.
+    :ivar since: when the owner last held them; None if unknown, infinite if it still holds them.
+    :ivar taken: the new owner and the time, if its claim arrived before the owner's release did.
+    :ivar reported: whether the `unserved` event has been recorded.
+    :ivar released: whether this node was the owner and has recorded the `released` event.
+    :ivar began: when the owner started the release, if this node saw that.
+    """
+
+    owner: str
+    cause: Cause | None
+    since: float | None = math.inf
+    taken: tuple[str, float] | None = None
+    reported: bool = False
+    released: bool = False
+    began: float = -math.inf
+
+
+class Handovers:
+    """The recent planned changes of ownership.
+
+    :param losses: by system and data point; `MoveTracker` maintains them.
+    """
+
+    def __init__(
+        self, config: Config, clock: IReactorTime, losses: Mapping[str, Mapping[str, Loss]]
+    ) -> None:
+        self._config = config
+        self._clock = clock
+        self._losses = losses
+        self._added: dict[str, dict[str, float]] = {}  # when, by system and data point
+        self._reconfigured: dict[str, float] = {}  # by system
+        self._turned: dict[str, float] = {}  # by member: when its status or eligibility changed
+
+    def learn(self, change: Change) -> None:
+        """Apply a membership change."""
+        returned = change.state.present and not change.state_before.present
+        if returned or _role(change.record) != _role(change.record_before):
+            self._turned[change.member] = self._clock.seconds()
+
+    def switch(self, config: Config) -> None:
+        """Apply a new configuration."""
+        before, self._config, now = self._config, config, self._clock.seconds()
+        added, self._added = self._added, {}
+        for name, system in config.systems.items():
+            old, known = before.systems.get(name), added.get(name, {})
+            self._added[name] = {
+                datum: known.get(datum, now)
+                for datum in system.data
+                if datum in known or old is None or datum not in old.points
+            }
+            if system != old or config.servers_of(name) != before.servers_of(name):
+                self._reconfigured[name] = now
+
+    def of(self, system: System) -> Transitions:
+        """Return the transitions of a system that have not yet lasted longer than they should."""
+        now, config = self._clock.seconds(), self._config
+        gossip = config.gossip_interval + config.ping_timeout
+        began = now - gossip - _allowance(system)
+        added = self._added.get(system.name, {})
+        moving: dict[str, str | None] = {one: None for one, at in added.items() if at > began}
+        releasing, overtaken = {}, set()
+        for datum, loss in self._losses.get(system.name, {}).items():
+            reason = loss.cause and loss.cause.reason
+            moving.pop(datum, None)
+            if loss.taken is not None and reason != "double" and loss.taken[1] > now - gossip:
+                overtaken.add(datum)
+            if loss.since == math.inf:
+                # If the release of a group is stuck, some of its members are already gone.
+                if loss.began > began or not _is_group(system, datum):
+                    releasing[datum] = loss.owner
+            elif loss.since is not None and loss.since > began and reason in PLANNED:
+                moving[datum] = None if reason in REQUESTED else loss.owner
+        return Transitions(
+            moving,
+            releasing,
+            frozenset(overtaken),
+            frozenset(id for id, at in self._turned.items() if at > began),
+            self._reconfigured.get(system.name, -math.inf) > began,
+        )
+
+
+def _is_group(system: System, datum: str) -> bool:
+    return datum in system.special and len(system.special[datum].members) > 1
+
+
+def _allowance(system: System) -> float:
+    """Return the seconds within which a node normally acquires or releases its data points."""
+    members = max((len(point.members) for point in system.special.values()), default=1)
+    queued = 0 if system.provider else len(system.data) // system.hook_concurrency
+    return system.delay + members * (system.hook_timeout + queued * QUEUED)
+
+
+def _role(record: Record | None) -> object:
+    return record and (record.status, record.ineligible, record.standings)

@@ -1,0 +1,57 @@
+"""Determines this node's impairments, and publishes them in its record."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.interfaces import IDelayedCall
+
+from flip.membership.detector import rotation
+from flip.monitoring.parts import NodeParts
+from flip.wire.impairments import Impairments
+
+ROTATIONS = 4  # with only indirect acks from a peer, before packet loss is an unlikely explanation
+RECHECK = 0.25  # seconds between updates while impaired, so that peers soon learn of a recovery
+
+
+def impairments(node: NodeParts) -> Impairments:
+    """Return this node's current impairments."""
+    config, membership = node.config, node.membership
+    witness, tracker, voter = membership.witness, membership.quorum_tracker, node.lease_server.voter
+    silent = bool(node.silence.alarm or node.journal.trouble or node.journal.error)
+    patience = ROTATIONS * rotation(config) + config.ping_timeout
+    return Impairments(
+        no_witness=witness is not None and not witness.reached(),
+        no_grants=bool(voter.systems) and (silent or voter.barred()),
+        indirect=frozenset(
+            id
+            for id, vouched in tracker.last_word.items()
+            if vouched - tracker.last_ack.get(id, tracker.epoch) > patience
+            and tracker.reachable.get(id)
+        ),
+    )
+
+
+class ImpairmentReporter:
+    """Keeps the impairments in this node's record up to date.
+
+    :param running: returns the node's current parts.
+    """
+
+    def __init__(self, running: Callable[[], NodeParts]) -> None:
+        self._running = running
+        self._timer: IDelayedCall | None = None
+
+    def update(self) -> None:
+        """Publish the current impairments; call this periodically."""
+        self.stop()
+        node = self._running()
+        encoded = impairments(node).encode(node.config.servers)
+        node.membership.own.amend(impairments=encoded)
+        if encoded:
+            self._timer = node.clock.callLater(RECHECK, self.update)
+
+    def stop(self) -> None:
+        """Cancel the timer."""
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()

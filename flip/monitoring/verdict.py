@@ -1,0 +1,310 @@
+"""The health verdict as a pure function, which asks three questions about every data point.
+
+Is it served? By exactly one node, or by all that should in a replicated system? Would it still be
+served after the loss of any one host? The placement and the quorum rules are those of the nodes.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import NamedTuple
+
+from flip.alarms import Alarm, AlarmCode
+from flip.allocation.preferences import wishes
+from flip.allocation.topology import TOPOLOGIES
+from flip.config import Config, System
+from flip.config.build import Layout
+from flip.exclusive.lease import majority
+from flip.log import few
+from flip.membership.quorum import can_vote_down, has_quorum
+from flip.monitoring.status_types import DataStatus
+from flip.reconciler.candidates import Candidates, candidates, replicates
+from flip.wire.claims import Phase
+from flip.wire.eligibility import ExclusionCause, ailment, penalties, standing
+from flip.wire.impairments import Impairments
+from flip.wire.messages import Record
+
+NAMED = 5  # causes that a message lists
+ADD_VOTE = "Add an arbiter or a witness, or lower 'quorum'"
+
+
+class Host(NamedTuple):
+    """What is known about one configured server.
+
+    :ivar absence: why it takes no part in a failover, such as "is down"; None if it does.
+    :ivar claims: by system and data point; none if it is down.
+    :ivar responds: False if its claims may have outlived it.
+    :ivar confirmed: whether an operator confirmed that it is down.
+    """
+
+    absence: str | None = None
+    record: Record | None = None
+    claims: Mapping[str, Mapping[str, Phase]] = MappingProxyType({})
+    responds: bool = True
+    confirmed: bool = False
+    impairments: Impairments = Impairments()
+
+
+class Transitions(NamedTuple):
+    """The planned changes in one system that are still on schedule.
+
+    :ivar moving: the data points that were released or added. If the placement was the reason, the
+        value is the previous owner, whose acquisition would be a repair instead.
+    :ivar releasing: the owners that have started a release, and serve until it ends. Any other
+        releasing claim is the cleanup after a failed `alive` or an earlier run.
+    :ivar overtaken: the data points whose new owner's claim arrived before the release did.
+    :ivar arriving: the nodes that have just become active or eligible.
+    :ivar reconfigured: whether the system's configuration has just changed.
+    """
+
+    moving: Mapping[str, str | None] = MappingProxyType({})
+    releasing: Mapping[str, str] = MappingProxyType({})
+    overtaken: frozenset[str] = frozenset()
+    arriving: frozenset[str] = frozenset()
+    reconfigured: bool = False
+
+
+class Verdict(NamedTuple):
+    """The answers: `data` has the first two by system, and `risks` is empty if the third is yes."""
+
+    data: dict[str, DataStatus]
+    risks: list[Alarm]
+
+
+def verdict(
+    config: Config,
+    configured: Layout,
+    hosts: Mapping[str, Host],
+    transitions: Mapping[str, Transitions],
+) -> Verdict:
+    """Judge a cluster.
+
+    :param config: the active configuration, which has only the members.
+    :param configured: the configuration as written, which also has servers that are not members.
+    :param hosts: the servers of both.
+    """
+    now = _Cluster(config, hosts, None)
+    data = {
+        name: _service(now, config.systems.get(name, system), transitions.get(name, Transitions()))
+        for name, system in {**configured.systems, **config.systems}.items()
+    }
+    redundant = [
+        system
+        for name, system in config.systems.items()
+        if system.data and sum(name in one.systems for one in configured.servers.values()) > 1
+    ]
+    risks: dict[tuple[AlarmCode, str], Alarm] = {}
+    for lost in now.running if redundant else ():
+        after = _Cluster(config, hosts, lost)
+        for system in redundant:
+            if (risk := after.obstacle(system)) is not None:
+                risks.setdefault((risk.code, risk.subject), risk)
+    return Verdict(data, list(risks.values()))
+
+
+def _service(cluster: _Cluster, system: System, transitions: Transitions) -> DataStatus:
+    """Return which data points of a system lack an owner or a replica, or have two owners."""
+    served = {id: cluster.served(id, system, transitions.releasing) for id in cluster.hosts}
+    anywhere = set[str]().union(*served.values())
+    gaps = [datum for datum in system.data if datum not in anywhere]
+    twice: list[str] = []
+    incomplete: dict[str, list[str]] = {}
+    if TOPOLOGIES[system.type].single_owner:
+        moving = _moving(cluster, system, gaps, transitions)
+        twice = _twice(cluster, system, transitions)
+    else:
+        replicas = cluster.replicas(system)
+        moving = set(gaps if transitions.reconfigured and replicas else ())
+        for id in () if transitions.reconfigured else replicas:
+            lacking = [one for one in system.data if one in anywhere and one not in served[id]]
+            if lacking and id not in transitions.arriving:
+                incomplete[id] = lacking
+    return {
+        "points": len(system.data),
+        "unserved": [datum for datum in gaps if datum not in moving],
+        "twice": twice,
+        "moving": [datum for datum in gaps if datum in moving],
+        "incomplete": incomplete,
+    }
+
+
+def _twice(cluster: _Cluster, system: System, transitions: Transitions) -> list[str]:
+    """Return the data points that several hosts hold, or have failed to clean up in time."""
+    holders = Counter(
+        datum
+        for id, host in cluster.hosts.items()
+        for datum, phase in host.claims.get(system.name, {}).items()
+        if phase is Phase.HELD or (phase is Phase.RELEASING and id not in transitions.arriving)
+    )
+    return [one for one in system.data if holders[one] > 1 and one not in transitions.overtaken]
+
+
+def _moving(
+    cluster: _Cluster, system: System, gaps: list[str], transitions: Transitions
+) -> set[str]:
+    """Return the data points without an owner whose handover can be expected to complete."""
+    planned = transitions.moving.keys() & gaps
+    if not planned or cluster.obstacle(system) is not None:
+        return set()
+    return {
+        datum
+        for owner, data in cluster.placement(system).items()
+        for datum in data
+        if datum in planned and transitions.moving[datum] != owner
+    }
+
+
+class _Cluster:
+    """The cluster as it is, or as it would be without the host `lost`.
+
+    Only direct links count, because lease requests and the initial sync take no detour.
+
+    :ivar running: the members that take part, in placement order.
+    """
+
+    def __init__(self, config: Config, hosts: Mapping[str, Host], lost: str | None) -> None:
+        self.hosts = hosts
+        self.running = {
+            id: hosts[id] for id in config.servers if hosts[id].absence is None and id != lost
+        }
+        self._config = config
+        self._lost = lost
+        self._cut: dict[str, set[str]] = {}
+        for id, host in self.running.items():
+            for peer in host.impairments.indirect & self.running.keys():
+                self._cut.setdefault(id, set()).add(peer)
+                self._cut.setdefault(peer, set()).add(id)
+        self._confirmed = sum(host.confirmed for host in hosts.values())
+        self._quorate = {id for id in self.running if self._has_quorum(id)}
+
+    def _has_quorum(self, id: str) -> bool:
+        """Return whether a node has quorum, and the nodes that it lacks cannot vote it down."""
+        config, cut = self._config, len(self._cut.get(id, ()))
+        reached = len(self.running) - cut + self._confirmed
+        witnessed = not self.running[id].impairments.no_witness
+        quorate = has_quorum(config, reached, witnessed=witnessed, confirmed=self._confirmed)
+        return quorate and not (cut and can_vote_down(config, cut, witnessed=True))
+
+    def _detects_loss(self) -> bool:
+        witnessed = any(not self.running[id].impairments.no_witness for id in self._quorate)
+        voters = len(self._quorate)
+        return self._lost is None or can_vote_down(self._config, voters, witnessed=witnessed)
+
+    def _servers(self, system: System) -> dict[str, Record | None]:
+        listed = self._config.servers_of(system.name)
+        return {id: self.running[id].record for id in listed if id in self.running}
+
+    def _candidates(self, system: System) -> Candidates:
+        records, name = self._servers(system).items(), system.name
+        return candidates(
+            {id: standing(record, name) for id, record in records},
+            system.all_unfit,
+            {id: penalties(record).get(name, 0) for id, record in records},
+        )
+
+    def served(self, id: str, system: System, releasing: Mapping[str, str]) -> set[str]:
+        """Return the data points that a host serves. An address on a dead link does not answer."""
+        host = self.hosts[id]
+        unlinked = host.record and ailment(host.record, system.name) is ExclusionCause.LINK
+        if not host.responds or (unlinked and system.provider):
+            return set()
+        return {
+            datum
+            for datum, phase in host.claims.get(system.name, {}).items()
+            if phase is Phase.HELD or (phase is Phase.RELEASING and releasing.get(datum) == id)
+        }
+
+    def placement(self, system: System) -> dict[str, list[str]]:
+        """Return the data points that each server would be assigned."""
+        return TOPOLOGIES[system.type].divide(
+            system.data,
+            self._config.servers_of(system.name),
+            self._candidates(system).servers,
+            wishes(self._config, system.name),
+        )
+
+    def replicas(self, system: System) -> list[str]:
+        """Return the nodes that should hold every data point of a replicated system."""
+        chosen, name = self._candidates(system), system.name
+        return [
+            id
+            for id, record in self._servers(system).items()
+            if replicates(id, standing(record, name), penalties(record).get(name, 0), chosen)
+        ]
+
+    def obstacle(self, system: System) -> Alarm | None:
+        """Return what is missing to serve a system: an eligible node, quorum or lease voters."""
+        chosen, name = self._candidates(system), system.name
+        if not chosen.servers or chosen.nobody_fit:
+            text = f"{name}: if {self._lost} fails, no node can serve it"
+            return Alarm(AlarmCode.NO_STANDBY, _because(text, self._unable(system)), name, name)
+        if self._needs_no_failover(system, chosen):
+            return None
+        # The placement is expensive, and matters only if the candidates differ in what they can do.
+        owners = set(chosen.servers)
+        if self._cut or not owners <= self._quorate:
+            owners = {id for id, data in self.placement(system).items() if data}
+        if not (owners <= self._quorate and self._detects_loss()):
+            text = f"if {self._lost} fails, there is no quorum to fail over"
+            alarm = Alarm(AlarmCode.QUORUM_AT_RISK, _because(text, self._quorum_causes()))
+            return alarm if any(self._quorum_causes()) else alarm._replace(action=ADD_VOTE)
+        needed = majority(len(system.voters))
+        if system.exclusive and (left := self._fewest_voters(system, owners)) < needed:
+            text = (
+                f"{name}: if {self._lost} fails, {left} of {len(system.voters)} lease voters"
+                f" remain, {needed} required"
+            )
+            causes = self._voter_causes(system)
+            return Alarm(AlarmCode.VOTERS_AT_RISK, _because(text, causes), name, name)
+        return None
+
+    def _needs_no_failover(self, system: System, chosen: Candidates) -> bool:
+        """Return whether a healthy replica has everything, and would keep it without quorum."""
+        if TOPOLOGIES[system.type].single_owner or system.on_isolation != "hold":
+            return False
+        data = set(system.data)
+        return any(data <= self.served(id, system, {}) for id in chosen.servers)
+
+    def _fewest_voters(self, system: System, owners: set[str]) -> int:
+        running = self.running
+        voters = {
+            id for id in system.voters if id in running and not running[id].impairments.no_grants
+        }
+        return min(len(voters.difference(self._cut.get(id, ()))) for id in owners)
+
+    def _unable(self, system: System) -> Iterator[str]:
+        for id, host in self.hosts.items():
+            outside = id not in self._config.servers
+            if id == self._lost or not (outside or id in self._config.servers_of(system.name)):
+                continue
+            if host.absence is not None:
+                yield f"{id} {host.absence}"
+            elif host.record is not None and system.name in host.record.ineligible:
+                cause = ailment(host.record, system.name)
+                yield f"{id} is not eligible" + (f" ({cause.message})" if cause else "")
+
+    def _quorum_causes(self) -> Iterator[str]:
+        yield from (f"{id} {host.absence}" for id, host in self.hosts.items() if host.absence)
+        for id, host in self.running.items():
+            if host.impairments.no_witness:
+                yield f"{id} reaches no witness"
+        yield from self._cuts()
+
+    def _voter_causes(self, system: System) -> Iterator[str]:
+        for id in system.voters:
+            if self.hosts[id].absence is not None:
+                yield f"{id} {self.hosts[id].absence}"
+            elif self.hosts[id].impairments.no_grants and id != self._lost:
+                yield f"{id} grants no leases now"
+        yield from self._cuts()
+
+    def _cuts(self) -> Iterator[str]:
+        for id, peers in self._cut.items():
+            yield from (f"{id} cannot reach {peer} directly" for peer in sorted(peers) if id < peer)
+
+
+def _because(text: str, causes: Iterator[str]) -> str:
+    found = list(causes)
+    return f"{text}: {few(found, NAMED)}" if found else text

@@ -1,0 +1,232 @@
+"""Random stable states, in which each node's health verdict is compared with what machines serve.
+
+python -m tests.cluster.stable_states --count 2000
+"""
+
+import argparse
+import copy
+import os
+import random
+import traceback
+from collections import Counter
+from multiprocessing import Pool
+
+from flip.config.points import id_of
+from flip.monitoring.status import status
+from flip.simulation.faults import schedule_faults
+from flip.simulation.observer import WorldObserver
+from flip.simulation.schedules.schedule import Schedule
+
+FAULTS = 10  # seconds after the start at which faults begin; none of them ends
+STABLE = 50  # seconds after the start at which the nodes are asked
+FAILOVER = 20  # seconds that detection, a lease and the hooks take at most
+WITNESS = "10.0.0.254"
+
+
+def server(number, systems):
+    return {"ip": f"10.0.0.{number + 1}", "port": 2200, "systems": systems}
+
+
+def cluster(rng, *, sound):
+    """Return a configuration; a sound one tolerates the loss of a host while nothing is wrong."""
+    count = rng.choice([2, 2, 2, 3, 3, 3, 4, 5, 5, 7])
+    ids = [f"n{number}" for number in range(count)]
+    config = {"key": "secret", "servers": {id: server(n, []) for n, id in enumerate(ids)}}
+    if count % 2 == 0 and (rng.random() < 0.7 or (sound and count == 2)):
+        config["witness"] = {"ping": [WITNESS]}
+    elif not sound and rng.random() < 0.2:
+        config["quorum"] = rng.randint(count // 2 + 1, count)
+    systems = {}
+    for number, name in enumerate(["s", "t"][: rng.randint(1, 2)]):
+        for id in rng.sample(ids, rng.choice([1, 2, 2, 2, count, count, count])):
+            config["servers"][id]["systems"].append(name)
+        systems[name] = system(rng, number, ids, sound=sound)
+    return config | {"cluster": {"system": systems}}
+
+
+def system(rng, number, ids, *, sound):
+    data = [f"192.0.{number}.{n + 1}" for n in range(rng.randint(1, 4))]
+    found = {"type": rng.choice(["shard", "shard", "failover", "replicate"]), "data": data}
+    if found["type"] != "replicate" and rng.random() < 0.4:
+        found |= {"provider": "address", "config": {"interface": "eth0", "kernel_lease": 3000}}
+    else:
+        found |= {"alive": "ip_up", "down": "ip_down", "hook_timeout": 1000}
+    if found["type"] != "replicate" and len(ids) > 2 and rng.random() < 0.4:
+        found.get("config", {}).pop("kernel_lease", None)
+        voters = rng.sample(ids, rng.randint(3 if sound else 1, len(ids)))
+        found |= {"exclusive": True, "lease": 5000, "voters": voters}
+    else:
+        found["on_isolation"] = rng.choice(["hold", "release"])
+    if rng.random() < 0.5:
+        found["check"] = {"tcp": "127.0.0.1:5432", "interval": 2000, "fall": 1, "rise": 1}
+        found["all_unfit"] = rng.choice(["stay", "divide", "release"])
+    found["failback"] = rng.choice(["auto", "auto", "manual"])
+    return found
+
+
+def fault(rng, config):
+    """Return a lasting fault without its time."""
+    one, other = rng.sample(sorted(config["servers"]), 2)
+    systems = [config["cluster"]["system"][name] for name in config["servers"][one]["systems"]]
+    options = [f"{kind} {one}" for kind in ("reboot", "leave", "leave", "kill", "freeze")]
+    options += [f"cut {one}/{other}", f"cut {one}/{other}", f"cut-one-way {one}/{other}"]
+    options += [f"cut {one}"]
+    options += [f"no-witness {one}"] * 3 * ("witness" in config)
+    options += [f"drain {one}", f"fail-hook {one}/alive"] * 2 * bool(systems)
+    options += [f"fail-check {one}"] * 4 * any("check" in system for system in systems)
+    options += [f"link {one}"] * 2 * any("provider" in system for system in systems)
+    return rng.choice(options)
+
+
+def routine(rng, config):
+    """Return an operation after which nothing is wrong."""
+    one, at = rng.choice(sorted(config["servers"])), FAULTS + rng.randint(0, 4)
+    options = [f"{kind} {one}@{at}-{at + 3}" for kind in ("leave", "reboot", "upgrade")]
+    options += [f"drain {one}@{at}"] * 2 * bool(config["servers"][one]["systems"])
+    return rng.choice(options)
+
+
+def changed(rng, config):
+    """Return the configuration with one more data point or one more server."""
+    config = copy.deepcopy(config)
+    count, systems = len(config["servers"]), config["cluster"]["system"]
+    if rng.random() < 0.5 or "quorum" in config or "witness" in config:
+        systems["s"]["data"].append("192.0.9.1")
+    else:
+        config["servers"][f"n{count}"] = server(count, rng.choice([[], sorted(systems)]))
+    return config
+
+
+def generate(seed):
+    """Return a schedule, and whether nothing is wrong at its end."""
+    rng = random.Random(seed)
+    well = rng.random() < 0.25
+    config = cluster(rng, sound=well or rng.random() < 0.7)
+    faults = [routine(rng, config)] if rng.random() < 0.6 else []
+    if not well:
+        count = rng.choice([1, 1, 1, 2, 3])
+        faults += [f"{fault(rng, config)}@{FAULTS + 8 + 3 * n}" for n in range(count)]
+    files = {"changed": changed(rng, config)} if rng.random() < 0.25 else {}
+    if files:
+        faults.append(f"apply changed@{rng.choice([FAULTS - 2, FAULTS + 15])}")
+    if not well and rng.random() < 0.15:
+        gone = [one for one in faults if one.startswith("reboot") and "-" not in one]
+        faults += [f"confirm-down {one.split()[1].partition('@')[0]}@{FAULTS + 20}" for one in gone]
+    return Schedule(config, seed, STABLE, tuple(faults), files=files), well
+
+
+def misplaced(world, results, file, *, lost=None):
+    """Return the data points that no machine serves, or that several do and should not."""
+    found = []
+    for name, settings in file["cluster"]["system"].items():
+        if lost and sum(name in one["systems"] for one in file["servers"].values()) < 2:
+            continue  # the configuration gives it no standby
+        for point in ((name, id_of(written)) for written in settings["data"]):
+            owners = [one.id for one in world.machines.values() if point in one.served]
+            working = [id for id in owners if results.works(world[id], point)]
+            if not working or (len(owners) > 1 and settings["type"] != "replicate"):
+                found.append(f"{point} is on {owners}, and works on {working}")
+    return found
+
+
+class AliveResults(WorldObserver):
+    """The data points whose last `alive` failed, which a machine still counts as served."""
+
+    def __init__(self):
+        self.failed = set()
+
+    def hook_ended(self, machine, call, good):
+        if call.event == "alive":
+            change = self.failed.discard if good else self.failed.add
+            change((machine.id, call.system, call.datum))
+
+    def works(self, machine, point):
+        return machine.whole(point) and (machine.id, *point) not in self.failed
+
+
+def after_power_off(world, results, file, id):
+    """Return what is misplaced after a host has lost power. A child process takes the damage."""
+    reading, writing = os.pipe()
+    if (pid := os.fork()) == 0:
+        try:
+            try:
+                world[id].reboot()
+                world[id].retired = True
+                world.run(FAILOVER)
+                text = "\n".join(misplaced(world, results, file, lost=id))
+            except BaseException:  # noqa: BLE001
+                text = traceback.format_exc()
+            os.write(writing, text.encode())
+        finally:
+            os._exit(0)
+    os.close(writing)
+    with open(reading) as pipe:
+        text = pipe.read()
+    assert os.waitpid(pid, 0)[1] == 0
+    return [f"without {id}: {line}" for line in text.splitlines()]
+
+
+def judge(seed):
+    """Return the outcome of a seed ("well", "OK" or "not OK"), and each wrong verdict."""
+    schedule, well = generate(seed)
+    world, results = schedule.world(), AliveResults()
+    world.observe(results)
+    try:
+        schedule_faults(world, schedule.parsed)
+        world.start()
+        world.run(STABLE)
+        nodes = [one for one in world.machines.values() if one.running]
+        troubles = {one.id: status(one.running_node.parts)["troubles"] for one in nodes}
+        content = [id for id, found in troubles.items() if not found]
+        wrong = [f"nothing is wrong, but {id} reports {found}" for id, found in troubles.items()]
+        wrong = wrong if well and len(content) < len(nodes) else []
+        if content:
+            broken = consequences(world, results, file_of(world[content[0]], schedule))
+            wrong += [f"{content} report OK, but {text}" for text in broken]
+        return "well" if well else "OK" if content else "not OK", wrong
+    except Exception:  # noqa: BLE001
+        return "error", [traceback.format_exc()]  # a pool cannot return every exception
+    finally:
+        world.close()
+
+
+def file_of(machine, schedule):
+    """Return the file that is committed, according to a machine."""
+    consensus = machine.running_node.parts.consensus
+    return consensus.revision.file if consensus and consensus.revision else schedule.config
+
+
+def consequences(world, results, file):
+    """Return what is misplaced now, or would be after each host in turn has lost power."""
+    known = {id for id, _, _ in results.failed}
+    for machine in world.machines.values():
+        if machine.id not in known:
+            machine.failing.clear()  # no node can know that a hook would fail before it has run
+    found = misplaced(world, results, file)
+    for id in list(world.machines):
+        found += after_power_off(world, results, file, id)
+    return found
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--first", type=int, default=0)
+    parser.add_argument("--count", type=int, default=2000)
+    options = parser.parse_args()
+    seeds, outcomes, failed = range(options.first, options.first + options.count), Counter(), 0
+    with Pool() as pool:
+        for seed, (outcome, wrong) in zip(seeds, pool.imap(judge, seeds), strict=True):
+            outcomes[outcome] += 1
+            if wrong:
+                failed += 1
+                print(f"seed {seed}: {generate(seed)[0]}", *wrong, sep="\n    ", flush=True)
+    print(
+        f"seeds {seeds[0]} to {seeds[-1]}: {len(seeds) - failed} states passed, {failed} failed;"
+        f" nothing wrong in {outcomes['well']}, a fault but some node OK in {outcomes['OK']},"
+        f" no node OK in {outcomes['not OK']}"
+    )
+    return bool(failed)
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())
