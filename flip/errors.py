@@ -69,12 +69,14 @@ class RevokedKeyPacket(UnauthenticPacket):
     """A packet was encrypted with a revoked key.
 
     :ivar sender: the sender ID in the packet.
+    :ivar payload: its content, which anyone who has the revoked key could have written.
     """
 
-    def __init__(self, sender: str, key: bytes) -> None:
+    def __init__(self, sender: str, key: bytes, payload: bytes = b"") -> None:
         super().__init__(f"(from {sender}; run 'flip invite {sender}' to let it join again)")
         self.sender = sender
         self.key = key
+        self.payload = payload
 
 
 class ReplayedPacket(WireError):

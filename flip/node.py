@@ -146,6 +146,8 @@ class Node(OrderedService):
         for component in self._components():
             component.setServiceParent(self)
         super().startService()
+        if parts.adopted and reconciler.ownership.held:
+            membership.refusals.ready()
 
     def _components(self) -> list[Component]:
         """Return the child services in start and reconfiguration order; they stop in reverse."""

@@ -128,7 +128,7 @@ Warnings are printed by `flip check` and logged at startup. flip warns about:
 - a quorum that is not a majority, or that cannot be reached when one node is down;
 - a key that is shorter than 16 characters, is not secret (a published example or a placeholder),
   or is readable by every user of the host;
-- a witness that could give quorum to both sides of a partition, with more than two servers;
+- a witness that has no tie to break, or that could give quorum to both halves of a larger cluster;
 - an even number of voters in an exclusive system;
 - an interface (`config.interface`) that does not exist on this host;
 - a route or rule with an interface or a `src` that does not exist on this host;

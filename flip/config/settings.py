@@ -153,8 +153,8 @@ TOP = (
         structure('an object with "ping"', WITNESS),
         None,
         "Configures a tiebreaker outside the cluster that every node can ping, such as the gateway."
-        " A reachable witness counts as one more vote and one more reachable node, so the survivor"
-        " of a two-node cluster takes over, but a fully isolated node does not. Not allowed with"
+        " A reachable witness gives quorum to exactly half of the servers, so the survivor of a"
+        " two-node cluster takes over, but a fully isolated node does not. Not allowed with"
         " exclusive systems. See the `witness` section below.",
         "none",
     ),

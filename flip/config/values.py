@@ -8,6 +8,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from flip.config.quorum import can_tie
+
 ERA = 1_000_000  # revision numbers per forced reconfiguration; more than operators will ever use
 
 # A name or path, which receives flip's arguments, or an argument list, which is run as it is.
@@ -379,9 +381,14 @@ class Config:
         return self.revision // ERA
 
     @property
+    def witness_counts(self) -> bool:
+        """True if this node has a witness, and the cluster can have a tie for it to break."""
+        return self.witness is not None and can_tie(len(self.servers), self.quorum)
+
+    @property
     def two_sided(self) -> bool:
         """True if both sides of a network partition can have quorum."""
-        return self.witness is not None or 2 * self.quorum <= len(self.servers)
+        return self.witness_counts or 2 * self.quorum <= len(self.servers)
 
     def servers_of(self, system: str) -> tuple[str, ...]:
         """Return the IDs of the servers that list a system, in placement order."""

@@ -83,7 +83,7 @@ def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
         return  # a join file may not list all servers
     if count == 1:
         yield ValidationIssue(("servers",), "there is only one server, so no failover is possible")
-    elif needed == count and config.witness is None:
+    elif needed == count and not config.witness_counts:
         remedy = "add an arbiter (a third server without systems) or a witness that both can ping"
         if count > 2:
             remedy = f"lower the quorum to {count // 2 + 1}, a majority"
@@ -98,18 +98,22 @@ def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    count, enough = len(config.servers), config.quorum - 1
+    count = len(config.servers)
     if config.witness is None or config.joining:
         return
     if count == 1:
         yield ValidationIssue(("witness",), "a single-node cluster needs no witness; remove it")
-    elif count > 2 and 2 * enough <= count:
-        remedy = "remove it, because an odd number of servers needs no tiebreaker"
-        if count % 2 == 0:
-            remedy = "use an arbiter (one more server without systems) instead"
+    elif not config.witness_counts:
         message = (
-            f"with the witness, {enough} of {count} nodes form a quorum, so both sides of a"
-            f" partition can take over all resources if both reach it (split brain); {remedy}"
+            f"a witness only breaks a tie, and {count} servers with a quorum of {config.quorum}"
+            " have none; remove it"
+        )
+        yield ValidationIssue(("witness",), message)
+    elif count > 2:
+        message = (
+            f"with the witness, {count // 2} of {count} nodes form a quorum, so both sides of a"
+            " partition can take over all resources if both reach it (split brain); use an arbiter"
+            " (one more server without systems) instead"
         )
         yield ValidationIssue(("witness",), message)
 

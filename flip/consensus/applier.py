@@ -153,6 +153,8 @@ class RevisionApplier:
     def _admit(self, revision: Revision) -> None:
         addresses = {id: (one["ip"], int(one["port"])) for id, one in revision.wanted.items()}
         revoked = dict.fromkeys((*revision.revoked[:1], *revision.revoked[-RECOGNIZED:]))
+        removed = {*revision.left, *revision.lost} - revision.members.keys()
+        self._membership.refusals.removed = removed | revision.leaving.keys()
         self._membership.admit(
             sorted({*revision.wanted, *revision.left, *revision.lost}),
             revision.lost | addresses,

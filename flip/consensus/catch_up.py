@@ -1,4 +1,4 @@
-"""Sends the committed revision to nodes that may lack it, and detects rejection by peers."""
+"""Sends the committed revision to nodes that may lack it, and detects a revoked key."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from flip.membership.service import Membership
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
 
 SELDOM = 16  # ticks between attempts to reach a node that is probably gone
-REJECTIONS = 2  # closed connections that raise an alarm
+REJECTIONS = 2  # closed connections that lead to an inquiry
 
 
 class RevisionCatchUp:
@@ -56,7 +56,6 @@ class RevisionCatchUp:
         roster, me = self._membership.roster, self._acceptor_set.me
         if self._rejections and self._has_peers():
             self._rejections = 0
-            self._applier.clear(AlarmCode.NODE_REJECTED)
         if self._revoked_by is not None:
             self._exchange([self._revoked_by])
         elif revision is None:
@@ -112,12 +111,8 @@ class RevisionCatchUp:
         unknown = peer in roster and roster[peer].record is None
         if failure.check(SyncFailed) and unknown and not self._has_peers():
             self._rejections += 1
-            if self._rejections == REJECTIONS and not self._applier.retired:
-                message = (
-                    f"{peer} is running but rejects this node: it does not know {me}, or uses a"
-                    " different key"
-                )
-                self._applier.say(Alarm(AlarmCode.NODE_REJECTED, message, action=action))
+            if self._rejections >= REJECTIONS and not self._applier.retired:
+                self._membership.refusals.suspect(peer)
 
     def _resume(self, peer: str) -> None:
         if peer == self._revoked_by:

@@ -159,8 +159,8 @@ class ConsensusService:
 
     @property
     def trouble(self) -> str:
-        """The text of `alarm`; empty if there is none."""
-        return str(self.alarm or "")
+        """The text of `alarm`, or else of a refusal by a peer; empty if there is neither."""
+        return str(self.alarm or self._membership.refusals.alarm or "")
 
     @property
     def former(self) -> Mapping[str, Any] | None:

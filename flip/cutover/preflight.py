@@ -92,7 +92,7 @@ class CutoverScope:
         cluster = self.cluster
         others = [id for id in cluster.servers if id not in self.hosts]
         stopped = [id for id in others if id in self._without or not self._runs_flip(id)]
-        voters = len(others) - len(stopped) + (cluster.witness is not None)
+        voters = len(others) - len(stopped) + cluster.witness_counts
         if len(self.hosts) + voters < cluster.quorum:
             raise CutoverFailed(
                 f"flip would have {len(self.hosts) + voters} of the {cluster.quorum} votes that it"

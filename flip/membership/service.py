@@ -26,6 +26,7 @@ from flip.membership.listening import NodeSockets
 from flip.membership.member import OPERATOR, spoken
 from flip.membership.own_record import OwnRecord
 from flip.membership.quorum import QuorumTracker
+from flip.membership.refusals import Refusals
 from flip.membership.roster import Change, Claims, Roster
 from flip.membership.sync import Sync
 from flip.membership.triggered_probes import PeerSearch
@@ -73,9 +74,12 @@ class Membership(Service):
         self.lag_monitor = LagMonitor(reactor, lag_period(config), self._late)
         self.roster = Roster(config.id, config.servers, config.quorum, _lists(config))
         self.witness = Witnesses.of(config, reactor, rng, echo, self.judge)
-        reached = self.witness.reached if self.witness else None
+        reached = self._witnessed if self.witness else None
         self.quorum_tracker = QuorumTracker(
             self.roster, config.ping_timeout, reactor.seconds, reached
+        )
+        self.refusals = Refusals(
+            config, reactor, seal, self.roster, self.quorum_tracker, self.judge
         )
         self._confirmations = Confirmations(self.roster, self.quorum_tracker)
         self._seal = seal
@@ -248,7 +252,8 @@ class Membership(Service):
         if config.witness != before.witness:
             self._replace_witnesses(config, echo)
         witness = self.witness
-        self.quorum_tracker.switch(config.ping_timeout, witness.reached if witness else None)
+        self.quorum_tracker.switch(config.ping_timeout, self._witnessed if witness else None)
+        self.refusals.switch(config)
         self._confirmations.switch()
         self._dissemination.switch(self._room(config))
         addresses = _addresses(config)
@@ -278,6 +283,10 @@ class Membership(Service):
         if self.witness is not None and self.running:
             self.witness.start()
 
+    def _witnessed(self, since: float) -> bool:
+        usable = self._config.witness_counts and not self.refusals.blocks_witness
+        return usable and self.witness is not None and self.witness.reached(since)
+
     def _room(self, config: Config) -> int:
         return news_room(config.max_packet, self._seal.overhead, config.servers)
 
@@ -289,6 +298,7 @@ class Membership(Service):
         if self.witness is not None:
             self.witness.start()
         self.detector.start()
+        self.refusals.start()
         self.judge()
 
     def stopService(self) -> Deferred[None]:
@@ -303,6 +313,7 @@ class Membership(Service):
         if self.witness is not None:
             self.witness.stop()
         self._search.stop()
+        self.refusals.stop()
         self._exchange.stop()
         self.sync.stop()
         self.protocol.mute = True
@@ -350,6 +361,8 @@ class Membership(Service):
             if self.quorum_tracker.in_touch and not was_in_touch:
                 self.detector.hear_out()
             _call_each(self._quorum_observers)
+        if self.quorum_tracker.settled:
+            self.refusals.ready()
         if self.running:
             self._search.follow(in_touch=self.quorum_tracker.in_touch)
         self._anti_entropy.look()

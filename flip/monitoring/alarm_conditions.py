@@ -36,6 +36,8 @@ def _configuration(node: NodeParts) -> Iterator[Alarm]:
             yield Alarm(AlarmCode.NODE_OUTDATED, message, id)
     if node.consensus is not None and node.consensus.alarm is not None:
         yield node.consensus.alarm
+    elif (refused := node.membership.refusals.alarm) is not None:
+        yield refused
     elif node.config.joining:
         message = "join incomplete: this node has not yet received the cluster configuration"
         yield Alarm(AlarmCode.JOIN_INCOMPLETE, message)
@@ -55,7 +57,7 @@ def _membership(node: NodeParts) -> Iterator[Alarm]:
         message = f"an operator confirmed that {id} is down; this applies until {id} rejoins"
         yield Alarm(AlarmCode.NODE_CONFIRMED_DOWN, message, id)
     witness = node.membership.witness
-    if witness is not None and witness.missing:
+    if witness is not None and witness.missing and node.config.witness_counts:
         why = f" ({witness.trouble})" if witness.trouble else ""
         message = f"no witness responds{why}: if a node fails, there may be no quorum to fail over"
         yield Alarm(AlarmCode.WITNESS_UNREACHABLE, message)

@@ -137,6 +137,8 @@ class MembershipLogger:
                 why = f"{reached} of {total} nodes reachable including this one, {needed} required"
                 if reached >= needed:
                     why = "waiting for fresh responses from peers"
+                elif membership.refusals.blocks_witness:
+                    why += " because a running peer refuses this node"
                 elif reached >= quorum_tracker.needed(witnessed=True):
                     why += " because no witness responds"
                 effect = "this node acquires no resources until quorum is restored"

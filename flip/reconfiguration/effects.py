@@ -11,6 +11,7 @@ from flip.config.resources import slots
 from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
 from flip.log import few
+from flip.membership.quorum import has_quorum
 from flip.reconfiguration.inspection import interface_of, sets_addresses
 from flip.wire.messages import ConsensusResponse
 
@@ -93,8 +94,9 @@ def partitions(change: Proposal) -> Iterator[str]:
             f"servers: {few(moved, LISTED)} would change their address at once and could lose"
             " contact; change one server at a time"
         )
-    running = sum(id in change.present for id in after) + (change.after.witness is not None)
-    if change.before.quorum <= running < change.after.quorum:
+    running = sum(id in change.present for id in after)
+    had, has = (has_quorum(one, running, witnessed=True) for one in (change.before, change.after))
+    if had and not has:
         yield f"quorum: {change.after.quorum} cannot be reached with the nodes that are running"
 
 

@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 
 from flip.config import Config
 from flip.config.build import agreed, seen_by
+from flip.config.quorum import nodes_needed
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.revision import encode, first, shared
 from flip.errors import ConfigError
@@ -251,15 +252,14 @@ class World(Environment[Machine]):
     def needed(self, id: str) -> int:
         """Return how many machines, itself included, a machine must reach to have quorum.
 
-        A reachable witness counts as one vote, so one machine fewer is needed.
+        A reachable witness lets exactly half of the servers act.
         """
         base = self.machines[id].config
         if base.witness is None:
             return base.quorum
         here = self.machines[id].address
-        if any(self.network.mutual(here, witness) for witness in base.witness.addresses):
-            return base.quorum - 1
-        return max(base.quorum, len(base.servers) // 2 + 1)
+        reached = any(self.network.mutual(here, witness) for witness in base.witness.addresses)
+        return nodes_needed(len(base.servers), base.quorum, witnessed=reached)
 
     def fault(self, text: str, began: bool = True) -> None:
         """Notify observers of the start of a fault, or of its end if `began` is False."""

@@ -254,8 +254,8 @@ class Seal:
             if channel is Transport.UDP:
                 raise
             former = [self._ciphers(key, sender, boot) for key in self.revoked]
-            _, key = _open(former, header, packet[end:], sender)
-            raise RevokedKeyPacket(sender, self.revoked[key]) from None
+            payload, key = _open(former, header, packet[end:], sender)
+            raise RevokedKeyPacket(sender, self.revoked[key], payload) from None
         if run is None:
             run = self._runs.setdefault(sender, {})[boot] = _Run(ciphers)
             self._evict_runs(sender)

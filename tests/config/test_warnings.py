@@ -124,16 +124,16 @@ class QuorumTests(ConfigurationCase):
             "witness: with the witness, {} nodes form a quorum, so both sides of a partition can"
             " take over all resources if both reach it (split brain); {}"
         )
-        odd = expected.format(
-            "1 of 3", "remove it, because an odd number of servers needs no tiebreaker"
-        )
-        assert_that(self.warnings(), equal_to([odd]))
+        idle = "witness: a witness only breaks a tie, and {} have none; remove it"
+        assert_that(self.warnings(), equal_to([idle.format("3 servers with a quorum of 2")]))
         self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
         self.description["quorum"] = 3
         cure = "use an arbiter (one more server without systems) instead"
         assert_that(self.warnings(), equal_to([expected.format("2 of 4", cure)]))
         self.description["quorum"] = 4
-        assert_that(self.warnings(), empty())
+        unreachable, witness = self.warnings()
+        assert_that("no failover is possible" in unreachable, equal_to(True))
+        assert_that(witness, equal_to(idle.format("4 servers with a quorum of 4")))
 
     def test_witness_of_one(self) -> None:
         """A server alone needs no witness."""
@@ -446,7 +446,7 @@ class DataTests(ConfigurationCase):
         self.systems["ip"]["data"] = ["192.0.2.10/24", "192.0.2.11"]
         self.systems["ip"]["check"] = {"http": "http://192.0.2.10:80/"}
         self.description["witness"] = {"ping": ["192.0.2.11"]}
-        self.description["quorum"] = 3
+        del self.servers["flip2"]
         expected = [
             "cluster.system.ip.check.http: 192.0.2.10 is a VIP of system ip, so the check tests"
             " its current owner instead of this node; use an address that does not move",

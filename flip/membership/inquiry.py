@@ -1,0 +1,144 @@
+"""An inquiry over TCP, which finds out whether a daemon runs at a silent peer's address.
+
+A daemon ignores the datagrams of a node that it does not accept, so over UDP it looks dead. Over
+TCP, every version reads the first frame and then answers or closes the connection. A kernel or a
+proxy can close a connection too, but does not wait for the end of a frame. The inquiry therefore
+holds back its last byte for a moment, and only a reaction to that byte counts.
+
+The evidence comes only from connections that this node opens to a configured address. Nothing that
+a stranger sends can create it, or cause an inquiry.
+"""
+
+from __future__ import annotations
+
+import enum
+import struct
+from collections.abc import Collection
+from typing import Any
+
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.error import ConnectError
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.protocol import ClientCreator, connectionDone
+from twisted.python.failure import Failure
+
+from flip.errors import RevokedKeyPacket, SyncFailed, UnknownSender, WireError
+from flip.membership.sync import LAST, Address, SyncProtocol
+from flip.wire.messages import Ballot, ConsensusRequest, KeyRevoked, RequestType, decode_sync
+from flip.wire.seal import Seal
+
+# It changes nothing on the peer, and is answered for guests as well as for members.
+QUESTION = ConsensusRequest(0, 0, RequestType.TELL, 0, Ballot(0, 0, ""))
+
+
+class Reaction(enum.Enum):
+    """What a running daemon did with an inquiry."""
+
+    REJECTS = enum.auto()  # it does not accept this node's ID, key or protocol version
+    ANSWERS = enum.auto()  # it accepts this node, but its datagrams do not arrive here
+    REPLACED = enum.auto()  # it accepts this node, but is not the configured peer
+
+
+async def inquire(
+    reactor: Any, seal: Seal, peer: str, address: Address, pause: float, removed: Collection[str]
+) -> Reaction | None:
+    """Return the reaction of the daemon at `address`; the caller must limit the time.
+
+    :param pause: seconds for which the last byte is held back.
+    :param removed: the IDs of the nodes that were removed from the cluster.
+    :returns: None if no daemon reacts, or only one that was removed or uses a revoked key.
+    """
+    try:
+        protocol = await _connect(reactor, seal, address, pause)
+    except ConnectError:
+        return None
+    protocol.send(peer, QUESTION)
+    try:
+        sender, answer = await protocol.message
+    except SyncFailed:
+        if not protocol.rejected:
+            return None
+        asked = [_has_key(reactor, seal, peer, address, key) for key in seal.revoked]
+        revoked = await gatherResults([*map(Deferred.fromCoroutine, asked)], consumeErrors=True)
+        return None if any(revoked) else Reaction.REJECTS
+    except UnknownSender:
+        return Reaction.REPLACED
+    except WireError:
+        return None  # a different program has the port
+    finally:
+        protocol.abort()
+    if sender in removed:
+        return None
+    if isinstance(answer, KeyRevoked):
+        return Reaction.REJECTS
+    return Reaction.ANSWERS if sender == peer else Reaction.REPLACED
+
+
+async def _has_key(reactor: Any, seal: Seal, peer: str, address: Address, key: bytes) -> bool:
+    """Return whether the daemon at `address` still accepts a revoked key."""
+    try:
+        protocol = await _connect(reactor, seal, address, 0.0)
+    except ConnectError:
+        return False
+    protocol.send(peer, QUESTION, key)
+    try:
+        await protocol.message
+    except RevokedKeyPacket as reply:
+        return not _reports_revocation(reply.payload)
+    except (SyncFailed, WireError):
+        pass
+    finally:
+        protocol.abort()
+    return False
+
+
+def _reports_revocation(frame: bytes) -> bool:
+    try:
+        return frame[:1] == LAST and isinstance(decode_sync(frame[1:]), KeyRevoked)
+    except WireError:
+        return False
+
+
+def _connect(reactor: Any, seal: Seal, address: Address, pause: float) -> Deferred[_Inquiry]:
+    creator = ClientCreator(reactor, _Inquiry, reactor, seal, pause)
+    connected: Deferred[_Inquiry] = creator.connectTCP(*address)
+    return connected
+
+
+class _Inquiry(SyncProtocol):
+    """A connection that sends one frame, and its last byte only after `pause` seconds."""
+
+    def __init__(self, clock: IReactorTime, seal: Seal, pause: float) -> None:
+        super().__init__(clock, seal)
+        self._pause = pause
+        self._rest: IDelayedCall | None = None
+        self._complete = self._replied = False
+
+    @property
+    def rejected(self) -> bool:
+        """Once the connection is closed, whether the peer took the whole frame and sent nothing."""
+        return self._complete and not self._replied
+
+    def sendString(self, string: bytes) -> None:
+        """Send all of a frame but its last byte."""
+        self._write(struct.pack(self.structFormat, len(string)) + string[:-1])
+        self._rest = self._clock.callLater(self._pause, self._finish, string[-1:])
+
+    def dataReceived(self, data: bytes) -> None:
+        """Note that the peer has replied, and parse the reply."""
+        self._replied = True
+        super().dataReceived(data)
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        """Discard the last byte if it has not been sent."""
+        if self._rest is not None and self._rest.active():
+            self._rest.cancel()
+        super().connectionLost(reason)
+
+    def _finish(self, last: bytes) -> None:
+        self._complete = True
+        self._write(last)
+
+    def _write(self, data: bytes) -> None:
+        assert self.transport is not None
+        self.transport.write(data)

@@ -1,0 +1,214 @@
+"""The peers that answer no ping although their daemon is running (R1, refusal).
+
+A witness breaks a tie against a silent peer. A peer that refuses this node is not silent: it keeps
+serving, so a starting node that outvoted it would serve everything a second time. A node that has
+been ready keeps its witness, or starting a misconfigured peer would take away its quorum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+from flip.alarms import Alarm, AlarmCode
+from flip.config import Config
+from flip.log import Logger
+from flip.membership.inquiry import Reaction, inquire
+from flip.membership.probe import TRIES
+from flip.membership.quorum import QuorumTracker
+from flip.membership.repeat import repeating
+from flip.membership.roster import Roster
+from flip.membership.sync import TIME_LIMIT
+from flip.wire.seal import Seal
+
+# The message and the remedy.
+TEXTS = {
+    Reaction.REJECTS: (
+        "{peer} is running but rejects this node: it does not know {me}, or uses a different key"
+        " or protocol version",
+        "Run 'flip invite {me}' there, then 'flip join' here",
+    ),
+    Reaction.ANSWERS: (
+        "{peer} is running but does not answer this node's pings: it has a different address for"
+        " {me}, or UDP is blocked",
+        "Correct servers.{me} on {peer}, or open UDP on the same port as TCP",
+    ),
+    Reaction.REPLACED: (
+        "a different node is running at the address of {peer}",
+        "Correct servers.{peer} here, or stop that node",
+    ),
+}
+
+_log = Logger()
+
+
+class Refusals:
+    """Inquires about silent peers, and keeps the result of the latest inquiry about each.
+
+    A starting node in a tie inquires with every try of its first probe, so that it knows of a
+    refusal before it can vote. A refusal is checked again once per `ping_timeout`, and ends with
+    the first inquiry to which no daemon reacts.
+
+    :param changed: called whenever `blocks_witness` may have changed.
+    :ivar starting: whether this node has yet to become ready, or to adopt resources.
+    :ivar removed: the IDs of the nodes that were removed from the cluster, or are leaving it.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        reactor: Any,
+        seal: Seal,
+        roster: Roster,
+        quorum_tracker: QuorumTracker,
+        changed: Callable[[], None],
+    ) -> None:
+        self.starting = True
+        self.removed: Collection[str] = ()
+        self._config = config
+        self._reactor = reactor
+        self._seal = seal
+        self._roster = roster
+        self._quorum_tracker = quorum_tracker
+        self._changed = changed
+        self._reactions: dict[str, Reaction] = {}
+        self._asked: dict[str, float] = {}  # the start of the latest inquiry
+        self._known: dict[str, float] = {}  # the start of the latest one that has ended
+        self._pending: list[Deferred[Reaction | None]] = []
+        self._running = False
+        self._loop = repeating(reactor, self._round, "the inquiry about silent peers")
+        quorum_tracker.on_reached(self._reached)
+
+    @property
+    def blocks_witness(self) -> bool:
+        """True if this node must not use its witness."""
+        return self.starting and bool(self._reactions)
+
+    @property
+    def alarm(self) -> Alarm | None:
+        """The alarm about the first peer that refuses this node, if there is one."""
+        for peer, reaction in self._reactions.items():
+            message, action = (one.format(peer=peer, me=self._config.id) for one in TEXTS[reaction])
+            if self.starting and self._config.witness_counts:
+                message += ". This node acquires no resources while that lasts"
+            return Alarm(AlarmCode.NODE_REJECTED, message, action=action)
+        return None
+
+    def start(self) -> None:
+        """Start inquiring."""
+        self._running = True
+        self._watch()
+
+    def stop(self) -> None:
+        """Abort all inquiries."""
+        self._running = False
+        if self._loop.running:
+            self._loop.stop()
+        for inquiry in list(self._pending):
+            inquiry.cancel()
+
+    def switch(self, config: Config) -> None:
+        """Apply a new configuration; refusals by the remaining peers are checked again."""
+        self._config = config
+        for known in (self._reactions, self._asked, self._known):
+            for peer in known.keys() - config.servers.keys():
+                del known[peer]
+        if self._loop.running:
+            self._loop.stop()
+        self._watch()
+
+    def ready(self) -> None:
+        """Record that this node is ready; a node with only a join file has not started yet."""
+        if not self._config.joining:
+            self.starting = False
+
+    def suspect(self, peer: str) -> None:
+        """Inquire about a peer that has closed a connection, unless it is known to refuse."""
+        if self._running and peer not in self._reactions and self._matters(peer):
+            self._ask(peer)
+
+    @property
+    def _timeout(self) -> float:
+        """Seconds for one inquiry; it must end before the connection's own limit closes it."""
+        return min(self._config.ping_timeout, TIME_LIMIT / 2)
+
+    @property
+    def _may_need_witness(self) -> bool:
+        return self.starting and self._config.witness_counts and not self._config.joining
+
+    def _watch(self) -> None:
+        if self._running and not self._loop.running and (self._may_need_witness or self._reactions):
+            self._loop.start(self._timeout / TRIES, now=False)
+
+    def _opponents(self) -> list[str]:
+        """Return the peers that this starting node would outvote with its witness."""
+        if not self._may_need_witness or self._roster.confirmed:
+            return []
+        silent = [id for id in self._roster.others if not self._quorum_tracker.reachable.get(id)]
+        return silent if 2 * len(silent) == len(self._roster) else []
+
+    def _matters(self, peer: str) -> bool:
+        """Return whether a refusal by `peer` would explain why this node is not in a cluster."""
+        roster, reachable = self._roster, self._quorum_tracker.reachable
+        if peer not in roster or peer in self.removed or peer in roster.confirmed:
+            return False
+        alone = not (self._quorum_tracker.in_touch and any(reachable.values()))
+        return not reachable.get(peer) and (alone or peer in self._opponents())
+
+    def _round(self) -> None:
+        overdue = self._reactor.seconds() - self._timeout
+        for peer in dict.fromkeys((*self._opponents(), *self._reactions)):
+            if not self._matters(peer):
+                self._record(peer, None)
+            elif peer not in self._reactions or self._asked[peer] <= overdue:
+                self._ask(peer)
+        if self._loop.running and not (self._may_need_witness or self._reactions):
+            self._loop.stop()
+
+    def _ask(self, peer: str) -> None:
+        server, timeout = self._config.servers[peer], self._timeout
+        began = self._asked[peer] = self._reactor.seconds()
+        address = server.ip, server.port
+        inquiry = Deferred.fromCoroutine(
+            inquire(self._reactor, self._seal, peer, address, timeout / TRIES, self.removed)
+        )
+        self._pending.append(inquiry)
+        limit = self._reactor.callLater(timeout, inquiry.cancel)
+
+        def ended(result: Reaction | Failure | None) -> None:
+            self._pending.remove(inquiry)
+            if limit.active():
+                limit.cancel()
+                if isinstance(result, Failure) and self._running:
+                    result.raiseException()
+            self._ended(peer, began, None if isinstance(result, Failure) else result)
+
+        inquiry.addBoth(ended).addErrback(partial(_log.failure, "cannot inquire about a peer"))
+
+    def _ended(self, peer: str, began: float, reaction: Reaction | None) -> None:
+        if not self._running or not self._matters(peer) or began < self._known.get(peer, began):
+            return
+        self._known[peer] = began
+        # Outside a tie, an answer is normal: an invited node gets one before it is a member.
+        normal = reaction is Reaction.ANSWERS and peer not in self._opponents()
+        self._record(peer, None if normal else reaction)
+
+    def _reached(self, peer: str) -> None:
+        self._reactions.pop(peer, None)
+
+    def _record(self, peer: str, reaction: Reaction | None) -> None:
+        if reaction is self._reactions.get(peer):
+            return
+        before = self.alarm
+        if reaction is None:
+            del self._reactions[peer]
+        else:
+            self._reactions[peer] = reaction
+        if (alarm := self.alarm) not in (None, before):
+            _log.error("{text} [{code}]", text=str(alarm), code=AlarmCode.NODE_REJECTED.value)
+        self._watch()
+        self._changed()

@@ -1,0 +1,292 @@
+"""A witness breaks only an exact tie, and only against a peer that is really silent."""
+
+import copy
+
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_entry,
+    has_key,
+    is_not,
+    less_than,
+)
+from twisted.internet.protocol import Factory, Protocol
+
+from flip.errors import UnknownProtocolVersion
+from flip.membership.member import WITNESS
+from flip.monitoring.problems import troubles
+from flip.monitoring.status import status
+from flip.simulation.faults import read
+from flip.simulation.faults.schedule import schedule_faults
+from tests.cluster.case import DETECTION, holdings, larger
+from tests.cluster.test_confirm_down import confirm
+from tests.reconfiguration.case import ReconfigurationCase
+
+GATEWAY = {"witness": {"ping": ["10.0.9.9"]}}
+PAIR = larger(2, 2, **GATEWAY)
+ALL = {"d0", "d1"}
+LONG = 8.0  # seconds; a node that starts alone serves well within this
+
+
+def without_n1():
+    file = copy.deepcopy(PAIR)
+    file["servers"]["gone"] = file["servers"].pop("n1") | {"ip": "10.0.0.9"}
+    return file
+
+
+def with_n1_elsewhere():
+    file = copy.deepcopy(PAIR)
+    file["servers"]["n1"]["ip"] = "10.0.0.9"
+    return file
+
+
+def acquired(machine):
+    return [datum for _, hook, datum in machine.runs if hook != "down"]
+
+
+class RefusalCase(ReconfigurationCase):
+    def serving(self, file=PAIR):
+        """Start n0 alone with `file`, and wait until it serves everything."""
+        self.world = world = self.unchecked(PAIR)
+        world.agree(PAIR)
+        world.agree(file, "n0")
+        world.start("n0")
+        world.await_served("n0", ALL, LONG)
+        return world
+
+    def refused_by(self, file):
+        world = self.serving(file)
+        self.stays_passive("")
+        return world
+
+    def stays_passive(self, cause):
+        """Start n1; it acquires nothing, casts no vote, and reports only the refusal."""
+        world = self.world
+        world.start("n1")
+        world.run(LONG)
+        assert_that(acquired(world["n1"]), empty())
+        assert_that(holdings(world), equal_to({"n0": ALL, "n1": set()}))
+        assert_that(self.node("n1").parts.membership.roster["n0"].votes, empty())
+        first, *_ = found = troubles(status(self.node("n1").parts))
+        assert_that(first.line, contains_string(cause))
+        assert_that([one.code for one in found], equal_to(["node-rejected"]))
+
+
+class CauseTests(RefusalCase):
+    """A starting node does not outvote a peer that refuses it, for whatever reason."""
+
+    def test_unknown_id(self):
+        self.serving(without_n1())
+        self.stays_passive("n0 is running but rejects this node")
+
+    def test_wrong_key(self):
+        self.serving(PAIR | {"key": "another"})
+        self.stays_passive("n0 is running but rejects this node")
+
+    def test_key_that_only_the_peer_encrypts_with(self):
+        self.serving(PAIR | {"key": ["another", "secret"]})
+        self.stays_passive("n0 is running but does not answer")
+
+    def test_changed_address(self):
+        self.serving(with_n1_elsewhere())
+        self.stays_passive("it has a different address for n1")
+
+    def test_protocol_version(self):
+        def unseal(packet, channel):
+            raise UnknownProtocolVersion("(version 1)")
+
+        self.serving()
+        self.node("n0")._seal.unseal = unseal
+        self.stays_passive("protocol version")
+
+    def test_different_node_at_the_address(self):
+        self.world = world = self.unchecked(PAIR)
+        stale = copy.deepcopy(PAIR)
+        stale["servers"]["former"] = stale["servers"].pop("n0")
+        world.agree(PAIR)
+        world.agree(stale, "n1")
+        world.start("n0")
+        world.await_served("n0", ALL, LONG)
+        world.start("n1")
+        world.run(LONG)
+        assert_that(acquired(world["n1"]), empty())
+        assert_that(self.alarms("n1"), has_entry("node-rejected", contains_string("of former")))
+
+    def test_half_of_four(self):
+        """Two starting nodes do not outvote two that serve."""
+        file = larger(4, 2, **GATEWAY)
+        world = self.unchecked(file)
+        world.agree(file)
+        world.agree(file | {"key": "another"}, "n2", "n3")
+        world.start("n0", "n1")
+        world.run(LONG)
+        world.start("n2", "n3")
+        world.run(LONG)
+        assert_that(
+            holdings(world), equal_to({"n0": {"d0"}, "n1": {"d1"}, "n2": set(), "n3": set()})
+        )
+
+
+class SilenceTests(RefusalCase):
+    """A refusal ends when the daemon stops reacting."""
+
+    def fails_over_after(self, fault):
+        world = self.refused_by(without_n1())
+        fault(world["n0"])
+        world.await_served("n1", ALL, 2 * DETECTION + 0.5)
+        assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
+
+    def test_killed(self):
+        self.fails_over_after(lambda machine: machine.kill())
+
+    def test_stalled(self):
+        self.fails_over_after(lambda machine: machine.freeze())
+
+    def test_powered_off(self):
+        def power_off(machine):
+            machine.reboot()
+            self.world.cut(["n0"], ["n1"])
+
+        self.fails_over_after(power_off)
+
+    def test_stalled_before_the_start(self):
+        """Neither a connection that the kernel accepts nor its timeout is a refusal."""
+        world = self.serving(without_n1())
+        world["n0"].freeze()
+        world.start("n1")
+        world.await_served("n1", ALL, LONG)
+        world.run(15)
+        assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
+
+    def test_other_programs(self):
+        """A proxy without a backend, or another server on the port, does not block a failover."""
+
+        class Closes(Protocol):
+            def connectionMade(self):
+                self.transport.loseConnection()
+
+        class ReadsAndCloses(Protocol):
+            def dataReceived(self, data):
+                self.transport.abortConnection()
+
+        class Echoes(Protocol):
+            def dataReceived(self, data):
+                self.transport.write(data)
+
+        class ComplainsLate(Protocol):
+            def dataReceived(self, data):
+                if len(data) == 1:
+                    self.transport.write(b"?")
+                    self.transport.loseConnection()
+
+        for program in (Closes, ReadsAndCloses, Echoes, ComplainsLate):
+            world = self.unchecked(PAIR)
+            reactor = world["n0"].spawn("program")
+            reactor.listenTCP(2200, Factory.forProtocol(program), interface=world["n0"].address)
+            world.start("n1")
+            world.await_served("n1", ALL, LONG)
+
+    def test_inquiries_end(self):
+        """They are rare while a refusal lasts, and a ready node makes none."""
+        world = self.refused_by(without_n1())
+        inquiries, ask = [], self.node("n1").parts.membership.refusals._ask
+        self.node("n1").parts.membership.refusals._ask = lambda peer: inquiries.append(ask(peer))
+        world.run(6)
+        assert_that(len(inquiries), less_than(6))
+        world["n0"].kill()
+        world.await_served("n1", ALL, LONG)
+        inquiries.clear()
+        world.run(3)
+        assert_that(inquiries, empty())
+
+
+class LimitTests(RefusalCase):
+    """The peers that the rule does not protect, and the nodes that it does not restrain."""
+
+    def test_serving_node(self):
+        """It keeps its quorum when a peer starts that refuses it, also across a restart."""
+        world = self.refused_by(PAIR | {"key": "another"})
+        assert_that(self.node("n0").parts.membership.settled, equal_to(True))
+        before = self.node("n0")
+        schedule_faults(world, [read(f"upgrade n0@{world.now + 0.01:.3f}")])
+        world.run(LONG)
+        assert_that(self.node("n0"), is_not(before))
+        assert_that(self.node("n0").parts.membership.settled, equal_to(True))
+        assert_that(holdings(world), equal_to({"n0": ALL, "n1": set()}))
+
+    def test_corrected(self):
+        """The node joins without a restart once its peer accepts it."""
+        world = self.refused_by(PAIR | {"key": "another"})
+        self.restart("n0", PAIR, lose_state=True)
+        self.await_holdings(world, {"n0": {"d0"}, "n1": {"d1"}})
+        assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
+
+    def test_confirmed_down(self):
+        world = self.refused_by(without_n1())
+        confirm(world, "n1", "n0")
+        world.await_served("n1", ALL, LONG)
+        world.run(1)
+        assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
+
+    def revoke(self):
+        self.begin(self.unchecked(PAIR), PAIR)
+        self.result(self.node().config_commands.apply({"file": PAIR | {"key": "the second key"}}))
+        self.drop_key()
+        self.world.run(1)
+
+    def test_peer_with_a_revoked_key(self):
+        self.revoke()
+        self.world["n0"].reboot()
+        self.restart("n1", PAIR, lose_state=True)
+        self.world.start("n0")
+        self.world.await_served("n0", ALL, LONG)
+
+    def test_peer_that_has_revoked_the_same_key(self):
+        """Its notice about that key does not mean that it uses the key."""
+        self.revoke()
+        self.world["n1"].reboot()
+        self.world["n1"].runs.clear()
+        self.world.await_served("n0", ALL, LONG)
+        self.node("n0")._seal.switch([bytes(32)], ["n0", "n1"])
+        self.stays_passive("rejects this node")
+
+    def test_removed_peer(self):
+        """A node whose removal is committed is still a member until a later revision."""
+        self.begin(self.unchecked(PAIR), PAIR)
+        world, alone = self.world, copy.deepcopy(PAIR)
+        del alone["servers"]["n1"]
+        self.node().config_commands.apply({"file": alone})
+        world.run_until(lambda: self.node().committed and self.node().committed.leaving, LONG)
+        world["n1"].reboot()
+        world.run(1)
+        world["n0"].reboot()
+        self.restart("n1", PAIR | {"key": "another"}, lose_state=True)
+        world.start("n0")
+        world.await_served("n0", ALL, LONG)
+        assert_that(self.node().config.servers, has_key("n1"))
+
+
+class ThirdNodeTests(ReconfigurationCase):
+    def test_minority(self):
+        """A pair's witness gives none of three nodes a quorum, and adds no vote."""
+        three = larger(3, 3, **GATEWAY)
+        world = self.running(larger(2, 3, **GATEWAY), founded=False)
+        self.apply(three)
+        world.install("n2", world.configure(three))
+        world.agree(three, "n2")
+        world["n2"].retired = False
+        world.start("n2")
+        world.run_until(lambda: all(len(one) == 1 for one in holdings(world).values()), 20)
+        world.run(2)
+        before = holdings(world)["n2"]
+        world.cut(["n2"], ["n0", "n1"])
+        world.run(LONG)
+        assert_that(holdings(world)["n2"], equal_to(before))
+        assert_that(self.node("n2").parts.membership.in_touch, equal_to(False))
+        votes = self.node("n0").parts.membership.roster["n2"].votes
+        assert_that((votes, WITNESS in votes), equal_to(({"n0", "n1"}, False)))
+        world.network.cut(world.addresses("n0"), GATEWAY["witness"]["ping"])
+        world.run(4)
+        assert_that(self.alarms("n0"), is_not(has_key("witness-unreachable")))

@@ -1,0 +1,82 @@
+"""The quorum rule, for every size, `quorum` setting and partition of a small cluster."""
+
+from itertools import product
+from types import SimpleNamespace
+
+from hamcrest import assert_that, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.membership.member import OPERATOR, WITNESS, State
+from flip.membership.quorum import QuorumTracker, can_vote_down, has_quorum
+from flip.membership.roster import Roster
+
+CLUSTERS = [(servers, quorum) for servers in range(1, 9) for quorum in range(1, servers + 1)]
+BOTH = (False, True)
+
+
+def ids(servers):
+    return [f"n{n}" for n in range(servers)]
+
+
+def config(servers, quorum):
+    return SimpleNamespace(servers=ids(servers), quorum=quorum, witness=object())
+
+
+def in_touch(servers, quorum, side, confirmed, witnessed):
+    """Return whether a tracker has quorum in a group of `side` running nodes."""
+    members = ids(servers)
+    roster = Roster("n0", members, quorum, {})
+    tracker = QuorumTracker(roster, 1.0, lambda: 0.0, lambda since: witnessed)
+    for id in members[1:side]:
+        tracker.acked(id, 0.0)
+    for id in members[side:]:
+        tracker.missed(id, 0.0)
+    for id in members[side : side + confirmed]:
+        roster.accuse(id, 0, (OPERATOR,))
+    tracker.judge()
+    return tracker.in_touch
+
+
+def is_down(servers, quorum, voters):
+    roster = Roster("n0", ids(servers), quorum, {})
+    roster.accuse(ids(servers)[-1], 0, voters)
+    return roster.state(ids(servers)[-1]) is State.DOWN
+
+
+class QuorumRuleTests(SynchronousTestCase):
+    def test_disjoint_groups(self):
+        """Two groups both have quorum only if each is half of the servers and has the witness."""
+        for (servers, quorum), witnessed in product(CLUSTERS, product(BOTH, BOTH)):
+            for one in range(1, servers):
+                for two in range(1, servers - one + 1):
+                    both = in_touch(servers, quorum, one, 0, witnessed[0]) and in_touch(
+                        servers, quorum, two, 0, witnessed[1]
+                    )
+                    tie = 2 * one == 2 * two == servers and all(witnessed) and quorum <= one + 1
+                    assert_that(both, equal_to(tie), f"{one} and {two} of {servers}, {quorum}")
+
+    def test_no_minority(self):
+        """The witness decides only for half of the running servers; `has_quorum` agrees."""
+        for servers, quorum in CLUSTERS:
+            for side, confirmed in product(range(1, servers + 1), range(3)):
+                if side + confirmed > servers:
+                    continue
+                case = f"{side} and {confirmed} confirmed of {servers}, {quorum}"
+                found = [in_touch(servers, quorum, side, confirmed, one) for one in BOTH]
+                if found[0] != found[1]:
+                    assert_that((found[1], 2 * side), equal_to((True, servers - confirmed)), case)
+                asked = config(servers, quorum), side + confirmed
+                predicted = [has_quorum(*asked, witnessed=one, confirmed=confirmed) for one in BOTH]
+                assert_that(predicted, equal_to(found), case)
+
+    def test_verdict(self):
+        """The witness's vote completes only that of half of the servers, whoever cast it."""
+        for servers, quorum in CLUSTERS:
+            for count in range(1, servers):
+                case, voters = f"{count} of {servers}, {quorum}", ids(count)
+                down = is_down(servers, quorum, [*voters, WITNESS])
+                tie = 2 * count == servers and count + 1 == quorum
+                assert_that(down, equal_to(count >= quorum or tie), case)
+                if 2 * quorum > servers:
+                    predicted = can_vote_down(config(servers, quorum), count, witnessed=True)
+                    assert_that(predicted, equal_to(down), case)
