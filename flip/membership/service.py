@@ -368,7 +368,8 @@ class Membership(Service):
         self._anti_entropy.look()
 
     def _exchange_states(self, peer: str) -> None:
-        if self.running and not self.protocol.mute:
+        # A peer that cannot reach this node would vote it down again after each exchange.
+        if self.running and not (self.protocol.mute or self.refusals.blocks_witness):
             self.sync.begin(peer)
 
     def _late(self, silence: float) -> None:

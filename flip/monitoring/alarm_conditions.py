@@ -57,9 +57,11 @@ def _membership(node: NodeParts) -> Iterator[Alarm]:
         message = f"an operator confirmed that {id} is down; this applies until {id} rejoins"
         yield Alarm(AlarmCode.NODE_CONFIRMED_DOWN, message, id)
     witness = node.membership.witness
-    if witness is not None and witness.missing and node.config.witness_counts:
+    if witness is not None and witness.missing:
         why = f" ({witness.trouble})" if witness.trouble else ""
         message = f"no witness responds{why}: if a node fails, there may be no quorum to fail over"
+        if not node.config.witness_counts:
+            message = f"no witness responds{why}; this cluster needs none, and can remove it"
         yield Alarm(AlarmCode.WITNESS_UNREACHABLE, message)
 
 

@@ -6,7 +6,7 @@ from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
 from flip.journal.store import NOTHING
 from flip.log import Logger
-from flip.membership.member import OPERATOR, spoken
+from flip.membership.member import OPERATOR, counted, spoken
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
 from flip.wire.eligibility import EligibilityState, penalty_changes, standing
@@ -70,7 +70,8 @@ class MembershipLogger:
             )
 
     def _report_votes(self, change: Change) -> None:
-        votes, before = len(change.votes), len(change.votes - change.new_votes)
+        votes = len(counted(change.votes, len(self._config.servers), self._config.quorum))
+        before = len(change.votes - change.new_votes)
         suspected = change.state is State.PROBABLY_DOWN
         # In a large cluster every node votes, and an event costs more than ten votes.
         if suspected and before and self._config.quorum > VOTES_TOLD:
@@ -137,10 +138,9 @@ class MembershipLogger:
                 why = f"{reached} of {total} nodes reachable including this one, {needed} required"
                 if reached >= needed:
                     why = "waiting for fresh responses from peers"
-                elif membership.refusals.blocks_witness:
-                    why += " because a running peer refuses this node"
                 elif reached >= quorum_tracker.needed(witnessed=True):
-                    why += " because no witness responds"
+                    refused = membership.refusals.blocks_witness
+                    why += f" because {'a peer refuses it' if refused else 'no witness responds'}"
                 effect = "this node acquires no resources until quorum is restored"
                 self.warn("out-of-touch", f"quorum lost: {why}; {effect}")
         if membership.settled != self._settled:

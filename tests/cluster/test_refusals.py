@@ -113,6 +113,10 @@ class CauseTests(RefusalCase):
         world.run(LONG)
         assert_that(acquired(world["n1"]), empty())
         assert_that(self.alarms("n1"), has_entry("node-rejected", contains_string("of former")))
+        membership = self.node("n1").parts.membership
+        membership.admit(["n0"])
+        membership.refusals.removed = {"n0"}  # as a revision that has removed n0 does
+        world.await_served("n1", ALL, LONG)
 
     def test_half_of_four(self):
         """Two starting nodes do not outvote two that serve."""
@@ -143,6 +147,13 @@ class SilenceTests(RefusalCase):
 
     def test_stalled(self):
         self.fails_over_after(lambda machine: machine.freeze())
+
+    def test_killed_after_answering(self):
+        """The peer's votes do not make the refused node slow, or a flapping node."""
+        world = self.refused_by(with_n1_elsewhere())
+        world.run(20)
+        world["n0"].kill()
+        world.await_served("n1", ALL, 2 * DETECTION + 0.5)
 
     def test_powered_off(self):
         def power_off(machine):
@@ -289,4 +300,4 @@ class ThirdNodeTests(ReconfigurationCase):
         assert_that((votes, WITNESS in votes), equal_to(({"n0", "n1"}, False)))
         world.network.cut(world.addresses("n0"), GATEWAY["witness"]["ping"])
         world.run(4)
-        assert_that(self.alarms("n0"), is_not(has_key("witness-unreachable")))
+        assert_that(self.alarms("n0")["witness-unreachable"], contains_string("needs none"))

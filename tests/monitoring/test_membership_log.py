@@ -138,10 +138,10 @@ class ChronicleTests(SynchronousTestCase):
         assert_that([kind for kind, _ in self.news()], equal_to(["down"]))
 
     def test_outsiders(self) -> None:
-        """The vote of a witness is named as such."""
+        """The vote of a witness is named as such, and is not counted among three servers."""
         self.others.accuse("flip1", "me", WITNESS)
-        text = "flip1 is down: unreachable from the witness, me (failure votes: 2, quorum: 2)"
-        assert_that(self.news(), equal_to([("down", text)]))
+        text = "probably down: unreachable from the witness, me (failure votes: 1, quorum: 2)"
+        assert_that(self.news(), equal_to([("probably-down", f"flip1 is {text}")]))
 
     def test_confirmed(self) -> None:
         """An operator's word is an alarm in every log, and no vote among others."""
