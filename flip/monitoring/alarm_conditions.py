@@ -36,6 +36,8 @@ def _configuration(node: NodeParts) -> Iterator[Alarm]:
             yield Alarm(AlarmCode.NODE_OUTDATED, message, id)
     if node.consensus is not None and node.consensus.alarm is not None:
         yield node.consensus.alarm
+    elif (refused := node.membership.refusals.alarm) is not None:
+        yield refused
     elif node.config.joining:
         message = "join incomplete: this node has not yet received the cluster configuration"
         yield Alarm(AlarmCode.JOIN_INCOMPLETE, message)
@@ -58,6 +60,8 @@ def _membership(node: NodeParts) -> Iterator[Alarm]:
     if witness is not None and witness.missing:
         why = f" ({witness.trouble})" if witness.trouble else ""
         message = f"no witness responds{why}: if a node fails, there may be no quorum to fail over"
+        if not node.config.witness_counts:
+            message = f"no witness responds{why}; this cluster needs none, and can remove it"
         yield Alarm(AlarmCode.WITNESS_UNREACHABLE, message)
 
 
