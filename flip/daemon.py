@@ -40,6 +40,7 @@ from flip.monitoring.notify import Notifier
 from flip.monitoring.systemd_reporter import SystemdReporter
 from flip.node import Node
 from flip.process import realtime, reexec
+from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
 from flip.process.memory import release_free_memory
 from flip.process.output import Output
 from flip.process.reaper import adopt
@@ -48,6 +49,7 @@ from flip.process.systemd import SystemdLink
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
+from flip.reconciler.releases import RetryPolicy
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch, summary
@@ -251,7 +253,7 @@ class Daemon(MultiService):
     def stopService(self) -> Deferred[None]:
         """Shut down gracefully."""
         self._signals.leaving()
-        self._reporter.stop(restarting=self._restarting)
+        self._reporter.stopping(restarting=self._restarting)
         # Twisted ignores the result of this Deferred, so log a failure here.
         return Deferred.fromCoroutine(self._stop()).addErrback(
             lambda failure: _log.failure("unexpected error while stopping", failure)
@@ -259,12 +261,23 @@ class Daemon(MultiService):
 
     async def _stop(self) -> None:
         self._file.stop()
-        # Stop the node first, so that ``flip status`` keeps working during the handover.
+        query = partial(self._in_thread, host_is_stopping)
+        watch = HostShutdownWatch(self._reactor, query, self._host_stopping)
+        watch.start()
+        # Stop the node first, so that ``flip status`` and ``flip release`` work while it waits.
         await self.node.stopService()
+        watch.stop()
         await self.notifier.stopService()
         await self.control.stopService()
         await self.web.stopService()
+        self._reporter.stop(restarting=self._restarting)
         self._output.finish()  # blocking on the log's reader is harmless from here on
+
+    def _host_stopping(self) -> None:
+        _log.info("the host is shutting down; a failing down hook is retried only for its timeout")
+        self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
+        if self._guard is not None:
+            self._guard.host_stopping()
 
     def _replace(self) -> None:
         """Stop the reactor, and then execute the installed version."""

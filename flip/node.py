@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from twisted.internet.defer import Deferred
+
 from flip.addresses.managed import with_addresses
 from flip.addresses.provider import HookDispatcher
 from flip.alarms import AlarmCode
@@ -42,16 +44,15 @@ from flip.programs.runner import HookProcesses
 from flip.reconciler.guard_supervisor import GuardSupervisor, guards_of
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.releases import RetryPolicy
 from flip.reconciler.restart import GracefulRestart
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconciler.shutdown import RELEASE_LIMIT, leave
+from flip.reconciler.shutdown import Shutdown
 from flip.reconciler.state_hooks import StateHooks
 from flip.wire.seal import Cipher, Ciphers, Seal
 
 if TYPE_CHECKING:
     from flip.addresses.service import AddressService
-
-STATE_HOOK_GRACE = 1.0  # seconds for `on_release` or `notify_stop` if `down` used up the time
 
 
 class Node(OrderedService):
@@ -74,6 +75,7 @@ class Node(OrderedService):
         the node takes no part in consensus.
     :param ticket: from the previous run, if it ended in a graceful restart.
     :ivar restart: prepares a graceful restart; available once the node has started.
+    :ivar shutdown: takes the node out of the cluster; available once the node has started.
     :ivar next_ticket: set after the node has stopped for a graceful restart.
     """
 
@@ -117,8 +119,6 @@ class Node(OrderedService):
         self._ticket = ticket
         self.next_ticket: RestartTicket | None = None
         self._previous = config
-        self._release_deadline = 0.0
-        self._left = True
 
     def startService(self) -> None:
         """Open the state database, build the parts from the stored state, and start them.
@@ -222,13 +222,13 @@ class Node(OrderedService):
             Component(
                 "notify scripts",
                 start=lambda: self._scripts.start(config, self._hooks, roles),
-                stop=lambda: self._stop_programs(self._scripts),
+                stop=self._scripts.abort,
                 switch=lambda: self._scripts.switch(self.config, self._hooks),
             ),
             Component(
                 "state hooks",
                 start=lambda: parts.state_hooks.start(config, self._hooks, complete=complete),
-                stop=lambda: self._stop_programs(parts.state_hooks),
+                stop=parts.state_hooks.abort,
                 switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
             ),
             # Last, so that the first packet carries this node's claims (R4), and so that every
@@ -309,6 +309,7 @@ class Node(OrderedService):
         reconciler = Reconciler(
             config, reactor, membership, journal, self._dispatcher, self._hooks, leases
         )
+        self.shutdown = Shutdown(reactor, membership, reconciler)
         view, eligibility = reconciler.cluster_view, reconciler.eligibility
         return NodeParts(
             config=config,
@@ -334,6 +335,7 @@ class Node(OrderedService):
             health=HealthChecks(config, reactor, self._prober, eligibility, journal.note_event),
             consensus=consensus,
             adopted=self._ticket is not None and (journal.clean or not config.me.systems),
+            shutdown=self.shutdown,
         )
 
     def _addresses(
@@ -410,26 +412,18 @@ class Node(OrderedService):
             self.parts.reconciler.claim_added(before)
 
     async def _leave(self) -> None:
-        self._release_deadline = self.reactor.seconds() + RELEASE_LIMIT
-        self._left, deadline, addresses = False, self.restart.deadline, self.parts.addresses
+        deadline, addresses = self.restart.deadline, self.parts.addresses
         if deadline is None:
             self.restart.cancel()
-            self._left = await leave(self.reactor, self.parts.membership, self.parts.reconciler)
+            await self.shutdown.leave((self.parts.state_hooks, self._scripts))
             return
         if addresses is not None:
             await addresses.extend(deadline)
         self.next_ticket = self.restart.ticket(deadline, addresses.anchors if addresses else {})
 
-    async def _stop_programs(self, programs: StateHooks | NotifyScriptRunner) -> None:
-        if self.next_ticket is not None:
-            programs.abort()
-            return
-        remaining = self._release_deadline - self.reactor.seconds()
-        await programs.stop(max(STATE_HOOK_GRACE, remaining))
-
     async def _kill_hooks(self) -> None:
         """Kill unfinished hooks, which would undo the work of the next run."""
-        if not self._left:
+        if not self.shutdown.left:
             await self._runner.end_all()
 
     def _maintain(self) -> None:
@@ -444,5 +438,5 @@ class Node(OrderedService):
             return
         message = f"{prefix}: this process started later, so it releases its resources and exits"
         self._alarms.set(AlarmCode.DUPLICATE_ID, message)
-        emptied = self.parts.reconciler.release_all().addTimeout(RELEASE_LIMIT, self.reactor)
-        emptied.addBoth(lambda _: self._failed())
+        self.shutdown.policy = RetryPolicy.BOUNDED  # it is mute, so its claims protect nothing
+        Deferred.fromCoroutine(self.shutdown.release()).addBoth(lambda _: self._failed())

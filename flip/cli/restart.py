@@ -13,8 +13,8 @@ from flip.cli.help_text import add_command
 from flip.errors import ControlUnavailable, RequestRefused
 
 FAILED, UNSUPPORTED = 1, 5  # exit statuses
-PREPARING = 120.0  # seconds for the node to check the installed version and to become idle
-RETURNING = 40.0  # seconds for a handover, the new process and its initial sync
+PREPARING = 7 * 86400.0  # seconds; in effect unlimited, because the node waits for its `down` hooks
+RETURNING = 40.0  # seconds, after any handover, for the new process and its initial sync
 POLL = 0.1  # seconds
 
 
@@ -80,13 +80,18 @@ def _await_next_run(socket: Path, boot: str, *, ready: bool) -> Any:
     """
     from flip.control.client import request
 
-    deadline = time.monotonic() + RETURNING
+    deadline, shown = time.monotonic() + RETURNING, None
     while True:
         try:
             status = request(socket, "status")
         except (ControlUnavailable, RequestRefused):
             status = None
         if status is not None and status["boot"] == boot:
+            if awaited := status.get("awaited"):
+                deadline = time.monotonic() + RETURNING
+                if awaited != shown:
+                    print(f"Waiting for {'; '.join(awaited)}.", flush=True)
+                shown = awaited
             status = None
         complete = status is not None and (not ready or status["status"] == "active")
         if complete or time.monotonic() >= deadline:

@@ -29,7 +29,7 @@ from flip.demo.workspace import Workspace
 from flip.errors import CannotListen, ControlUnavailable, DemoFailed
 
 START_LIMIT = 60.0  # seconds from process start to the first response, on a busy host
-STOP_LIMIT = 10.0  # seconds from SIGTERM to exit, as flip guarantees
+STOP_LIMIT = 10.0  # seconds from SIGTERM to exit; the demo's hooks take milliseconds
 ANSWER_LIMIT = 10.0  # seconds per status request
 PORT_TRIES = 5
 POLL = 0.05  # seconds

@@ -18,6 +18,7 @@ from flip.guard.messages import (
     Ended,
     GuardPing,
     GuardPong,
+    HostStopping,
     Kill,
     Note,
     Order,
@@ -63,12 +64,20 @@ class GuardCore:
         self._timeouts: dict[tuple[Point, str], int] = {}
         self._earliest: float | None = None  # a lower bound on all deadlines
         self._count = 0
-        self._lost = False
+        self._lost = self._host_stopping = False
 
     @property
     def armed(self) -> bool:
         """True if a data point is guarded or a hook is running, so the guard must not exit."""
         return bool(self._running) or any(state.guarded for state in self._points.values())
+
+    @property
+    def dispensable(self) -> bool:
+        """True if the guard may obey a signal to exit.
+
+        A host that is shutting down signals its remaining processes last, and waits for them.
+        """
+        return not self.armed or (self._host_stopping and self._lost and not self._running)
 
     @property
     def finished(self) -> bool:
@@ -88,6 +97,8 @@ class GuardCore:
                 self._run(order)
             case Kill():
                 self._kill(order.point)
+            case HostStopping():
+                self._host_stopping = True
             case GuardPing():
                 self._report(GuardPong(order.number))
             case _:

@@ -11,6 +11,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import Config
 from flip.errors import HookFailed
+from flip.guard import messages
 from flip.guard.fallback import FallbackGuard
 from flip.guard.handle import GuardHandle, GuardLink
 from flip.guard.interface import PATIENCE, Deadline, ForcedRelease, GuardHealth, Point, ReleaseStage
@@ -152,6 +153,11 @@ class RemoteGuard:
         if self._active is not None:
             self._active.send(Kill(point))
             self._schedule_check()
+
+    def host_stopping(self) -> None:
+        """Let the guard exit at the end of the host's shutdown, even if a `down` still fails."""
+        for handle in self._handles():
+            handle.link.send(messages.HostStopping())
 
     def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
         """Observe forced releases; see `Guard.on_let_go`."""

@@ -53,8 +53,8 @@ class Loop:
         self._listen_to_signals()
 
     def run(self) -> None:
-        """Run until nothing is armed and either the daemon has exited or a signal asked to stop."""
-        while not self._core.finished and not (self._stop_requested and not self._core.armed):
+        """Run until the guard has finished, or may obey a signal that asked it to stop."""
+        while not self._core.finished and not (self._stop_requested and self._core.dispensable):
             self._selector.select(self._sleep())
             # On a busy host, seconds may pass between any two of these lines. Take the time before
             # reading, so that a deadline expires only if every earlier renewal has been read.
@@ -104,7 +104,7 @@ class Loop:
     def _on_signal(self) -> None:
         for number in self._wakeup_reader.recv(4096):
             if number in ENDING:
-                self._stop_requested = True  # takes effect once nothing is armed
+                self._stop_requested = True  # takes effect once the guard is dispensable
 
 
 def _text(report: Report) -> str:

@@ -51,6 +51,10 @@ class Kill(NamedTuple):
     point: Point
 
 
+class HostStopping(NamedTuple):
+    """A notice that the host is shutting down, which a failing `down` must not prevent."""
+
+
 class GuardPing(NamedTuple):
     """A liveness check. Its `GuardPong` confirms that all earlier orders were received."""
 
@@ -98,7 +102,7 @@ class Note(NamedTuple):
     text: str
 
 
-Order = Begin | Arm | Disarm | Run | Kill | GuardPing
+Order = Begin | Arm | Disarm | Run | Kill | HostStopping | GuardPing
 Report = Started | Said | Ended | ForcedRelease | GuardPong | Note
 
 # After an upgrade, a daemon of an earlier version may start this version's guard.
@@ -126,6 +130,8 @@ def decode_order(line: bytes) -> Order:
             return Run(number, _call(call))
         case "Kill", [point]:
             return Kill(_point(point))
+        case "HostStopping", []:
+            return HostStopping()
         case "Ping", [number]:
             return GuardPing(number)
     raise ValueError(f"invalid order: {line[:80]!r}")

@@ -21,6 +21,7 @@ from flip.monitoring.events import EventLog
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
 from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.shutdown import Shutdown
 from flip.reconciler.state_hooks import StateHooks
 
 if TYPE_CHECKING:
@@ -39,6 +40,7 @@ class NodeParts:
     :ivar health: the health checks of this node's systems.
     :ivar consensus: agrees on configuration revisions; None if this node does not participate.
     :ivar adopted: whether this run adopted the resources of the previous one (R9).
+    :ivar shutdown: knows what a stopping node waits for.
     """
 
     config: Config
@@ -60,3 +62,4 @@ class NodeParts:
     health: HealthChecks
     consensus: ConsensusService | None
     adopted: bool = False
+    shutdown: Shutdown | None = None

@@ -154,7 +154,8 @@ def _contact_troubles(status: NodeStatus) -> Iterator[Alarm]:
     if _is_outcast(status):
         return
     if status["status"] in ("leaving", "left"):
-        yield Alarm(AlarmCode.STOPPING, "this node is shutting down")
+        awaited = "".join(f"; it waits for {one}" for one in status.get("awaited", ()))
+        yield Alarm(AlarmCode.STOPPING, f"this node is shutting down{awaited}")
     elif _starts(status):
         text = "this node is starting and is waiting for its peers to respond"
         yield Alarm(AlarmCode.STARTING, text)

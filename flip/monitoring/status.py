@@ -45,6 +45,7 @@ def status(node: NodeParts) -> NodeStatus:
         "adopted": node.adopted,
         "version": flip.__version__,
         "status": Status(record.status).name.lower(),
+        "awaited": node.shutdown.awaited if node.shutdown else [],
         "in_touch": membership.in_touch,
         "settled": membership.settled,
         "quorum": config.quorum,

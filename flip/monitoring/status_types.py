@@ -215,6 +215,7 @@ class NodeStatus(TypedDict):
     adopted: NotRequired[bool]  # this run took over the resources of the previous one
     version: str
     status: str  # joining, active, leaving or left
+    awaited: NotRequired[list[str]]  # the hooks and programs that a stopping node waits for
     in_touch: bool  # this node has quorum
     settled: bool  # this node is ready: it has quorum and has finished the initial sync
     quorum: int  # failure votes that mark a member down

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Callable
+from functools import partial
+
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.log import Logger, few
@@ -14,6 +18,7 @@ STARTING_INTERVAL = 0.1  # seconds between reports during startup
 INTERVAL = 1.0  # seconds between later reports
 QUORUM_WAIT = 5.0  # seconds for which a node without quorum delays the boot of its host
 STARTUP_LIMIT = 60.0  # seconds for which any node does; below the units' TimeoutStartSec
+EXTENSION = 15.0  # seconds after its last report at which systemd kills a stopping node
 
 _log = Logger()
 
@@ -37,25 +42,42 @@ class SystemdReporter:
             self._began = self._last_quorum = self._clock.seconds()
             self._timer = self._clock.callLater(0, self._report)
 
-    def stop(self, *, restarting: bool = False) -> None:
-        """Report that the node is stopping; systemd's stop timeout replaces its watchdog.
+    def stopping(self, *, restarting: bool = False) -> None:
+        """Report that the node is stopping, and keep extending systemd's time limits until `stop`.
 
-        :param restarting: the process continues as a new version, under the same watchdog.
+        :param restarting: the process continues as a new version, so the unit stays active.
         """
         if self._timer is not None:
             self._timer.cancel()
+            self._report_stop(restarting)
+
+    def stop(self, *, restarting: bool = False) -> None:
+        """Send a last report; see `stopping`."""
+        self.stopping(restarting=restarting)
+        if self._timer is not None:
+            self._timer.cancel()
             self._timer = None
-            if restarting:
-                self._send({"WATCHDOG": "1", "STATUS": "Restarting"})
-            else:
-                self._send({"STOPPING": "1", "STATUS": "Stopping: handing over resources"})
+
+    def _schedule(self, interval: float, report: Callable[[], None]) -> None:
+        watchdog = self._link.watchdog or math.inf
+        self._timer = self._clock.callLater(min(interval, watchdog / 4), report)
+
+    def _report_stop(self, restarting: bool) -> None:
+        self._schedule(INTERVAL, partial(self._report_stop, restarting))
+        shutdown = self._parts.shutdown
+        status = "Restarting" if restarting else "Stopping"
+        if awaited := shutdown.awaited if shutdown else []:
+            status += f": waiting for {'; '.join(awaited)}"
+        elif not restarting:
+            status += ": handing over resources"
+        # A restarting node extends the stop timeout too, because the unit may be stopped meanwhile.
+        fields = {"STATUS": status, "EXTEND_TIMEOUT_USEC": f"{EXTENSION * 1e6:.0f}"}
+        if self._link.watchdog is not None:
+            fields["WATCHDOG"] = "1"
+        self._send(fields if restarting else {"STOPPING": "1", **fields})
 
     def _report(self) -> None:
-        interval = INTERVAL if self._started else STARTING_INTERVAL
-        watchdog = self._link.watchdog
-        if watchdog is not None:
-            interval = min(interval, watchdog / 4)
-        self._timer = self._clock.callLater(interval, self._report)
+        self._schedule(INTERVAL if self._started else STARTING_INTERVAL, self._report)
         awaited = None if self._started else self._awaited()
         if awaited is None:
             self._started = True
@@ -64,7 +86,7 @@ class SystemdReporter:
             state = {"STATUS": f"Starting: waiting for {awaited}"}
         # Send only changes: systemd would take a second READY for the end of a running reload.
         fields = dict(state.items() - self._delivered.items())
-        if watchdog is not None:
+        if self._link.watchdog is not None:
             fields["WATCHDOG"] = "1"
         if fields and self._send(fields):
             self._delivered = state

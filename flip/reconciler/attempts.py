@@ -106,7 +106,7 @@ class Attempts:
             calls.append(
                 (self._begin if event == "alive" else self._resource_table.down)(datum, holding)
             )
-            holding.running, holding.overtaken = event, False
+            holding.running, holding.overtaken, holding.began = event, False, began
         running = maybeDeferred(self._provider.run_all, calls)
         results = await running.addErrback(lambda failure: [_failed(failure)] * len(calls))
         seconds, ends = self._clock.seconds() - began, []
@@ -187,6 +187,7 @@ class Attempts:
     async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
         """Run a hook; return its failure, or None on success."""
         holding.running, holding.overtaken, began = call.event, False, self._clock.seconds()
+        holding.began = began
         ended = await attempt(self._runner, call)
         return self._note(call, holding, ended, self._clock.seconds() - began)
 
@@ -203,6 +204,9 @@ class Attempts:
             self.hook_log.done(call.event, call.datum, ended.duration, due)
             return None
         holding.failures += 1
+        holding.took = seconds
+        if holding.failures == 1:
+            holding.failing_since = holding.began
         holding.error = f"{call.event}: {ended.details}"
         listed = self.hook_log.failed(call.event, call.datum, holding.failures, ended.details, due)
         if listed and holding.failures == 1:  # retries would only repeat the event
@@ -225,7 +229,7 @@ class Attempts:
         otherwise the claim is dropped after `VAIN` failures.
         """
         if "verify" in self._resource_table.hooks:
-            holding.running = "check"
+            holding.running, holding.began = "check", self._clock.seconds()
             ended = await attempt(self._runner, self._resource_table.look(datum))
             holding.running = None
             if self._stopped:

@@ -17,7 +17,7 @@ FEWEST, MOST = 50, 100  # bounds on the number of data points in flight
 ROUNDS = 20  # target number of batches for a whole system, within those bounds
 PATIENCE = 0.1  # seconds to wait for the next owner to acquire a released data point
 SLOW = 1.0  # seconds to wait instead, while next owners are acquiring late
-# seconds after which a stopping node no longer waits, because shutdown is time-limited
+# seconds after which a stopping node no longer waits for slow next owners
 LINGER = 3.0
 
 

@@ -37,6 +37,7 @@ class OrphanedResources:
     """Runs the recorded `down` hooks of unconfigured data points until each succeeds.
 
     :ivar errors: the last error of each data point whose release is failing.
+    :ivar hook_began: when the running hook started; None while none runs.
     """
 
     def __init__(
@@ -48,6 +49,7 @@ class OrphanedResources:
         runner: Runner,
     ) -> None:
         self.errors: dict[Point, str] = {}
+        self.hook_began: float | None = None
         self._me = me
         self._clock = clock
         self._journal = journal
@@ -125,8 +127,9 @@ class OrphanedResources:
         self._running = True
         self._rounds += 1
         for step in _steps(list(reversed(self._left.values()))):
+            self.hook_began = self._clock.seconds()
             await gatherResults([Deferred.fromCoroutine(self._release(held)) for held in step])
-        self._running = False
+        self._running, self.hook_began = False, None
         if self._left and not self._stopped:
             self._retry = self._clock.callLater(pause(self._rounds), self._try_again)
 

@@ -51,7 +51,7 @@ class Readiness:
         self.isolated = False
         self.leaving = False
         self._vacating: set[str] = set()
-        self._suspended = False
+        self._suspended = self._final = False
         self._new = new
         self._clock = clock
         self._membership = membership
@@ -104,8 +104,12 @@ class Readiness:
         self._publish_status(Status.ACTIVE)
         self._set(open=True)
 
-    def leave(self) -> None:
-        """Begin leaving; from here on, the shutdown procedure sets the status."""
+    def leave(self, *, final: bool = False) -> None:
+        """Begin leaving; from here on, the shutdown procedure sets the status.
+
+        :param final: the process is about to exit, so `stay` has no effect.
+        """
+        self._final |= final
         self.leaving = True
         self._turn.ask()
 
@@ -130,7 +134,7 @@ class Readiness:
 
     def stay(self) -> None:
         """Cancel `leave`."""
-        self.leaving = False
+        self.leaving = self._final
         self.update()
         self._turn.ask()
 

@@ -309,6 +309,9 @@ class Holding:
     :ivar vague: the journal recorded it as being acquired, so it may or may not have been live.
     :ivar cleaning: it is unclaimed, but `down` must run once as a cleanup (R4).
     :ivar running: the event of the hook that is running, if any.
+    :ivar began: when the running or last hook started.
+    :ivar took: the seconds that the last failed hook ran.
+    :ivar failing_since: when the first of the consecutively failed hooks started.
     :ivar overtaken: the situation may have changed since that hook started.
     :ivar failures: the number of consecutive `alive` or `down` failures.
     :ivar error: the error of the last hook under this claim, or None if it succeeded.
@@ -333,6 +336,16 @@ class Holding:
     error: str | None = None
     retry: IDelayedCall | None = None
     adopted: bool = False
+    began: float = -math.inf
+    took: float = 0.0
+    failing_since: float = -math.inf
+
+    def reset_backoff(self) -> bool:
+        """Clear the failure count, so that a retry is due now; return whether a hook had failed."""
+        failed, self.failures = self.failures > 0, 0
+        if failed:
+            self.stop_waiting()
+        return failed
 
     def stop_waiting(self) -> None:
         """Cancel the retry timer, if any."""

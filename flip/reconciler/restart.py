@@ -20,6 +20,7 @@ from flip.log import few
 from flip.membership.service import Membership
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.releases import RetryPolicy, awaited_releases
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.state_hooks import StateHooks
 from flip.reconciler.verification import CHECK
@@ -28,7 +29,8 @@ from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import RESTART_GRACE, RestartState
 
 RESTARTING = "handing over for a restart"
-PREPARE_LIMIT = 30.0  # seconds to wait for running hooks, handovers and other nodes' restarts
+PREPARE_LIMIT = 30.0  # seconds to wait for an idle moment; slow releases extend it
+AFTER_RELEASE = 5.0  # seconds of that wait that remain after a slow release
 ACK_LIMIT = 3.0  # seconds for the peers to acknowledge the announcement
 BACKOFF = 1.0  # maximum seconds to wait after two nodes have announced a restart at once
 POLL = 0.02  # seconds
@@ -71,6 +73,7 @@ class GracefulRestart:
         self._journal = journal
         self._notify_scripts = notify_scripts
         self.begun = self._cancelled = False
+        self._began = self._limit = 0.0
         self._sleep: Deferred[None] | None = None
 
     async def prepare(self) -> str | None:
@@ -82,9 +85,10 @@ class GracefulRestart:
         if self.begun or self._cancelled:
             raise CannotRestart("It is already restarting or stopping.")
         self.begun = True
-        limit = self._clock.seconds() + PREPARE_LIMIT
+        self._began = self._clock.seconds()
+        self._limit = self._began + PREPARE_LIMIT
         while (reason := self._obstacle()) is None:
-            if (reason := await self._wait(self._busy, limit)) is not None:
+            if (reason := await self._wait(self._busy)) is not None:
                 break
             announced = self._clock.seconds()
             self._publish(RestartState.RESTARTING)
@@ -170,13 +174,21 @@ class GracefulRestart:
             self._check_cancelled()
         return None
 
-    async def _wait(self, reason: Callable[[], str | None], limit: float) -> str | None:
+    async def _wait(self, reason: Callable[[], str | None]) -> str | None:
         """Wait until there is no reason; return the remaining one if the limit passes first."""
-        while (found := reason()) is not None and self._clock.seconds() < limit:
+        while (found := reason()) is not None and self._clock.seconds() < self._limit:
+            if self._releasing():
+                self._limit = max(self._limit, self._clock.seconds() + AFTER_RELEASE)
             await self._pause(POLL)
-        if found is None and self._clock.seconds() >= limit:
+        if found is None and self._clock.seconds() >= self._limit:
             found = "the node did not become idle"
-        return found and f"{found} after {PREPARE_LIMIT:.0f} s"
+        return found and f"{found} after {self._limit - self._began:.0f} s"
+
+    def _releasing(self) -> bool:
+        """Return whether a system that must be handed over has a release that is still in time."""
+        reconciler, now = self._reconciler, self._clock.seconds()
+        releases = awaited_releases(reconciler, RetryPolicy.BOUNDED, self._began, now)
+        return any(reconciler.readiness.leaves(one.system) for one in releases)
 
     async def _pause(self, seconds: float) -> None:
         self._sleep = deferLater(self._clock, seconds)

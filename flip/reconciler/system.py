@@ -265,11 +265,7 @@ class SystemReconciler:
     def retry(self) -> None:
         """Clear all failures, end the quarantine, and retry immediately."""
         self.quarantine.forgive()
-        for datum, holding in self.holdings.items():
-            if holding.failures:
-                holding.failures = 0
-                holding.stop_waiting()
-                self.mark((datum,))
+        self.mark([datum for datum, one in self.holdings.items() if one.reset_backoff()])
 
     def forsake(self, datum: str) -> None:
         """Drop the claim on a data point that is being released, although `down` fails.
@@ -351,7 +347,7 @@ class SystemReconciler:
         return self.acting or keeps or holding.error is not None
 
     def _cleanable(self, datum: str, holding: Holding) -> bool:
-        return holding.cleaning and datum not in self.wanted and self.acting
+        return holding.cleaning and datum not in self.wanted and self.acting and not self.ending
 
     def _release(self, datum: str, holding: Holding) -> None:
         if holding.phase is not Phase.RELEASING:

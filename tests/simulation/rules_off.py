@@ -42,7 +42,6 @@ from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Change, Roster
 from flip.membership.service import Membership
 from flip.membership.triggered_probes import Sweep
-from flip.reconciler import shutdown
 from flip.reconciler.attempts import AttemptResult, Attempts
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import NO_RIVALS, ClusterView
@@ -53,6 +52,7 @@ from flip.reconciler.readiness import Readiness
 from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.reconciler.shutdown import Shutdown
 from flip.reconciler.situations import Situations
 from flip.wire.claims import Phase
 from flip.wire.messages import ClaimNumber, GrantRequest, Record, Status, Update
@@ -185,11 +185,14 @@ def _recorded_when_held(self: ResourceTable, datum: str, phase: Phase) -> None:
         _record(self, datum, phase)
 
 
-async def _leave_anyway(clock: Any, membership: Membership, reconciler: Reconciler) -> bool:
-    clean = await shutdown.leave(clock, membership, reconciler)
+_leave = Shutdown.leave
+
+
+async def _leave_anyway(self: Shutdown, programs: Any) -> bool:
+    clean = await _leave(self, programs)
     if not clean:
-        membership.amend(status=Status.LEFT)
-        membership.push_to_all()
+        self._membership.amend(status=Status.LEFT)
+        self._membership.push_to_all()
     return clean
 
 
@@ -424,7 +427,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R5": Rule(
         "A node that still has a claim never announces that it has left.",
-        [(flip.node, "leave", _leave_anyway)],
+        [(Shutdown, "leave", _leave_anyway)],
     ),
     "R6": Rule(
         "After two nodes held a data point, the remaining owner re-announces it.",

@@ -66,7 +66,7 @@ class Reboot(_Ending):
 
 @dataclass(frozen=True)
 class Leave(_Ending):
-    """A graceful shutdown on SIGTERM; a second SIGTERM kills the daemon."""
+    """A graceful shutdown on SIGTERM; a repeat acts as a second Ctrl-C, and ends the daemon."""
 
     kind: ClassVar[str] = "leave"
     example: ClassVar[str] = "flip1@5-60"
@@ -78,10 +78,15 @@ class Leave(_Ending):
         if machine.reactor is None:
             return  # the daemon may have been killed during its shutdown
         if machine.leaving:
-            machine.kill()  # as a second signal does
+            machine.kill()  # as a second Ctrl-C does
         else:
             # A frozen process handles the signal when it resumes.
             machine.reactor.deliver(partial(_handle_sigterm, machine))
+
+    def relieve(self, machine: Machine) -> None:
+        if machine.node is not None and machine.leaving:
+            machine.clock.after(0.1, partial(self.relieve, machine))  # it still waits for hooks
+        super().relieve(machine)
 
 
 def _handle_sigterm(machine: Machine) -> None:

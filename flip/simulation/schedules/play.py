@@ -26,7 +26,7 @@ from flip.simulation.invariants.truth import STRETCH
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.world import Violation, World
 
-LEAVING = 10.5  # seconds within which a graceful shutdown ends, whether or not its hooks finish
+LEAVING = 10.5  # seconds that a graceful shutdown may take apart from slow or failed hooks
 RESTARTING = PREPARE_LIMIT + ACK_LIMIT + BACKOFF  # seconds before a restarting node stops
 SIGNAL = 0.2  # seconds within which a slow process handles a signal or a check result
 CHECK_FAULTS = {"fail-check", "hang-check", "flap-check"}
@@ -144,7 +144,7 @@ def _notice_delay(world: World, kinds: set[str]) -> float:
 
 def _recover(world: World, invariants: Invariants) -> ScheduleResult:
     cleared = world.now
-    world.run_until(lambda: not _leaving(world), LEAVING + RESTARTING * world.restarted)
+    world.run_until(lambda: not _leaving(world), _stop_bound(world))
     convergence = Convergence(world, invariants.neighbours)
     recovery = _settle(world, convergence, ConvergenceLimit(world, invariants.truth)) - cleared
     # Convergence must also be stable.
@@ -186,6 +186,15 @@ def _start_all(world: World) -> None:
     for machine in world.machines.values():
         if machine.node is None:
             machine.start()
+
+
+def _stop_bound(world: World) -> float:
+    """Return the seconds within which every stop and restart ends once the faults have ended.
+
+    It covers a hung `alive` with its rollback or a hung `down`, and the backoff before a retry.
+    """
+    hooks = 2 * max((system.hook_timeout for system in world.base.systems.values()), default=0.0)
+    return LEAVING + hooks + LONGEST_PAUSE + RESTARTING * world.restarted
 
 
 def _leaving(world: World) -> bool:
