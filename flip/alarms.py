@@ -80,6 +80,8 @@ class AlarmCode(enum.StrEnum):
     NO_HEALTHY_NODE = "no-healthy-node", WARNING, "Fix the service, or its health check"
     HOOK_FAILED = "hook-failed", WARNING, "Fix the hook, then run 'flip retry'"
     STATE_HOOK_FAILED = "state-hook-failed", WARNING, "Fix the hook; flip keeps retrying it"
+    NOTIFY_SCRIPT_FAILED = "notify-script-failed", WARNING, "Fix the script, then run 'flip retry'"
+    NOTIFY_FAILED = "notify-failed", WARNING, "Fix the program, then run 'flip retry'"
     QUARANTINED = "quarantined", WARNING, "Fix the cause, then run 'flip retry'"
     RELEASE_FAILED = "release-failed", WARNING, "Fix the down hook, then run 'flip retry'"
 

@@ -46,6 +46,7 @@ from flip.process.reaper import adopt
 from flip.process.signals import Signals
 from flip.process.systemd import SystemdLink
 from flip.programs.hooks import Hook
+from flip.programs.listing import Listing
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
 from flip.reconciler.restart_ticket import RestartTicket
@@ -157,6 +158,7 @@ class Daemon(MultiService):
             config.id,
             loaded.notified,
             lambda: self.node.parts.events,
+            lambda code, message, subject="": self.node.parts.alarms.set(code, message, subject),
         )
 
     def privilegedStartService(self) -> None:
@@ -189,6 +191,7 @@ class Daemon(MultiService):
             # in the terminal for the daemon to start, and would leave the pidfile behind.
             sys.excepthook = _suppress_traceback
             raise
+        self.node.parts.notifiers.append(self.notifier)
         self._file.start()
         self._reporter.start(self.node.parts)
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
@@ -240,7 +243,7 @@ class Daemon(MultiService):
                 guard=self._guard,
                 echo=_echo(config, reactor),
             )
-        self.notifier.switch(loaded.notified)
+        self.notifier.switch(loaded.notified, Listing.of(config))
         log.set_level(config.log_level)
         self._output.json = config.log_format == "json"
         if config.realtime != before.realtime:

@@ -139,7 +139,9 @@ class Node(OrderedService):
             self.config, parts.reconciler.eligibility, parts.alarms.set
         )
         reactor, membership, reconciler = self.reactor, parts.membership, parts.reconciler
-        self._scripts = scripts = NotifyScriptRunner(reactor, self._runner, reconciler, membership)
+        runner, alarm = self._runner, parts.alarms.set
+        self._scripts = scripts = NotifyScriptRunner(reactor, runner, reconciler, membership, alarm)
+        parts.notifiers.append(scripts)
         self.restart = GracefulRestart(
             reactor, self._rng, membership, reconciler, parts.state_hooks, self.journal, scripts
         )

@@ -13,6 +13,7 @@ from flip.errors import BadRequest, CannotConfirm, CannotRelease
 from flip.monitoring.ownership import where
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status import status
+from flip.programs.queue import Programs
 
 Command = Callable[[Mapping[str, Any]], Any]
 
@@ -29,14 +30,15 @@ def commands(
     :param further: additional commands that other components provide.
     """
 
+    def programs() -> list[Programs]:
+        return [running().state_hooks, *running().notifiers]
+
     def retry(request: Mapping[str, Any]) -> None:
-        if request.get("system") is None:
-            running().reconciler.retry()
-            running().state_hooks.retry()
-        else:
-            for system in systems(request):
-                running().reconciler.retry(system)
-                running().state_hooks.retry(system)
+        system = None if request.get("system") is None else _text(request, "system")
+        failed = [one.retry(system) for one in programs()]
+        if system is not None and not any(failed):  # programs can outlast their system
+            systems(request)
+        running().reconciler.retry(system)
 
     def drain(request: Mapping[str, Any]) -> Deferred[bool]:
         return running().reconciler.failback.drain(systems(request))
@@ -64,7 +66,8 @@ def commands(
                 f"Dropping this claim lets another node acquire {system}: {datum} immediately."
                 " Make sure that the resource is stopped on this node, then repeat with --force."
             )
-        if not running().state_hooks.abandon(system, datum):
+        abandoned = [one.abandon(system, datum) for one in programs()]
+        if not any(abandoned):
             running().reconciler.forsake(system, datum)
 
     def confirm_down(request: Mapping[str, Any]) -> None:

@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.journal.journal import EventDetails, Journal
 from flip.monitoring.move_messages import TAKEN, UNSERVED
 from flip.monitoring.moves import GATHER, MoveTracker
+from flip.programs.listing import identity, members_of
 from flip.reconciler.local_ownership import Resource
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase
@@ -89,6 +90,17 @@ class LocalMoves:
                 self._unreported.pop(resource, None)
             else:
                 self._changed(about.system, (member,))
+        if not gained:
+            self._repeat_moved(about.system, about.members or about.data)
+
+    def _repeat_moved(self, system: str, released: Sequence[str]) -> None:
+        """Report again what this node holds under a new name, after a release under the former."""
+        present = self._reconciler.systems.get(system)
+        listed = members_of(present.system) if present is not None else ()
+        if departed := {identity(member) for member in released if member not in listed}:
+            for name, member in self._reconciler.ownership.held:
+                if identity(member) in departed:
+                    self._changed(name, (member,))
 
     def _expire(self) -> None:
         limit = self._clock.seconds() - GATHER

@@ -1,33 +1,36 @@
 """Delivery of events to notify programs, in order and without blocking the node.
 
-Each program runs at most once at a time. A slow or failing program delays only its own queue,
-unless `MOST_RUNNING` programs are already running.
+Each program runs at most once at a time. A slow or failing program delays only its own events,
+unless `MOST_RUNNING` programs are already running, or a resource has moved from its system to that
+of a different program.
 """
 
 from __future__ import annotations
 
 import json
-from collections import deque
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from typing import Protocol
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from typing import NamedTuple, Protocol
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, TimeoutError
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
 
-from flip.errors import HookFailed
+from flip.alarms import AlarmCode, ReportAlarm
 from flip.journal.journal import Event
-from flip.log import Logger
+from flip.log import Logger, few
 from flip.monitoring.events import EventLog, EventSubscriber, plain
+from flip.monitoring.move_messages import RELEASED, TAKEN
 from flip.programs.call import EventCall, Hook, HookResult
+from flip.programs.listing import NO_SYSTEMS, Listing, identity
+from flip.programs.queue import DELAY, Job, ProgramQueue, QueueRules, no_alarm
+from flip.programs.queue import TIMEOUT as TIMEOUT
 from flip.programs.resources import as_variables, describe
 
-PAUSE = 0.05  # seconds to delay a notification, so that the hooks that follow an event start first
-TIMEOUT = 30.0  # seconds per run; a program may contact a remote service
+PAUSE = DELAY  # seconds to delay a notification, so that the hooks that follow an event start first
 MOST_WAITING = 100  # queued events per program
 MOST_RUNNING = 4  # concurrent programs
-LAST_WORDS = 3.0  # seconds to deliver the remaining events at shutdown
+LAST_WORDS = 3.0  # seconds for `stopService` to deliver the remaining events
+RULES = QueueRules(AlarmCode.NOTIFY_FAILED, backlog=MOST_WAITING, most_running=MOST_RUNNING)
 
 _log = Logger()
 
@@ -40,30 +43,25 @@ class EventRunner(Protocol):
     def end_all(self) -> Deferred[None]: ...
 
 
-@dataclass(slots=True)
-class _Listener:
-    """A notify program and its queue of undelivered events.
+class _Delivery(NamedTuple):
+    """An event for one program.
 
-    :ivar missed: the number of events dropped before the first queued one.
-    :ivar failing: whether the last run failed; only the first of consecutive failures is logged.
+    :ivar system: the system whose program it is; empty if it is only the top-level one.
     """
 
     program: Hook
-    waiting: deque[Event] = field(default_factory=deque)
-    missed: int = 0
-    running: bool = False
-    failing: bool = False
+    event: Event
+    system: str
 
-    def add(self, event: Event) -> None:
-        """Queue an event, dropping the oldest one if the queue is full."""
-        self.waiting.append(event)
-        if len(self.waiting) > MOST_WAITING:
-            self.waiting.popleft()
-            self.missed += 1
+
+_Job = Job[_Delivery]  # its lane and topic are the command, and its subject is the program's name
 
 
 class Notifier(Service):
-    """A service that delivers each event to the notify programs configured for it."""
+    """A service that delivers each event to the notify programs configured for it.
+
+    This is the `ProgramKind` of its queue.
+    """
 
     def __init__(
         self,
@@ -72,6 +70,7 @@ class Notifier(Service):
         node: str,
         programs: Mapping[str, Hook],
         events: Callable[[], EventLog],
+        alarm: ReportAlarm = no_alarm,
     ) -> None:
         """Create the service.
 
@@ -79,15 +78,19 @@ class Notifier(Service):
         :param programs: the program for each system; the one under "" receives all events.
         :param events: returns the event log of the running node.
         """
-        self._clock = clock
         self._runner = teller
         self._node = node
         self._programs = programs
+        self._former: dict[str, Hook] = {}  # of the systems that were taken from this node
+        self._listing: Listing | None = None  # until the first reconfiguration
         self._events = events
         self._follower: EventSubscriber | None = None
-        self._listeners: dict[tuple[str, ...], _Listener] = {}
-        self._call: IDelayedCall | None = None
-        self._drained: Deferred[None] | None = None
+        self._queue = ProgramQueue[_Delivery](clock, teller, alarm, self, RULES)
+
+    @property
+    def pending(self) -> list[str]:
+        """Descriptions of the running and queued calls."""
+        return self._queue.pending
 
     def startService(self) -> None:
         """Start delivering events, beginning with the first one of this run."""
@@ -96,95 +99,124 @@ class Notifier(Service):
             events = self._events()
             self._follower = events.follow(self._enqueue, events.inherited)
 
-    def switch(self, programs: Mapping[str, Hook]) -> None:
-        """Replace the programs; events recorded so far still go to the previous ones."""
+    def switch(self, programs: Mapping[str, Hook], listing: Listing = NO_SYSTEMS) -> None:
+        """Replace the programs; events recorded so far still go to the previous ones.
+
+        :param listing: this node's systems. The program of any other system is still told when this
+            node releases that system's resources.
+        """
         if self._follower is not None:
             self._follower.catch_up()
-        self._programs = programs
-        if programs and self._follower is None:
+        self._former = {
+            system: program
+            for system, program in {**self._former, **self._programs}.items()
+            if system and system not in programs and system not in listing.members
+        }
+        self._programs, self._listing = programs, listing
+        used = {_command(one) for one in (*programs.values(), *self._former.values())}
+        for job in self._queue.running + self._queue.waiting:
+            job.silent = job.silent or job.topic not in used  # nothing would end its alarm
+        self._queue.clear(topic for topic in self._queue.failed if topic not in used)
+        if used and self._follower is None:
             self._follower = self._events().follow(self._enqueue)
-        elif not programs and self._follower is not None:
+        elif not used and self._follower is not None:
             self._follower.stop()
             self._follower = None
+
+    def retry(self, system: str | None = None) -> bool:
+        """End the alarms about failed events without repeating them; return if there were any."""
+        program = {**self._former, **self._programs}.get(system or "")
+        failed = [
+            topic
+            for topic, job in self._queue.failed.items()
+            if system in (None, job.item.event.about.system) or job.item.program == program
+        ]
+        self._queue.clear(failed)
+        return bool(failed)
+
+    def abandon(self, system: str, datum: str) -> bool:
+        """Return False, because a failed event is never retried."""
+        return False
 
     def stopService(self) -> Deferred[None]:
         """Deliver the queued events within `LAST_WORDS` seconds; call this after the node stops."""
         super().stopService()
-        return Deferred.fromCoroutine(self._stop())
+        return Deferred.fromCoroutine(self.stop(LAST_WORDS))
 
-    async def _stop(self) -> None:
-        if not self._is_idle():
-            self._drained = Deferred()
-            try:
-                await self._drained.addTimeout(LAST_WORDS, self._clock)
-            except TimeoutError:
-                _log.warn(
-                    "notify: shutting down with {count} events undelivered",
-                    count=sum(len(one.waiting) for one in self._listeners.values()),
-                )
-            self._drained = None
-        for listener in self._listeners.values():
-            listener.waiting.clear()
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+    async def stop(self, limit: float | None = None) -> None:
+        """Deliver the queued events; see `ProgramQueue.drain`.
+
+        The last event about each of this node's own resources is final.
+        """
+        if self._follower is not None:
+            self._follower.catch_up()
+            self._follower.stop()
+        jobs = self._queue.running + self._queue.waiting
+        last = {
+            (job.topic, identity(one)): job for job in jobs for one in self._own(job.item.event)
+        }
+        for job in last.values():
+            job.final = True
+        await self._queue.drain(limit)
+        topics = dict.fromkeys(job.topic for job in jobs)
+        if count := len(self._queue.waiting) + sum(map(self._queue.take_dropped, topics)):
+            _log.warn("notify: shutting down with {count} events undelivered", count=count)
         await self._runner.end_all()
 
+    def abort(self) -> None:
+        """Stop without delivering anything, and kill the running programs."""
+        self._queue.abort()
+
+    def shared_lanes(self, job: _Job) -> Iterable[Hashable]:
+        """Return the lanes of the programs of the systems to which a job's resources have moved."""
+        _, event, system = job.item
+        if self._listing is None or not system:
+            return ()
+        lanes = self._listing.lanes(system, self._own(event))
+        return [_command(self._programs[one]) if one in self._programs else one for one in lanes]
+
+    def begin(self, ready: Sequence[_Job]) -> tuple[Sequence[_Job], Sequence[EventCall]]:
+        """Return a program's next event, and its call."""
+        program, event, _ = ready[0].item
+        missed = self._queue.take_dropped(ready[0].topic)
+        stdin = json.dumps({**plain(event), "node": self._node, "missed": missed}).encode()
+        environment = variables(event, self._node, missed)
+        return ready[:1], [EventCall(program, event.kind, environment, stdin, TIMEOUT)]
+
+    def ended(self, jobs: Sequence[_Job]) -> None:
+        """Do nothing, because an event is delivered only once."""
+
+    def describe(self, jobs: Sequence[_Job]) -> str:
+        """Name calls by their program and the kinds of their events."""
+        return f"notify: {jobs[0].subject} for {few([job.item.event.kind for job in jobs], 5)}"
+
+    def explain(self, failed: Sequence[_Job]) -> str:
+        """Return the alarm message for one program."""
+        job = failed[0]
+        return f"the notify program {job.subject} failed, so it has missed events ({job.error})"
+
+    def _own(self, event: Event) -> tuple[str, ...]:
+        """Return the members that this node acquired or released, according to an event."""
+        about = event.about
+        mine = event.kind in (TAKEN, RELEASED) and self._node in (about.source, about.target)
+        return (about.members or about.data) if mine else ()
+
     def _enqueue(self, event: Event) -> None:
-        concerned = [self._programs.get(name) for name in ("", event.about.system or "")]
+        system = event.about.system or ""
+        programs = {**self._former, **self._programs} if self._own(event) else self._programs
         # A program that is configured both globally and for the system runs only once.
-        for command, program in {_command(one): one for one in concerned if one}.items():
-            self._listeners.setdefault(command, _Listener(program)).add(event)
-        self._plan()
-
-    def _plan(self) -> None:
-        if self._call is None and any(self._ready()):
-            self._call = self._clock.callLater(PAUSE, self._begin)
-
-    def _ready(self) -> list[_Listener]:
-        """Return the listeners that can run now, least recently run first."""
-        running = sum(one.running for one in self._listeners.values())
-        ready = [one for one in self._listeners.values() if one.waiting and not one.running]
-        return ready[: MOST_RUNNING - running]
-
-    def _begin(self) -> None:
-        self._call = None
-        for listener in self._ready():
-            command = _command(listener.program)
-            self._listeners[command] = self._listeners.pop(command)
-            event, missed = listener.waiting.popleft(), listener.missed
-            listener.running, listener.missed = True, 0
-            call = EventCall(
-                listener.program,
-                event.kind,
-                variables(event, self._node, missed),
-                json.dumps({**plain(event), "node": self._node, "missed": missed}).encode(),
-                TIMEOUT,
-            )
-            Deferred.fromCoroutine(self._deliver(listener, call)).addErrback(
-                lambda failure: _log.failure("notify: failed to deliver an event", failure)
-            )
-
-    async def _deliver(self, listener: _Listener, call: EventCall) -> None:
-        try:
-            await self._runner.tell(call)
-            listener.failing = False
-        except HookFailed as error:
-            if not listener.failing:
-                _log.warn(
-                    "notify program failed: {reason}; further failures are not logged until it"
-                    " succeeds",
-                    reason=error.details,
-                )
-            listener.failing = True
-        finally:
-            listener.running = False
-            if self._drained is not None and self._is_idle():
-                self._drained.callback(None)
-            self._plan()
-
-    def _is_idle(self) -> bool:
-        return not any(one.waiting or one.running for one in self._listeners.values())
+        deliveries = {
+            _command(programs[name]): _Delivery(programs[name], event, name)
+            for name in ("", system)
+            if name in programs
+        }
+        # If the result of such a call could raise or clear an alarm, that would cause another call.
+        about_failure = event.about.code == AlarmCode.NOTIFY_FAILED
+        self._queue.add(
+            Job(command, command, one.program.name, None, one, silent=about_failure)
+            for command, one in deliveries.items()
+            if not (about_failure and event.about.subject == one.program.name)
+        )
 
 
 def _command(program: Hook) -> tuple[str, ...]:

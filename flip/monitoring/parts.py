@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from twisted.internet.interfaces import IReactorTime
@@ -20,6 +20,7 @@ from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
+from flip.programs.queue import Programs
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.state_hooks import StateHooks
 
@@ -39,6 +40,7 @@ class NodeParts:
     :ivar health: the health checks of this node's systems.
     :ivar consensus: agrees on configuration revisions; None if this node does not participate.
     :ivar adopted: whether this run adopted the resources of the previous one (R9).
+    :ivar notifiers: the notify scripts and, in a daemon, the notify programs.
     """
 
     config: Config
@@ -60,3 +62,4 @@ class NodeParts:
     health: HealthChecks
     consensus: ConsensusService | None
     adopted: bool = False
+    notifiers: list[Programs] = field(default_factory=list)

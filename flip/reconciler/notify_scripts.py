@@ -1,36 +1,35 @@
 """Derives this node's role in each system, and runs keepalived's notify scripts when it changes.
 
-Unlike state hooks, these scripts get every transition once, and their exit status is ignored. The
+Unlike state hooks, these scripts get every transition once, and only an operator retries them. The
 reconciler never waits for them.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
-from twisted.internet.task import deferLater
-from twisted.python.failure import Failure
 
+from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config
 from flip.config.keepalived_notify import DEFAULT_PRIORITY, hook_key
-from flip.errors import HookFailed
 from flip.log import Logger
 from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.programs.call import EventCall, Hook
+from flip.programs.listing import NO_SYSTEMS, Listing, members_of
+from flip.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules, no_alarm
 from flip.programs.runner import HookProcesses
 from flip.reconciler.reconciler import Reconciler
-from flip.reconciler.state_hooks import DELAY, TIMEOUT
 from flip.reconciler.transition import Hooks
 from flip.wire.eligibility import EligibilityState
 
 MOST_WAITING = 10  # transitions per system; a longer backlog would replay the distant past
+RULES = QueueRules(AlarmCode.NOTIFY_SCRIPT_FAILED, backlog=MOST_WAITING, delay=0.0)
+SERVICE = "\0"  # starts the name of a service, which therefore differs from that of any member
 
 _log = Logger()
 
@@ -48,24 +47,31 @@ Scripts = Mapping[Role, list[Hook]]
 
 
 class _Transition(NamedTuple):
+    """The scripts that report a role, and the members and services that they affect."""
+
     role: Role
     scripts: list[Hook]
+    affects: frozenset[str]
+
+
+_Job = Job[_Transition]  # its lane, topic and subject are the system
 
 
 @dataclass(slots=True)
 class _System:
-    """The scripts of one system, and the transitions that they have yet to complete.
+    """The scripts of one system, and what they have been told.
 
     :ivar role: the role after the last queued transition.
     :ivar reported: the role after the last completed one.
+    :ivar affects: what its next transition affects. That includes what has departed from the
+        system, until the node has released it.
     :ivar removed: whether the configuration no longer lists the system for this node.
     """
 
     scripts: Scripts
     role: Role
     reported: Role
-    waiting: deque[_Transition] = field(default_factory=lambda: deque(maxlen=MOST_WAITING))
-    running: Deferred[Any] | None = None
+    affects: frozenset[str] = frozenset()
     removed: bool = False
 
 
@@ -103,8 +109,17 @@ def scripts_of(config: Config, system: str, hooks: Mapping[str, Hook]) -> Script
     return found
 
 
+def _services(scripts: Scripts) -> frozenset[str]:
+    """Name the services of a system: two systems share one if the same command starts it."""
+    starts = scripts.get(Role.MASTER, ())
+    return frozenset(f"{SERVICE}{(hook.argv, hook.arguments)}" for hook in starts)
+
+
 class NotifyScriptRunner:
-    """Runs the scripts of one transition together, and the transitions of one system in order."""
+    """Runs the scripts of one transition together, and the transitions of one system in order.
+
+    This is the `ProgramKind` of its queue.
+    """
 
     def __init__(
         self,
@@ -112,12 +127,14 @@ class NotifyScriptRunner:
         runner: HookProcesses,
         reconciler: Reconciler,
         membership: Membership,
+        alarm: ReportAlarm = no_alarm,
     ) -> None:
         self._clock = clock
-        self._runner = runner
         self._reconciler = reconciler
         self._node = membership.roster.me
         self._systems: dict[str, _System] = {}
+        self._listing = NO_SYSTEMS
+        self._queue = ProgramQueue[_Transition](clock, runner, alarm, self, RULES)
         self._timer: IDelayedCall | None = None
         self._stopped = False
         reconciler.ownership.subscribe(lambda system, members: self._wake())
@@ -125,13 +142,19 @@ class NotifyScriptRunner:
 
     @property
     def running(self) -> bool:
-        """True while a script runs."""
-        return any(one.running is not None for one in self._systems.values())
+        """True while a script runs, or is about to."""
+        return not self._queue.idle
+
+    @property
+    def pending(self) -> list[str]:
+        """Descriptions of the running and queued transitions."""
+        return self._queue.pending
 
     @property
     def reported(self) -> dict[str, str]:
-        """The role in each system, as far as the scripts have been told."""
-        return {name: one.reported.value for name, one in self._systems.items()}
+        """The role in each system, as far as the scripts have been told it successfully."""
+        told = {name: one.reported.value for name, one in self._systems.items()}
+        return {name: role for name, role in told.items() if name not in self._queue.failed}
 
     def start(self, config: Config, hooks: Hooks, reported: Mapping[str, str]) -> None:
         """Report the initial roles.
@@ -147,28 +170,51 @@ class NotifyScriptRunner:
         """Apply a new configuration; only a system's first scripts are told the present role."""
         for name, system in self._systems.items():
             system.removed = name not in hooks
+        listed = {}
         for name in hooks:
             scripts = scripts_of(config, name, hooks[name])
             if not scripts:
-                if name in self._systems:
-                    self._systems.pop(name).waiting.clear()
-            elif name in self._systems:
-                self._systems[name].scripts = scripts
-            else:
-                # `notify_backup` would stop the service of a node that already serves.
-                role = Role.BACKUP if name in self._held() else Role.STOP
-                self._systems[name] = _System(scripts, role, role)
+                if self._systems.pop(name, None):
+                    self._queue.discard([name])
+                continue
+            # `notify_backup` would stop the service of a node that already serves.
+            role = Role.BACKUP if name in self._held() else Role.STOP
+            system = self._systems.setdefault(name, _System(scripts, role, role))
+            listed[name] = members_of(config.systems[name]) | _services(scripts)
+            system.scripts, system.affects = scripts, system.affects | listed[name]
+        self._listing = Listing(listed)
+        self._queue.clear(job.topic for job in self._queue.failed.values() if not self._owed(job))
         self._wake()
 
-    async def stop(self, limit: float) -> None:
-        """Report STOP within `limit` seconds, half of which earlier transitions may use."""
-        deadline = self._clock.seconds() + limit
+    def retry(self, system: str | None = None) -> bool:
+        """Repeat the scripts that failed to report the present role; return whether any had."""
+        failed = [job for job in self._queue.failed.values() if system in (None, job.subject)]
+        self._update()  # the role may have changed a moment ago
+        for job in failed:
+            name = job.subject
+            busy = self._queue.awaits(name) or self._queue.runs(name)
+            if name in self._queue.failed and not busy and not self._leaving:
+                again = job.item._replace(scripts=self._owed(job))
+                self._queue.add([Job(name, name, name, job.state, again, succeeded=job.succeeded)])
+        return bool(failed)
+
+    def abandon(self, system: str, datum: str) -> bool:
+        """End the alarm of a removed system, which no transition can end; return if it had one."""
+        failed = system in self._queue.failed and self._systems[system].removed
+        if failed and datum not in self._reconciler.claims().get(system, ()):
+            self._queue.clear([system])
+            return True
+        return False
+
+    async def stop(self, limit: float | None = None) -> None:
+        """Report STOP, or FAULT for a removed system; see `ProgramQueue.drain`."""
         self._stopped = True
-        await self._drain(deadline - limit / 2)
-        for name, system in self._systems.items():
-            if not system.removed:
-                self._enqueue(name, system, Role.STOP)
-        await self._drain(deadline)
+        for name, system in self._in_order():
+            if not system.removed or system.role is not Role.FAULT:
+                self._enqueue(name, Role.FAULT if system.removed else Role.STOP)
+        for job in {job.topic: job for job in self._queue.running + self._queue.waiting}.values():
+            job.final = True
+        await self._queue.drain(limit)
         self.abort()
 
     def abort(self) -> None:
@@ -176,21 +222,79 @@ class NotifyScriptRunner:
         self._stopped = True
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
-        self._cancel()
+        self._queue.abort()
 
-    async def _drain(self, deadline: float) -> None:
-        while self.running and self._clock.seconds() < deadline:
-            await deferLater(self._clock, DELAY)
-        self._cancel()
+    def shared_lanes(self, job: _Job) -> Iterable[Hashable]:
+        """Return the lanes of the systems that have taken over what a transition affects."""
+        return self._listing.lanes(job.subject, job.item.affects)
 
-    def _cancel(self) -> None:
-        for system in self._systems.values():
-            system.waiting.clear()
-            if system.running is not None:
-                system.running.cancel()
+    def begin(self, ready: Sequence[_Job]) -> tuple[Sequence[_Job], Sequence[EventCall]]:
+        """Return a system's next transition, and a call for each of its scripts."""
+        name, (role, scripts, _) = ready[0].subject, ready[0].item
+        if skipped := self._queue.take_dropped(name):
+            _log.warn(
+                "{system}: the notify scripts are too slow; skipped {count} transitions",
+                system=name,
+                count=skipped,
+            )
+        failed = self._queue.failed.values()
+        self._queue.clear(job.topic for job in failed if self._supersedes(name, job))
+        _log.info("{system}: notifying {role}", system=name, role=role.value)
+        event = role.lower()
+        variables = {"FLIP_EVENT": event, "FLIP_NODE": self._node, "FLIP_SYSTEM": name}
+        return ready[:1], [EventCall(script, event, variables, b"", TIMEOUT) for script in scripts]
 
-    def _held(self) -> set[str]:
-        return {name for name, _ in self._reconciler.ownership.held}
+    def ended(self, jobs: Sequence[_Job]) -> None:
+        """Record the reported role, and repeat that of an heir if the scripts contradicted it."""
+        (job,) = jobs
+        name, (role, scripts, affects) = job.subject, job.item
+        if name in self._systems:
+            self._systems[name].reported = role
+        if scripts and role is not Role.MASTER and not self._stopped:
+            for heir in self._listing.heirs(name, affects):
+                present = self._systems[heir].role
+                contradicted = heir != name and present not in (role, Role.STOP)
+                if contradicted and not self._queue.awaits(heir):
+                    self._enqueue(heir, present)
+
+    def describe(self, jobs: Sequence[_Job]) -> str:
+        """Name a transition by its system and role."""
+        return f"{jobs[0].subject}: keepalived_notify {jobs[0].state}"
+
+    def explain(self, failed: Sequence[_Job]) -> str:
+        """Return the alarm message for one system."""
+        (job,) = failed
+        return (
+            f"{job.subject}: a notify script for {job.state} failed, so its service may be in the"
+            f" wrong state ({job.error})"
+        )
+
+    def _supersedes(self, name: str, failed: _Job) -> bool:
+        """Return whether a system has taken over resources of a removed one whose script failed."""
+        members = (one for one in failed.item.affects if not one.startswith(SERVICE))
+        removed = self._systems[failed.subject].removed
+        return removed and name in self._listing.heirs(failed.subject, members)
+
+    def _owed(self, failed: _Job) -> list[Hook]:
+        """Return the configured scripts for a failed transition that have not succeeded."""
+        succeeded = [call.hook for call in failed.succeeded]
+        scripts = self._systems[failed.subject].scripts.get(failed.item.role, [])
+        return [script for script in scripts if script not in succeeded]
+
+    @property
+    def _leaving(self) -> bool:
+        return self._stopped or self._reconciler.readiness.leaving
+
+    def _held(self) -> dict[str, list[str]]:
+        held: dict[str, list[str]] = {}
+        for name, member in self._reconciler.ownership.held:
+            held.setdefault(name, []).append(member)
+        return held
+
+    def _in_order(self) -> list[tuple[str, _System]]:
+        """Return the systems, beginning with those from which something has departed."""
+        departed = self._listing.departed
+        return sorted(self._systems.items(), key=lambda one: not departed(one[0], one[1].affects))
 
     def _member_changed(self, change: Change) -> None:
         if change.member == self._node:  # its record has its eligibility
@@ -201,50 +305,24 @@ class NotifyScriptRunner:
             self._timer = self._clock.callLater(DELAY, self._update)
 
     def _update(self) -> None:
-        if self._reconciler.readiness.leaving:
+        if self._leaving:
             return  # a master that stops does not become a backup first
-        held = self._held()
-        for name, system in self._systems.items():
+        held, listing = self._held(), self._listing
+        # `notify_backup` would stop the service of a resource that is held under its former name.
+        early = {heir for name in held for heir in listing.heirs(name, held[name])} - held.keys()
+        for name, system in self._in_order():
+            if name in early and system.role is not Role.MASTER:
+                continue
             standing = self._reconciler.eligibility.standing(name)
             if system.removed:  # keepalived reports a deleted instance as FAULT
                 standing = EligibilityState.UNFIT
             for role in transitions(system.role, name in held, standing):
-                self._enqueue(name, system, role)
+                self._enqueue(name, role)
+            if not system.removed and not listing.departed(name, held.get(name, ())):
+                system.affects = listing.members[name]
 
-    def _enqueue(self, name: str, system: _System, role: Role) -> None:
-        if len(system.waiting) == MOST_WAITING:
-            _log.warn(
-                "{system}: the notify scripts are too slow; skipping the transition to {role}",
-                system=name,
-                role=system.waiting[0].role.value,
-            )
+    def _enqueue(self, name: str, role: Role) -> None:
+        system = self._systems[name]
         system.role = role
-        system.waiting.append(_Transition(role, system.scripts.get(role, [])))
-        self._run_next(name, system)
-
-    def _run_next(self, name: str, system: _System) -> None:
-        if system.running is not None or not system.waiting:
-            return
-        role, scripts = system.waiting.popleft()
-        _log.info("{system}: notifying {role}", system=name, role=role.value)
-        event = role.lower()
-        variables = {"FLIP_EVENT": event, "FLIP_NODE": self._node, "FLIP_SYSTEM": name}
-        calls = (EventCall(script, event, variables, b"", TIMEOUT) for script in scripts)
-        results = [self._runner.tell(call).addErrback(_log_failure, name, role) for call in calls]
-
-        def ended(_: object) -> None:
-            system.running, system.reported = None, role
-            self._run_next(name, system)
-
-        system.running = running = DeferredList(results)
-        running.addBoth(ended)
-
-
-def _log_failure(failure: Failure, system: str, role: Role) -> None:
-    error = failure.value
-    _log.warn(
-        "{system}: a notify script for {role} failed, and is not retried: {reason}",
-        system=system,
-        role=role.value,
-        reason=error.details if isinstance(error, HookFailed) else error,
-    )
+        transition = _Transition(role, system.scripts.get(role, []), system.affects)
+        self._queue.add([Job(name, name, name, role.value, transition)])

@@ -1,63 +1,45 @@
 """Runs `on_acquire` and `on_release` until the last call for each resource matches its state.
 
-There is no queue of events. A change marks a resource as pending, and its state at the time of the
-call selects the program. The reconciler never waits for these programs.
+A resource has at most one waiting job, which a change replaces, so no history is replayed. The
+reconciler never waits for these programs.
 """
 
 from __future__ import annotations
 
 import json
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import NamedTuple
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 
-from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
-from twisted.internet.task import deferLater
-from twisted.python.failure import Failure
+from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config
-from flip.errors import HookFailed
 from flip.journal.journal import Journal
 from flip.journal.store import ReleaseDuty
 from flip.log import Logger, few
-from flip.programs.call import EventCall, Hook, HookResult, pause
+from flip.programs.call import EventCall, Hook
+from flip.programs.listing import NO_SYSTEMS, Listing, identity
+from flip.programs.queue import DELAY as DELAY
+from flip.programs.queue import TIMEOUT as TIMEOUT
+from flip.programs.queue import Job, ProgramQueue, QueueRules
 from flip.programs.resources import LONGEST, as_variables, describe
 from flip.programs.runner import HookProcesses
 from flip.reconciler.local_ownership import LocalOwnership, Resource
 from flip.reconciler.transition import Hooks
 
 ACQUIRE, RELEASE = "on_acquire", "on_release"
-DELAY = 0.05  # seconds to batch changes, and to let the failover's own hooks start first
 STARTUP_GRACE = 3.0  # seconds for a starting node to regain a resource without `on_release`
-TIMEOUT = 30.0  # seconds for one call
+RULES = QueueRules(AlarmCode.STATE_HOOK_FAILED, backlog=1, retries=True)
+
+_Job = Job[str]  # its item is a member, and its subject and lane are the system
 
 _log = Logger()
 
 
-@dataclass(slots=True)
-class _Pending:
-    """A resource that needs a call.
-
-    :ivar failures: consecutive failures since it last changed.
-    :ivar error: the last failure; it is kept until a call succeeds.
-    """
-
-    due: float
-    failures: int = 0
-    error: str | None = None
-
-
-class _Call(NamedTuple):
-    setting: str
-    batch: Mapping[str, _Pending]
-    result: Deferred[HookResult]
-
-
 class StateHooks:
-    """Keeps the state hooks of all systems in step with `ownership`, one process per system."""
+    """Keeps the state hooks of all systems in step with `ownership`, one process per system.
+
+    This is the `ProgramKind` of its queue.
+    """
 
     def __init__(
         self,
@@ -70,27 +52,28 @@ class StateHooks:
     ) -> None:
         self._node = node
         self._clock = clock
-        self._runner = runner
         self._journal = journal
         self._held: Mapping[Resource, str] = ownership.held
-        self._alarm = alarm
         self._programs: dict[tuple[str, str], Hook] = {}  # by system and setting
         self._duties = {(one.system, one.member): one for one in journal.release_duties}
-        self._pending = defaultdict[str, dict[str, _Pending]](dict)  # by system and member
-        self._calls: dict[str, _Call] = {}
-        self._timer: IDelayedCall | None = None
-        self._stopped = False
+        self._listing = NO_SYSTEMS
+        self._queue = ProgramQueue[str](clock, runner, alarm, self, RULES)
         ownership.subscribe(self._changed)
 
     @property
     def idle(self) -> bool:
         """True if the last call for every resource has succeeded and matches its state."""
-        return not self._calls and not any(self._pending.values())
+        return self._queue.idle and not self._queue.failed
 
     @property
     def running(self) -> bool:
         """True while a state hook runs."""
-        return bool(self._calls)
+        return bool(self._queue.running)
+
+    @property
+    def pending(self) -> list[str]:
+        """Descriptions of the running and queued calls."""
+        return self._queue.pending
 
     def start(self, config: Config, hooks: Hooks, *, complete: bool = False) -> None:
         """Schedule a call for every resource, because the previous run may have missed one.
@@ -111,32 +94,31 @@ class StateHooks:
         resources = self._duties.keys() | self._held.keys()
         self._mark(sorted(one for one in resources if (one[0], self._setting(one)) in changed))
 
-    def retry(self, system: str | None = None) -> None:
-        """Retry failed calls without further backoff."""
-        for name, pending in self._pending.items():
-            if system in (None, name):
-                self._mark([(name, member) for member, one in pending.items() if one.error])
+    def retry(self, system: str | None = None) -> bool:
+        """Retry failed calls without further backoff; return whether there were any."""
+        failed = [job for job in self._queue.failed.values() if system in (None, job.subject)]
+        self._mark(map(_resource, failed))
+        return bool(failed)
 
     def abandon(self, system: str, datum: str) -> bool:
         """Stop retrying `on_release` for a data point; return whether it was failing."""
         failing = [
-            member
-            for member, one in self._pending.get(system, {}).items()
-            if one.error and (system, member) not in self._held
-            if (duty := self._duties.get((system, member))) and datum in (duty.datum, member)
+            resource
+            for resource in map(_resource, self._queue.failed.values())
+            if resource[0] == system and resource not in self._held
+            if (duty := self._duties.get(resource)) and datum in (duty.datum, duty.member)
         ]
-        self._complete(system, failing)
+        self._queue.discard(failing)
+        self._discharge(failing)
         return bool(failing)
 
-    async def stop(self, limit: float) -> None:
-        """Release everything within `limit` seconds; the next start completes the rest."""
+    async def stop(self, limit: float | None = None) -> None:
+        """Release everything; the next start completes the rest. See `ProgramQueue.drain`."""
         held, self._held = self._held, {}
-        for system, member in (*held, *self._duties):
+        for system, member in held:
             self._changed(system, (member,))
-        deadline = self._clock.seconds() + limit
-        while not self.idle and self._clock.seconds() < deadline:
-            await deferLater(self._clock, DELAY)
-        if not self.idle:
+        await self._queue.drain(limit)
+        if self._duties and not self.idle:
             _log.error(
                 "stopping although on_release has not succeeded for {left}; the next start retries",
                 left=few([f"{system}: {member}" for system, member in self._duties]),
@@ -145,11 +127,48 @@ class StateHooks:
 
     def abort(self) -> None:
         """Stop without releasing anything, and cancel the running calls."""
-        self._stopped = True
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
-        for call in list(self._calls.values()):
-            call.result.cancel()
+        self._queue.abort()
+
+    def shared_lanes(self, job: _Job) -> Iterable[Hashable]:
+        """Return the lanes of the systems to which a job's resource has moved."""
+        return self._listing.lanes(job.subject, (job.item,))
+
+    def begin(self, ready: Sequence[_Job]) -> tuple[Sequence[_Job], Sequence[EventCall]]:
+        """Select the members for one call: new changes first, and of those the releases."""
+        system = ready[0].subject
+        held = (one for one in map(_resource, ready) if one in self._held)
+        self._owe(system, {one[1]: self._held[one] for one in held})
+        if without_program := [job for job in ready if not self._program(_resource(job))]:
+            return without_program, ()
+        fresh = [job for job in ready if not job.failures]
+        # Retried one by one, so that a member that keeps failing cannot block the others.
+        batch = self._batch(fresh) if fresh else [min(ready, key=lambda job: job.due)]
+        return batch, [self._call(system, batch)]
+
+    def ended(self, jobs: Sequence[_Job]) -> None:
+        """Record the releases that succeeded, and repeat what a release may have undone."""
+        called = [job for job in jobs if job.succeeded or job.error]
+        if called and not called[0].error:
+            _log.info(
+                "{system}: {setting} succeeded for {members}",
+                system=called[0].subject,
+                setting=called[0].state,
+                members=few([job.item for job in called]),
+            )
+        # A member that changed during the call has a new job, and needs another call.
+        done = (_resource(job) for job in jobs if not job.error)
+        self._discharge([one for one in done if not self._queue.awaits(one)])
+        if released := {identity(job.item) for job in called if job.state == RELEASE}:
+            self._mark([one for one in self._held if identity(one[1]) in released])
+
+    def describe(self, jobs: Sequence[_Job]) -> str:
+        """Name a call by its system, setting and members."""
+        return f"{jobs[0].subject}: {jobs[0].state} {few([job.item for job in jobs], 5)}"
+
+    def explain(self, failed: Sequence[_Job]) -> str:
+        """Return the alarm message for one system."""
+        first, members = failed[0], few([job.item for job in failed], 5)
+        return f"{first.subject}: a state hook fails for {members} ({first.state}: {first.error})"
 
     def _configure(self, config: Config, hooks: Hooks) -> set[tuple[str, str]]:
         """Adopt the configured programs; return the system and setting of each that changed."""
@@ -160,17 +179,27 @@ class StateHooks:
             for setting, hook in found.items()
             if setting in (ACQUIRE, RELEASE)
         }
+        self._listing = listing = Listing.of(config) if self._in_use else NO_SYSTEMS
         changed = {key for key, _ in before.items() ^ self._programs.items()}
         for system in hooks:
             if (system, RELEASE) in changed:
-                points = config.systems[system].points.values()
+                # A resource that is still held under its former name is not reported as released.
+                moving = {identity(one) for at, one in self._held if listing.departed(at, (one,))}
                 data = {
                     one.member: one.datum for one in self._duties.values() if one.system == system
                 }
-                self._owe(
-                    system, data | {member: one.id for one in points for member in one.members}
-                )
+                data |= {
+                    member: point.id
+                    for point in config.systems[system].points.values()
+                    for member in point.members
+                    if (system, member) in self._held or identity(member) not in moving
+                }
+                self._owe(system, data)
         return changed
+
+    @property
+    def _in_use(self) -> bool:
+        return bool(self._programs or self._duties or not self.idle)
 
     def _setting(self, resource: Resource) -> str:
         return ACQUIRE if resource in self._held else RELEASE
@@ -182,118 +211,50 @@ class StateHooks:
         return Hook.of_record(duty.program) if duty else None
 
     def _changed(self, system: str, members: Sequence[str]) -> None:
-        if not (self._programs or self._duties or self._calls):
+        if not self._in_use:
             return
         resources = [(system, member) for member in members]
         self._mark(resources)
-        call = self._calls.get(system)
-        lost = (member for _, member in resources if (system, member) not in self._held)
-        if call is not None and call.setting == ACQUIRE and not call.batch.keys().isdisjoint(lost):
+        lost = (self._queue.runs(one) for one in resources if one not in self._held)
+        if any(job is not None and job.state == ACQUIRE for job in lost):
             # If it finished after the next owner's call, it would draw the traffic back here.
-            self._mark((system, member) for member in call.batch)
-            call.result.cancel()
+            self._mark(_resource(job) for job in self._queue.running if job.subject == system)
+            self._queue.kill(system)
 
     def _mark(self, resources: Iterable[Resource], delay: float = 0.0) -> None:
         due = self._clock.seconds() + delay
-        for system, member in resources:
-            before = self._pending[system].get(member)
-            self._pending[system][member] = _Pending(due, error=before.error if before else None)
-        if not self.idle:
-            self._wake(DELAY)
+        self._queue.add(
+            Job(one[0], one, one[0], self._setting(one), one[1], due, final=True)
+            for one in resources
+        )
 
-    def _wake(self, delay: float) -> None:
-        if self._stopped:
-            return
-        if self._timer is None or not self._timer.active():
-            self._timer = self._clock.callLater(delay, self._dispatch)
-        elif self._timer.getTime() > self._clock.seconds() + delay:
-            self._timer.reset(delay)
-
-    def _dispatch(self) -> None:
-        for system, pending in list(self._pending.items()):
-            if system in self._calls or not pending:
-                continue
-            held = {one: self._held[system, one] for one in pending if (system, one) in self._held}
-            self._owe(system, held)
-            self._complete(system, [one for one in pending if not self._program((system, one))])
-            if batch := self._next_batch(system):
-                self._call(system, batch)
-            elif pending:
-                due = min(one.due for one in pending.values())
-                self._wake(max(DELAY, due - self._clock.seconds()))
-
-    def _next_batch(self, system: str) -> dict[str, _Pending]:
-        """Select the members for one call: new changes first, and of those the releases."""
-        now, pending = self._clock.seconds(), self._pending[system]
-        due = [member for member, one in pending.items() if one.due <= now]
-        fresh = [(system, member) for member in due if not pending[member].failures]
-        if not fresh:
-            # Retried one by one, so that a member that keeps failing cannot block the others.
-            oldest = min(due, key=lambda member: pending[member].due, default=None)
-            return {} if oldest is None else {oldest: pending[oldest]}
-        first = min(fresh, key=self._held.__contains__)
-        kind, size = (self._setting(first), self._program(first)), 0
-        batch: dict[str, _Pending] = {}
-        for resource in fresh:
-            if (self._setting(resource), self._program(resource)) == kind:
-                member = resource[1]
-                size += len(f"{member}\n{self._datum(resource)}".encode(errors="replace"))
+    def _batch(self, fresh: Sequence[_Job]) -> list[_Job]:
+        first = min(fresh, key=lambda job: job.state == ACQUIRE)
+        kind, size = (first.state, self._program(_resource(first))), 0
+        batch: list[_Job] = []
+        for job in fresh:
+            resource = _resource(job)
+            if (job.state, self._program(resource)) == kind:
+                size += len(f"{job.item}\n{self._datum(resource)}".encode(errors="replace"))
                 if batch and size > LONGEST:
                     break
-                batch[member] = pending[member]
+                batch.append(job)
         return batch
 
     def _datum(self, resource: Resource) -> str:
         return self._held[resource] if resource in self._held else self._duties[resource].datum
 
-    def _call(self, system: str, batch: Mapping[str, _Pending]) -> None:
-        first = system, next(iter(batch))
-        setting, program = self._setting(first), self._program(first)
+    def _call(self, system: str, batch: Sequence[_Job]) -> EventCall:
+        first = _resource(batch[0])
+        program = self._program(first)
         assert program is not None
-        event = setting.removeprefix("on_")
+        event = self._setting(first).removeprefix("on_")
         held = len({datum for (name, _), datum in self._held.items() if name == system})
         facts = {"event": event, "node": self._node, "system": system, "held": held}
-        lists = describe((self._datum((system, member)) for member in batch), batch)
+        lists = describe(map(self._datum, map(_resource, batch)), (job.item for job in batch))
         variables = {f"FLIP_{name.upper()}": str(value) for name, value in facts.items()}
         stdin = json.dumps({**facts, **lists}).encode()
-        call = EventCall(program, event, variables | as_variables(lists), stdin, TIMEOUT)
-        result = self._runner.tell(call)
-        self._calls[system] = _Call(setting, batch, result)
-        result.addBoth(self._ended, system)
-
-    def _ended(self, result: HookResult | Failure, system: str) -> None:
-        setting, batch, _ = self._calls.pop(system)
-        if self._stopped:
-            return
-        # A member that changed during the call has a new entry, and needs another call.
-        current = [
-            member for member, one in batch.items() if self._pending[system].get(member) is one
-        ]
-        if isinstance(result, HookResult):
-            _log.info(
-                "{system}: {setting} succeeded for {members}",
-                system=system,
-                setting=setting,
-                members=few(list(batch)),
-            )
-            self._complete(system, current)
-        else:
-            error = result.value.details if isinstance(result.value, HookFailed) else result.value
-            for one in (batch[member] for member in current):
-                one.failures += 1
-                one.due, one.error = (
-                    self._clock.seconds() + pause(one.failures),
-                    f"{setting}: {error}",
-                )
-            self._report(system)
-        if setting == RELEASE:
-            self._mark(self._aliases(batch))
-        self._wake(DELAY)
-
-    def _aliases(self, released: Iterable[str]) -> list[Resource]:
-        """Return held resources that a release may have undone, as after renaming a system."""
-        names = {member.partition("/")[0] for member in released}
-        return [one for one in self._held if one[1].partition("/")[0] in names]
+        return EventCall(program, event, variables | as_variables(lists), stdin, TIMEOUT)
 
     def _owe(self, system: str, data: Mapping[str, str]) -> None:
         """Persist that these members need `on_release`, even if the configuration drops them."""
@@ -303,19 +264,14 @@ class StateHooks:
                 self._duties[system, member] = ReleaseDuty(system, member, datum, program.recorded)
             self._journal.remember_release_duties(self._duties.values())
 
-    def _complete(self, system: str, members: Sequence[str]) -> None:
-        for member in members:
-            del self._pending[system][member]
-            if (system, member) not in self._held:
-                self._duties.pop((system, member), None)
-        if members:
+    def _discharge(self, resources: Sequence[Resource]) -> None:
+        """Persist that these resources no longer need `on_release`, unless they are held."""
+        for resource in resources:
+            if resource not in self._held:
+                self._duties.pop(resource, None)
+        if resources:
             self._journal.remember_release_duties(self._duties.values())
-            self._report(system)
 
-    def _report(self, system: str) -> None:
-        errors = {member: one.error for member, one in self._pending[system].items() if one.error}
-        message = None
-        if errors:
-            first = next(iter(errors.values()))
-            message = f"{system}: a state hook fails for {few(list(errors), 5)} ({first})"
-        self._alarm(AlarmCode.STATE_HOOK_FAILED, message, system)
+
+def _resource(job: _Job) -> Resource:
+    return job.subject, job.item

@@ -1,0 +1,70 @@
+"""Follows a resource from one system to another, so that the calls about it stay in order."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Mapping
+from functools import cached_property, lru_cache
+
+from flip.config import Config, System
+from flip.programs.resources import address_of
+
+
+_address_of = lru_cache(maxsize=65536)(address_of)
+
+
+def identity(member: str) -> str:
+    """Return what identifies a resource in any system: an address has no prefix length."""
+    return (_address_of(member) or member) if "/" in member or ":" in member else member
+
+
+def members_of(system: System) -> frozenset[str]:
+    """Return the members of all of a system's data points."""
+    plain = frozenset(system.data).difference(system.special)
+    return plain.union(*(point.members for point in system.special.values()))
+
+
+class Listing:
+    """The members that each of a node's systems lists in one configuration.
+
+    Two systems that both list a member are independent. A member that a system no longer lists has
+    *departed*, and the systems that list it now are its *heirs*.
+    """
+
+    def __init__(self, members: Mapping[str, frozenset[str]]) -> None:
+        self.members = members
+
+    @classmethod
+    def of(cls, config: Config) -> Listing:
+        """Return the listing of the node that a configuration belongs to."""
+        return cls({name: members_of(config.systems[name]) for name in config.me.systems})
+
+    @cached_property
+    def _systems(self) -> dict[str, list[str]]:
+        found: dict[str, list[str]] = {}
+        for system, members in self.members.items():
+            for member in members:
+                found.setdefault(identity(member), []).append(system)
+        return found
+
+    def departed(self, system: str, members: Iterable[str]) -> list[str]:
+        """Return those of `members` that `system` does not list."""
+        listed = self.members.get(system, ())
+        return [member for member in members if member not in listed]
+
+    def heirs(self, system: str, members: Iterable[str]) -> list[str]:
+        """Return the systems that list what has departed from `system`, among `members`."""
+        departed = map(identity, self.departed(system, members))
+        return sorted({heir for one in departed for heir in self._systems.get(one, ())})
+
+    def lanes(self, system: str, members: Iterable[str]) -> list[Hashable]:
+        """Return the other lanes of a job about `members`, if each system is a lane.
+
+        They are its heirs, and a lane for each departed member, which orders its former systems.
+        """
+        departed = self.departed(system, members)
+        if not departed:
+            return []
+        return [*self.heirs(system, departed), *((None, identity(one)) for one in departed)]
+
+
+NO_SYSTEMS = Listing({})

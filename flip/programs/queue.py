@@ -1,0 +1,419 @@
+"""The queue, failure alarm and shutdown of the programs that are told what a node does.
+
+State hooks, keepalived's notify scripts and notify programs each have a queue of their own, so a
+slow program never delays one of a different kind. All queues follow the same rules:
+
+- Jobs that share a lane run one at a time, in the order in which they were added.
+- A failed job is an alarm, until a job on its topic succeeds or reports a different state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Generic, Protocol, TypeVar
+
+from twisted.internet.defer import Deferred, DeferredList, maybeDeferred
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.python.failure import Failure
+
+from flip.alarms import AlarmCode, ReportAlarm
+from flip.errors import HookFailed
+from flip.log import Logger
+from flip.programs.call import EventCall, HookResult, pause
+
+DELAY = 0.05  # seconds to batch changes, and to let the failover's own hooks start first
+TIMEOUT = 30.0  # seconds for one call
+PATIENCE = 3.0  # seconds in which a stop without a limit still starts jobs that are not final
+
+T = TypeVar("T")
+
+_log = Logger()
+
+
+@dataclass(eq=False, slots=True)
+class Job(Generic[T]):
+    """Something that programs have to be told.
+
+    :ivar lane: the job's own lane.
+    :ivar topic: what it reports on; jobs on one topic have the same lane and subject.
+    :ivar subject: the subject of its alarm.
+    :ivar state: the state that it reports; None for an event, which supersedes nothing.
+    :ivar item: what its `ProgramKind` needs to build the calls.
+    :ivar due: its earliest start. A job that is not due holds up no other.
+    :ivar failures: the number of failed attempts before this one.
+    :ivar final: whether a stopping node runs it even if it has to skip the backlog.
+    :ivar silent: whether its result neither raises nor clears an alarm.
+    :ivar succeeded: the calls that have succeeded.
+    :ivar error: why it failed.
+    """
+
+    lane: Hashable
+    topic: Hashable
+    subject: str
+    state: str | None
+    item: T
+    due: float = 0.0
+    failures: int = 0
+    final: bool = False
+    silent: bool = False
+    succeeded: tuple[EventCall, ...] = ()
+    error: str | None = None
+
+
+class ProgramKind(Protocol[T]):
+    """What distinguishes one kind of program from the others."""
+
+    def shared_lanes(self, job: Job[T]) -> Iterable[Hashable]:
+        """Return the lanes that a job occupies besides its own, under the active configuration."""
+
+    def begin(self, ready: Sequence[Job[T]]) -> tuple[Sequence[Job[T]], Sequence[EventCall]]:
+        """Choose some of a lane's jobs; return them and their calls, which run concurrently."""
+
+    def ended(self, jobs: Sequence[Job[T]]) -> None:
+        """Handle the end of the jobs that `begin` chose; they have an `error` if they failed."""
+
+    def describe(self, jobs: Sequence[Job[T]]) -> str:
+        """Name jobs that have the same lane and state, for an operator."""
+
+    def explain(self, failed: Sequence[Job[T]]) -> str:
+        """Return the alarm message for the failed jobs of one subject."""
+
+
+class Teller(Protocol):
+    """Runs a program; cancelling the Deferred kills it."""
+
+    def tell(self, call: EventCall) -> Deferred[HookResult]: ...
+
+
+class Programs(Protocol):
+    """One kind of program, as the control commands and the shutdown see it."""
+
+    @property
+    def pending(self) -> list[str]:
+        """Descriptions of the running and queued calls."""
+
+    def retry(self, system: str | None = None) -> bool:
+        """Handle ``flip retry`` for one system or for all; return whether anything had failed."""
+
+    def abandon(self, system: str, datum: str) -> bool:
+        """Give up on a failed call about a release; return whether there was one."""
+
+    async def stop(self, limit: float | None = None) -> None:
+        """Run the final calls; see `ProgramQueue.drain`."""
+
+    def abort(self) -> None:
+        """Kill the running calls, and start no others."""
+
+
+@dataclass(frozen=True)
+class QueueRules:
+    """The parameters of a queue.
+
+    :ivar backlog: the most waiting jobs per topic; the oldest is dropped.
+    :ivar retries: whether failed jobs are retried with backoff.
+    :ivar delay: seconds before a job starts.
+    :ivar most_running: the most lanes that run at once; None for no limit.
+    """
+
+    alarm: AlarmCode
+    backlog: int
+    retries: bool = False
+    delay: float = DELAY
+    most_running: int | None = None
+
+
+@dataclass(slots=True)
+class _Run(Generic[T]):
+    jobs: Sequence[Job[T]]
+    calls: Sequence[EventCall]
+    results: list[Deferred[HookResult]] = field(default_factory=list)
+    killed: bool = False
+
+    def kill(self) -> None:
+        self.killed = True
+        for result in self.results:
+            result.cancel()
+
+
+def no_alarm(code: AlarmCode, message: str | None, subject: str = "") -> None:
+    """Discard an alarm; a `ReportAlarm` for programs that run outside a node."""
+
+
+class ProgramQueue(Generic[T]):
+    """Runs the jobs of one kind of program."""
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        teller: Teller,
+        alarm: ReportAlarm,
+        kind: ProgramKind[T],
+        rules: QueueRules,
+    ) -> None:
+        self._clock = clock
+        self._teller = teller
+        self._alarm = alarm
+        self._kind = kind
+        self._rules = rules
+        self._retries = rules.retries
+        self._waiting: dict[Job[T], None] = {}  # in order
+        self._topics: dict[Hashable, list[Job[T]]] = {}  # the same jobs
+        self._runs: dict[Hashable, _Run[T]] = {}  # by lane
+        self._running: dict[Hashable, Job[T]] = {}  # the jobs of those runs, by topic
+        self._failed: dict[Hashable, Job[T]] = {}  # by topic
+        self._unreported: dict[str, None] = {}  # the subjects whose failures have changed
+        self._dropped: dict[Hashable, int] = {}  # by topic
+        self._started: dict[Hashable, float] = {}  # by lane
+        self._timer: IDelayedCall | None = None
+        self._drained: Deferred[None] | None = None
+        self._closed = False
+
+    @property
+    def idle(self) -> bool:
+        """True if no job runs or waits."""
+        return not (self._runs or self._waiting)
+
+    @property
+    def running(self) -> list[Job[T]]:
+        """The jobs whose programs are running."""
+        return list(self._running.values())
+
+    @property
+    def waiting(self) -> list[Job[T]]:
+        """The jobs that have yet to start, in order."""
+        return list(self._waiting)
+
+    @property
+    def failed(self) -> Mapping[Hashable, Job[T]]:
+        """The jobs that have an alarm, by topic."""
+        return self._failed
+
+    @property
+    def pending(self) -> list[str]:
+        """Descriptions of the running jobs, and then of the waiting ones."""
+        alike: dict[tuple[Hashable, str | None], list[Job[T]]] = {}
+        for job in self._waiting:
+            alike.setdefault((job.lane, job.state), []).append(job)
+        running = (run.jobs for run in self._runs.values())
+        return [self._kind.describe(jobs) for jobs in (*running, *alike.values())]
+
+    def awaits(self, topic: Hashable) -> bool:
+        """Return whether a job on a topic has yet to start."""
+        return topic in self._topics
+
+    def runs(self, topic: Hashable) -> Job[T] | None:
+        """Return the running job on a topic, or None."""
+        return self._running.get(topic)
+
+    def take_dropped(self, topic: Hashable) -> int:
+        """Return the number of a topic's jobs that were dropped since the last call."""
+        return self._dropped.pop(topic, 0)
+
+    def add(self, jobs: Iterable[Job[T]]) -> None:
+        """Queue jobs; each supersedes a failure to report a different state of its topic."""
+        for job in jobs:
+            self._waiting[job] = None
+            backlog = self._topics.setdefault(job.topic, [])
+            backlog.append(job)
+            if len(backlog) > self._rules.backlog:
+                self._drop(backlog[0])
+            if job.topic in self._failed and self._failed[job.topic].state != job.state:
+                # Reported later, because a failover may add thousands of jobs one by one.
+                self._unreported[self._failed.pop(job.topic).subject] = None
+        if self._waiting:
+            self._wake(self._rules.delay)
+
+    def clear(self, topics: Iterable[Hashable]) -> None:
+        """End the alarm about these topics."""
+        self._report([job for topic in list(topics) if (job := self._failed.pop(topic, None))])
+
+    def discard(self, topics: Sequence[Hashable]) -> None:
+        """Remove the waiting jobs on these topics and end their alarm; running ones raise none."""
+        for topic in topics:
+            for job in self._topics.pop(topic, ()):
+                del self._waiting[job]
+            if topic in self._running:
+                self._running[topic].silent = True
+        self.clear(topics)
+        self._wake(self._rules.delay)
+
+    def kill(self, lane: Hashable) -> None:
+        """Kill the running calls of a lane; that is no failure of the program."""
+        self._runs[lane].kill()
+
+    async def drain(self, limit: float | None) -> None:
+        """Run the remaining jobs, and then close the queue.
+
+        :param limit: the most seconds to wait. After half of them, the jobs that hold up a final
+            one are dropped or killed. With None, every call runs until it ends or times out, none
+            is retried, and only final jobs start after `PATIENCE`.
+        """
+        self._retries = self._retries and limit is not None
+        for job in self._waiting:
+            job.due = 0.0
+        if not (self.idle or self._closed):
+            self._wake(self._rules.delay)
+            self._drained = drained = Deferred()
+            later = self._clock.callLater
+            if limit is None:
+                timers = [later(PATIENCE, self._skip_backlog)]
+            else:
+                timers = [later(limit / 2, self._make_way), later(limit, self._close)]
+            try:
+                await drained
+            finally:
+                for timer in timers:
+                    if timer.active():
+                        timer.cancel()
+        self._close()
+
+    def abort(self) -> None:
+        """Close the queue, and kill the running calls."""
+        self._close()
+        for run in list(self._runs.values()):
+            run.kill()
+
+    def _close(self) -> None:
+        self._closed = True
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+        drained, self._drained = self._drained, None
+        if drained is not None:
+            drained.callback(None)
+
+    def _skip_backlog(self) -> None:
+        for job in self.waiting:
+            if not job.final:
+                self._drop(job)
+        self._continue()
+
+    def _make_way(self) -> None:
+        needed = {lane for job in self._waiting if job.final for lane in self._lanes(job)}
+        for job in (*self._waiting, *self.running):
+            if job.final or needed.isdisjoint(self._lanes(job)):
+                continue
+            if job in self._waiting:
+                self._drop(job)
+            elif job.lane in self._runs:
+                self.kill(job.lane)
+
+    def _drop(self, job: Job[T]) -> None:
+        self._remove(job)
+        self._dropped[job.topic] = self._dropped.get(job.topic, 0) + 1
+
+    def _remove(self, job: Job[T]) -> None:
+        del self._waiting[job]
+        self._topics[job.topic].remove(job)
+        if not self._topics[job.topic]:
+            del self._topics[job.topic]
+
+    def _lanes(self, job: Job[T]) -> tuple[Hashable, ...]:
+        return (job.lane, *self._kind.shared_lanes(job))
+
+    def _continue(self, delay: float | None = None) -> None:
+        if self._waiting:
+            self._wake(self._rules.delay if delay is None else delay)
+        elif self._drained is not None and not self._runs:
+            self._close()
+
+    def _wake(self, delay: float) -> None:
+        if self._closed:
+            return
+        if self._timer is None or not self._timer.active():
+            self._timer = self._clock.callLater(delay, self._dispatch)
+        elif self._timer.getTime() > self._clock.seconds() + delay:
+            self._timer.reset(delay)
+
+    def _dispatch(self) -> None:
+        self._report(())
+        now, ready = self._clock.seconds(), self._ready()
+        # The lane that has waited longest comes first, in case not all of them can run.
+        for lane in sorted(ready, key=lambda lane: self._started.get(lane, -1.0)):
+            # A call that cannot start ends at once, and its end may replace other jobs.
+            jobs = [job for job in ready[lane] if job in self._waiting]
+            if jobs and len(self._runs) != self._rules.most_running and not self._closed:
+                self._started[lane] = now
+                self._start(lane, _Run(*self._kind.begin(jobs)))
+        later = [job.due for job in self._waiting if job.due > now]
+        if later or self.idle:
+            self._continue(max(DELAY, min(later, default=now) - now))
+
+    def _ready(self) -> dict[Hashable, list[Job[T]]]:
+        """Return the due jobs that wait neither for a call nor for a job of a different lane."""
+        now, blocked = self._clock.seconds(), object()
+        taken: dict[Hashable, object] = {
+            lane: blocked for job in self.running for lane in self._lanes(job)
+        }
+        ready: dict[Hashable, list[Job[T]]] = {}
+        for job in self._waiting:
+            if job.due <= now:
+                lanes = self._lanes(job)
+                free = all(taken.get(lane, job.lane) == job.lane for lane in lanes)
+                taken |= dict.fromkeys(lanes, job.lane if free else blocked)
+                if free:
+                    ready.setdefault(job.lane, []).append(job)
+        return ready
+
+    def _start(self, lane: Hashable, run: _Run[T]) -> None:
+        for job in run.jobs:
+            self._remove(job)
+            self._running[job.topic] = job
+        self._runs[lane] = run
+        run.results += (maybeDeferred(self._teller.tell, call) for call in run.calls)
+        ended = DeferredList(run.results, consumeErrors=True).addCallback(self._ended, lane)
+        ended.addErrback(lambda failure: _log.failure("unexpected error after a program", failure))
+
+    def _ended(self, results: Sequence[tuple[bool, object]], lane: Hashable) -> None:
+        run = self._runs.pop(lane)
+        for job in run.jobs:
+            del self._running[job.topic]
+        if self._closed:
+            return
+        errors = [result for _, result in results if isinstance(result, Failure)]
+        error = "; ".join(map(_reason, errors)) if errors and not run.killed else None
+        succeeded = tuple(call for call, (good, _) in zip(run.calls, results, strict=True) if good)
+        for job in run.jobs:
+            job.succeeded += succeeded
+            job.error = "it was killed" if run.killed else error
+        try:
+            if error is not None:
+                self._fail(run.jobs, error)
+            elif not run.killed:
+                self.clear(job.topic for job in run.jobs if not job.silent)
+            self._kind.ended(run.jobs)
+        finally:
+            self._continue(None if run.calls else 0.0)
+
+    def _fail(self, jobs: Sequence[Job[T]], error: str) -> None:
+        if any(job.topic not in self._failed for job in jobs):
+            _log.warn("{call} failed: {reason}", call=self._kind.describe(jobs), reason=error)
+        current = [
+            job
+            for job in jobs
+            if not job.silent
+            if all(later.state == job.state for later in self._topics.get(job.topic, ()))
+        ]
+        self._failed |= {job.topic: job for job in current}
+        self._report(current)
+        if self._retries:
+            now = self._clock.seconds()
+            self.add(
+                replace(job, due=now + pause(job.failures + 1), failures=job.failures + 1)
+                for job in current
+                if not self.awaits(job.topic)
+            )
+
+    def _report(self, changed: Sequence[Job[T]]) -> None:
+        subjects = self._unreported | dict.fromkeys(job.subject for job in changed)
+        self._unreported = {}
+        for subject in subjects:
+            failed = [job for job in self._failed.values() if job.subject == subject]
+            self._alarm(self._rules.alarm, self._kind.explain(failed) if failed else None, subject)
+
+
+def _reason(failure: Failure) -> str:
+    if isinstance(failure.value, HookFailed):
+        return str(failure.value.details)
+    _log.failure("unexpected error while running a program", failure)
+    return f"internal error: {failure.value!r}"
