@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from twisted.internet.interfaces import IReactorTime
@@ -20,6 +20,7 @@ from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
+from flip.programs.queue import Programs
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.shutdown import Shutdown
 from flip.reconciler.state_hooks import StateHooks
@@ -41,6 +42,7 @@ class NodeParts:
     :ivar consensus: agrees on configuration revisions; None if this node does not participate.
     :ivar adopted: whether this run adopted the resources of the previous one (R9).
     :ivar shutdown: knows what a stopping node waits for.
+    :ivar notifiers: the notify scripts and, in a daemon, the notify programs.
     """
 
     config: Config
@@ -63,3 +65,4 @@ class NodeParts:
     consensus: ConsensusService | None
     adopted: bool = False
     shutdown: Shutdown | None = None
+    notifiers: list[Programs] = field(default_factory=list)
