@@ -270,6 +270,8 @@ class Daemon(MultiService):
         # Stop the node first, so that ``flip status`` and ``flip release`` work while it waits.
         await self.node.stopService()
         watch.stop()
+        if self.node.next_ticket is None:  # a graceful restart cannot wait for slow programs
+            await self.node.shutdown.finish([self.notifier])
         await self.notifier.stopService()
         await self.control.stopService()
         await self.web.stopService()

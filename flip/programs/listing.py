@@ -8,7 +8,6 @@ from functools import cached_property, lru_cache
 from flip.config import Config, System
 from flip.programs.resources import address_of
 
-
 _address_of = lru_cache(maxsize=65536)(address_of)
 
 

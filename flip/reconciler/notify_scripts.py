@@ -66,6 +66,7 @@ class _System:
     :ivar affects: what its next transition affects. That includes what has departed from the
         system, until the node has released it.
     :ivar removed: whether the configuration no longer lists the system for this node.
+    :ivar finished: whether the STOP of this node's shutdown has been queued.
     """
 
     scripts: Scripts
@@ -73,6 +74,7 @@ class _System:
     reported: Role
     affects: frozenset[str] = frozenset()
     removed: bool = False
+    finished: bool = False
 
 
 def transitions(before: Role, held: bool, standing: EligibilityState) -> tuple[Role, ...]:
@@ -210,7 +212,7 @@ class NotifyScriptRunner:
         """Report STOP, or FAULT for a removed system; see `ProgramQueue.drain`."""
         self._stopped = True
         for name, system in self._in_order():
-            if not system.removed or system.role is not Role.FAULT:
+            if not system.finished and (not system.removed or system.role is not Role.FAULT):
                 self._enqueue(name, Role.FAULT if system.removed else Role.STOP)
         for job in {job.topic: job for job in self._queue.running + self._queue.waiting}.values():
             job.final = True
@@ -306,6 +308,7 @@ class NotifyScriptRunner:
 
     def _update(self) -> None:
         if self._leaving:
+            self._stop_released()
             return  # a master that stops does not become a backup first
         held, listing = self._held(), self._listing
         # `notify_backup` would stop the service of a resource that is held under its former name.
@@ -320,6 +323,18 @@ class NotifyScriptRunner:
                 self._enqueue(name, role)
             if not system.removed and not listing.departed(name, held.get(name, ())):
                 system.affects = listing.members[name]
+
+    def _stop_released(self) -> None:
+        """Report STOP for the released systems, while the shutdown waits for the others."""
+        claims = self._reconciler.claims()
+        if self._stopped or not self._reconciler.readiness.exiting:
+            return
+        claimed = [self._systems[name].affects for name in claims if name in self._systems]
+        for name, system in self._in_order():
+            shared = any(system.affects & affects for affects in claimed)
+            if not (name in claims or shared or system.removed or system.finished):
+                system.finished = True
+                self._enqueue(name, Role.STOP)
 
     def _enqueue(self, name: str, role: Role) -> None:
         system = self._systems[name]

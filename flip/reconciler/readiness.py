@@ -32,6 +32,7 @@ class Readiness:
     :ivar open: whether this node may acquire and release resources.
     :ivar isolated: whether this node has been without quorum for `timeout`.
     :ivar leaving: whether this node is stopping and releasing everything.
+    :ivar exiting: whether it is leaving because its process is about to exit.
     """
 
     def __init__(
@@ -51,7 +52,7 @@ class Readiness:
         self.isolated = False
         self.leaving = False
         self._vacating: set[str] = set()
-        self._suspended = self._final = False
+        self._suspended = self.exiting = False
         self._new = new
         self._clock = clock
         self._membership = membership
@@ -109,7 +110,7 @@ class Readiness:
 
         :param final: the process is about to exit, so `stay` has no effect.
         """
-        self._final |= final
+        self.exiting |= final
         self.leaving = True
         self._turn.ask()
 
@@ -134,7 +135,7 @@ class Readiness:
 
     def stay(self) -> None:
         """Cancel `leave`."""
-        self.leaving = self._final
+        self.leaving = self.exiting
         self.update()
         self._turn.ask()
 

@@ -6,8 +6,7 @@ peers see its claims, and voters renew its leases.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -15,6 +14,7 @@ from twisted.internet.task import deferLater
 
 from flip.log import Logger, few
 from flip.membership.service import Membership
+from flip.programs.queue import Programs
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import Release, RetryPolicy, awaited_releases, describe
 from flip.wire.claims import Phase
@@ -27,17 +27,6 @@ FIRST_REPORT, REPORT_INTERVAL = 2.0, 10.0  # seconds until and between logs of w
 REMEDY = "fix the hook, or stop the resource yourself and run 'flip release SYSTEM DATUM --force'"
 
 _log = Logger()
-
-
-class FinalPrograms(Protocol):
-    """Programs that are told of the shutdown: state hooks or notify scripts."""
-
-    @property
-    def pending(self) -> list[str]:
-        """Descriptions of the running and queued calls."""
-
-    def stop(self, limit: float | None = None) -> Coroutine[Any, Any, None]:
-        """Run the final calls, and wait until each has ended or reached its own timeout."""
 
 
 class Shutdown:
@@ -54,7 +43,7 @@ class Shutdown:
         self._membership = membership
         self._reconciler = reconciler
         self._began: float | None = None
-        self._programs: Sequence[FinalPrograms] = ()
+        self._programs: Sequence[Programs] = ()
         self._timer: IDelayedCall | None = None
 
     @property
@@ -76,15 +65,13 @@ class Shutdown:
             reconciler.readiness.leave(final=True)
             reconciler.orphaned.retry()
             for system in reconciler.systems.values():
-                system.mark(
-                    [datum for datum, one in system.holdings.items() if one.reset_backoff()]
-                )
+                system.mark([id for id, one in system.holdings.items() if one.reset_backoff()])
         published = reconciler.release_all()
         await self._until(
             lambda: not any(self._releases()) and (published.called or bool(reconciler.claims()))
         )
 
-    async def leave(self, programs: Sequence[FinalPrograms] = ()) -> bool:
+    async def leave(self, programs: Sequence[Programs] = ()) -> bool:
         """Leave the cluster; return whether all resources were released.
 
         A node that could not release everything never reports that it has left. Its peers vote it
@@ -98,7 +85,7 @@ class Shutdown:
         try:
             await self.release()
             deadline = self._clock.seconds() + HANDOVER_LIMIT
-            await gatherResults([Deferred.fromCoroutine(one.stop()) for one in programs])
+            await self.finish(programs)
             await self._until(lambda: self._clock.seconds() >= deadline or self._handed_over(held))
             if self._reconciler.claims():
                 await self.release()  # a new configuration may have added data points meanwhile
@@ -117,6 +104,11 @@ class Shutdown:
             return False
         await self._announce_departure()
         return True
+
+    async def finish(self, programs: Sequence[Programs]) -> None:
+        """Run the final calls of programs, until each has ended or reached its own timeout."""
+        self._programs = programs
+        await gatherResults([Deferred.fromCoroutine(one.stop()) for one in programs])
 
     async def _announce_departure(self) -> None:
         self.left = True

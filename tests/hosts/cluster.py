@@ -20,6 +20,7 @@ WORKER = """\
 [Service]
 ExecStartPre=sh -c 'echo $$(date +%%s.%%N) %H start >> /mnt/worker.log'
 ExecStart=sleep infinity
+ExecStop=sh -c 'test ! -e /run/slow || sleep 40'
 ExecStopPost=sh -c 'echo $$(date +%%s.%%N) %H stop >> /mnt/worker.log'
 """
 
@@ -65,13 +66,15 @@ class ClusterCase(SynchronousTestCase):
         self.wait_until_healthy()
         return [INSTALL, init, line, ENABLE]
 
-    def set_up_worker(self, **settings):
+    def set_up_worker(self, down=None, **settings):
         """Set up a cluster with one VIP, and one unit that the systemd_unit hook runs."""
         self.boot(3)
         self.everywhere(INSTALL)
         hook = f"{EXAMPLES}/hooks/systemd_unit"
         address = {"provider": "address", "config": {"interface": "eth0"}, "data": VIPS[:1]}
-        worker = {"alive": hook, "down": hook, "data": ["job"]}
+        worker = {"alive": hook, "down": down or hook, "data": ["job"]}
+        if "hook_timeout" in settings:  # it would lengthen the lease of the address
+            worker["hook_timeout"] = settings.pop("hook_timeout")
         systems = {"ip": address, "worker": worker}
         configuration = {
             "key": self.hosts[0].run("flip keygen"),

@@ -8,6 +8,7 @@ from hamcrest import (
     contains_string,
     empty,
     equal_to,
+    greater_than,
     is_not,
     less_than,
 )
@@ -23,6 +24,7 @@ UPGRADE = "dpkg --install /mnt/later.deb"
 HANDOVER = 1.0  # less than any failure detection
 GRACE = 10.0  # for which peers wait for a restarting node
 FAILOVER = 5.0
+FAILING_DOWN = "test ! -e /run/broken && systemctl stop worker@job"
 SINGLE_NODE = '{"key": "%s", "servers": {"only": {"ip": "192.0.2.1"}}, "cluster": {"system": {}}}'
 
 
@@ -113,6 +115,68 @@ class RestartTests(ClusterCase):
         report(f"the unit ran nowhere for {max(gaps):.1f} s")
         assert_that(owner.run("journalctl -u flip"), contains_string("Watchdog timeout"))
         assert_that(most, equal_to(1))
+
+
+class SlowStopTests(ClusterCase):
+    """Services that take longer to stop than the unit's TimeoutStopSec and WatchdogSec."""
+
+    def owner(self):
+        """Return the host that has the VIP and the unit."""
+        wait_until(lambda: self.workers() == self.holders(VIPS[0]) != [], "one host has both")
+        return self.workers()[0]
+
+    def assert_slow_handover(self, command, **settings):
+        """Assert that the VIP moves at once, and the unit right after its 40 s stop."""
+        self.set_up_worker(hook_timeout=60000, **settings)
+        owner = self.owner()
+        known, began = len(self.worker_history()), time.time()
+        process = owner.start(f"touch /run/slow; {command}")
+        self.wait_for_failover(owner, VIPS[:1])
+        moved = time.time() - began
+        if "reboot" not in command:
+            awaited = "the down hook of worker: job"
+            wait_until(lambda: awaited in owner.unit("StatusText"), "systemd shows the hook")
+            assert_that(owner.attempt("flip health").stdout, contains_string(awaited))
+        wait_until(lambda: len(self.worker_history()) >= known + 2, "the unit moved")
+        process.communicate()
+        (stopped, between), (started, _) = self.worker_history()[known : known + 2]
+        report(f"VIP moved after {moved:.1f} s; unit stopped after {stopped - began:.1f} s,")
+        report(f"and started elsewhere {started - stopped:.2f} s later")
+        assert_that(between, empty())
+        assert_that(moved, less_than(GRACE))
+        assert_that(stopped - began, greater_than(40))
+        assert_that(started - stopped, less_than(FAILOVER))
+        return owner
+
+    def test_stop(self):
+        """`systemctl stop flip` waits for the service, and succeeds."""
+        owner = self.assert_slow_handover("systemctl stop flip")
+        assert_that(owner.unit("Result"), equal_to("success"))
+
+    def test_reboot(self):
+        """A reboot waits for the service."""
+        self.assert_slow_handover("systemctl reboot").nspawn.wait(GRACE)
+
+    def test_exclusive_reboot(self):
+        """The lease is renewed during the stop and then returned."""
+        self.assert_slow_handover("systemctl reboot", exclusive=True).nspawn.wait(GRACE)
+
+    def test_failing_release(self):
+        """A failing exclusive release holds up `systemctl stop`, but not a reboot."""
+        self.set_up_worker(down=["/bin/sh", "-c", FAILING_DOWN], exclusive=True, hook_timeout=5000)
+        owner = self.owner()
+        owner.run("touch /run/broken; systemctl stop --no-block flip")
+        time.sleep(20)  # longer than TimeoutStopSec and the lease; nothing may happen
+        assert_that(owner.unit("ActiveState"), equal_to("deactivating"))
+        assert_that(owner.unit("StatusText"), contains_string("which fails"))
+        assert_that(self.workers(), equal_to([owner]))
+        began = time.monotonic()
+        owner.shut_down("reboot")
+        seconds = time.monotonic() - began
+        report(f"the host was off after {seconds:.1f} s")
+        assert_that(seconds, less_than(5 + GRACE))
+        wait_until(lambda: self.workers() not in ([], [owner]), "the unit moved")
+        assert_that(max(len(running) for _, running in self.worker_history()), equal_to(1))
 
 
 class UpgradeTests(ClusterCase):
