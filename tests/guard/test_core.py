@@ -12,7 +12,18 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.guard.core import BATCH
 from flip.guard.interface import ForcedRelease, ReleaseStage
-from flip.guard.messages import Disarm, Ended, GuardPing, GuardPong, Kill, Run, Started
+from flip.guard.messages import (
+    Disarm,
+    Ended,
+    GuardPing,
+    GuardPong,
+    HostStopping,
+    Kill,
+    Run,
+    Started,
+    decode_order,
+    encode,
+)
 from flip.guard.running import LONGEST, SLACK, extended
 from flip.guard.takeover import EVICTION, OrphanedHook
 from tests.guard.post import TIMEOUT, A, B, Bed, call
@@ -23,6 +34,21 @@ class SentryTestCase(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.bed = Bed()
+
+
+class SignalTests(SentryTestCase):
+    """When the guard obeys a signal to exit."""
+
+    def test_host_stopping(self) -> None:
+        """A failing `down` keeps it running, but not at the end of the host's shutdown."""
+        core = self.bed.core
+        self.bed.arm(A)
+        core.lost()
+        core.act()
+        self.bed.end(failure="exit status 1")
+        assert_that(core.dispensable, equal_to(False))
+        core.receive(decode_order(encode(HostStopping())))
+        assert_that(core.dispensable, equal_to(True))
 
 
 class OrderTests(SentryTestCase):

@@ -1,0 +1,196 @@
+"""R5: a stopping node waits for its hooks, however slow they are."""
+
+from hamcrest import (
+    assert_that,
+    close_to,
+    contains_string,
+    empty,
+    equal_to,
+    greater_than,
+    has_item,
+    less_than,
+)
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from twisted.internet.defer import Deferred
+
+from flip.monitoring.status import status
+from flip.monitoring.systemd_reporter import SystemdReporter
+from flip.reconciler.releases import RetryPolicy
+from flip.simulation.distributions import Uniform
+from flip.simulation.faults import read
+from flip.simulation.faults.schedule import schedule_faults
+from tests.cluster.case import ONE, TWO, ClusterTestCase, at_rest, system
+from tests.cluster.test_systemd_reporter import RecordingLink
+
+OWNER, HEIR = "flip1", "flip"  # of TWO
+
+
+class ShutdownTestCase(ClusterTestCase):
+    def begin(self, description):
+        """Start a cluster in which the owner serves, and return the owner's machine."""
+        self.world = world = self.cluster(description)
+        world.start()
+        world.run_until(lambda: world[OWNER].held() and at_rest(world), 300)
+        self.node = world[OWNER].running_node
+        return world[OWNER]
+
+    def run_until_exit(self, limit):
+        """Return the seconds until the owner exits; no data point may be on two machines."""
+
+        def exited():
+            assert_that(self.world[OWNER].held() & self.world[HEIR].held(), empty())
+            return self.world[OWNER].node is None
+
+        return self.world.run_until(exited, limit)
+
+
+class SlowHookTests(ShutdownTestCase):
+    @settings(max_examples=8, deadline=None, derandomize=True, database=None)
+    @given(st.integers(9, 14), st.booleans(), st.integers(1, 2), st.integers(1, 2), st.booleans())
+    def test_any_hooks(self, seconds, exclusive, points, members, running_alive):
+        """Queued hooks, groups and a running `alive` all end before the handover."""
+        data = [[f"d{point}-{member}" for member in range(members)] for point in range(points)]
+        limits = {"hook_timeout": 15000 * members, "hook_concurrency": 1}
+        owner = self.begin(system(type="failover", data=data, exclusive=exclusive, **limits))
+        held, owner.hook_time = owner.held(), Uniform(seconds, seconds)
+        if running_alive:
+            self.node.parts.reconciler.reannounce()
+            self.world.run(1)
+        owner.leave()
+        took = self.run_until_exit(200)
+        assert_that(took, greater_than(seconds * points * members))
+        assert_that((owner.held(), self.node.shutdown.left), equal_to((set(), True)))
+        self.world.await_served(HEIR, held, 1)
+
+    def test_others_move_at_once(self):
+        """A slow system delays neither a different one nor its notify scripts."""
+        description = system(type="failover", data=[ONE], keepalived_notify=[{"notify_stop": "s"}])
+        slow = {"alive": "up", "down": "off", "type": "failover", "data": [TWO]}
+        description["cluster"]["system"]["db"] = slow | {"hook_timeout": 20000}
+        description["cluster"]["system"]["ip"]["keepalived_notify"][0]["name"] = "VI"
+        for id in (OWNER, HEIR):
+            description["servers"][id]["systems"] = ["ip", "db"]
+        owner = self.begin(description)
+        owner.slow.add(("down", TWO))
+        owner.leave()
+        self.world.run(1)
+        assert_that(self.world[HEIR].held(), equal_to({ONE}))
+        early = [line for line in self.world.history if f"{OWNER}: script s" in line]
+        self.run_until_exit(25)
+        late = [line for line in self.world.history if f"{OWNER}: script s" in line]
+        assert_that([len(early), len(late)], equal_to([1, 1]))
+
+    def test_state_hook(self):
+        """The node stays in the cluster until a slow `on_release` has ended."""
+        owner = self.begin(system(on_release="withdraw", hook_timeout=20000))
+        self.world.run(5)
+        owner.hook_time = Uniform(12, 12)
+        owner.leave()
+        self.world.run(20)
+        found = status(self.node.parts)
+        assert_that(found["status"], equal_to("leaving"))
+        assert_that(found["awaited"], has_item(contains_string("on_release")))
+        self.run_until_exit(6)
+        assert_that(owner.state_calls["ip", TWO], equal_to("release"))
+
+    def test_reports(self):
+        """systemd's limits are extended throughout, and it and the alarm name the hook."""
+        owner, link = self.begin(system(hook_timeout=20000)), RecordingLink()
+        reporter = SystemdReporter(self.node.parts.clock, link)
+        reporter.start(self.node.parts)
+        owner.slow.add(("down", TWO))
+        reporter.stopping()
+        owner.leave()
+        self.world.run(18)
+        awaited = f"the down hook of ip: {TWO}"
+        assert_that(link.values("STATUS")[-1], equal_to(f"Stopping: waiting for {awaited}"))
+        for field in ("EXTEND_TIMEOUT_USEC", "WATCHDOG"):
+            assert_that(len(link.values(field)), greater_than(16))
+        texts = [one["text"] for one in status(self.node.parts)["troubles"]]
+        assert_that(texts, has_item(contains_string(awaited)))
+
+    def test_not_cancelled(self):
+        """A revision that readmits the node does not make it acquire again."""
+        owner = self.begin(system(hook_timeout=20000))
+        owner.slow.add(("down", TWO))
+        owner.leave()
+        self.node.parts.reconciler.readiness.stay()
+        self.run_until_exit(22)
+        assert_that(owner.held(), empty())
+
+    def test_restart(self):
+        """`flip restart` waits for a slow exclusive release, and stays graceful."""
+        self.begin(system(exclusive=True, hook_timeout=35000)).slow.add(("down", TWO))
+        prepared = Deferred.fromCoroutine(self.node.restart.prepare())
+        self.world.run_until(lambda: prepared.called, 40)
+        assert_that(self.successResultOf(prepared), equal_to(None))
+
+    def test_simulated_start(self):
+        """A simulated node that is still stopping at the fault's end time starts afterwards."""
+        owner = self.begin(system())
+        owner.slow.add(("down", TWO))
+        now = round(self.world.now)
+        schedule_faults(self.world, [read(f"leave {OWNER}@{now + 1}-{now + 3}")])
+        self.world.run_until(lambda: owner.node not in (None, self.node), 15)
+
+
+class FailingHookTests(ShutdownTestCase):
+    def leave(self, fault, **settings):
+        owner = self.begin(system(**settings))
+        getattr(owner, fault).add(("down", TWO))
+        owner.leave()
+        return owner
+
+    def seconds_until_exit(self, owner):
+        return self.world.run_until(lambda: owner.node is None, 40)
+
+    def test_hung(self):
+        """A hook that has used up its timeout is not awaited again."""
+        owner = self.leave("hanging", hook_timeout=20000)
+        assert_that(self.seconds_until_exit(owner), close_to(20, 0.5))
+        assert_that(self.node.shutdown.left, equal_to(False))
+
+    def test_retried(self):
+        """A failing hook is retried within its timeout."""
+        owner = self.leave("failing", hook_timeout=20000)
+        self.world.run(12)
+        owner.failing.clear()
+        self.run_until_exit(6)
+        assert_that(self.node.shutdown.left, equal_to(True))
+
+    def test_failed_before(self):
+        """A hook that was failing before the stop gets a new attempt at once."""
+        owner = self.begin(system())
+        owner.failing.add(("down", TWO))
+        self.node.parts.reconciler.failback.drain(["ip"])
+        self.world.run(18)
+        owner.failing.clear()
+        owner.leave()
+        self.run_until_exit(2)
+        assert_that(owner.held(), empty())
+
+    def test_exclusive(self):
+        """The claim and the lease stay until the operator forces the release."""
+        owner = self.leave("failing", exclusive=True)
+        self.world.run(30)
+        assert_that(status(self.node.parts)["awaited"], has_item(contains_string("which fails")))
+        assert_that(self.world[HEIR].held(), equal_to({ONE}))
+        owner.cease(("ip", TWO))
+        self.node.parts.reconciler.forsake("ip", TWO)
+        self.world.await_served(HEIR, {ONE, TWO}, 1)
+        assert_that(self.seconds_until_exit(owner), less_than(2))
+
+    def test_forced_while_running(self):
+        """The lease is returned although the release was forced while the hook ran."""
+        owner = self.leave("hanging", exclusive=True, hook_timeout=10000)
+        self.world.run(2)
+        owner.cease(("ip", TWO))
+        self.node.parts.reconciler.forsake("ip", TWO)
+        self.world.await_served(HEIR, {ONE, TWO}, 10)
+
+    def test_host_stopping(self):
+        """A host that shuts down waits only for the hook's timeout."""
+        owner = self.leave("hanging", exclusive=True, hook_timeout=4000)
+        self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
+        assert_that(self.seconds_until_exit(owner), close_to(4, 0.5))
