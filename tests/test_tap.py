@@ -30,6 +30,7 @@ from hamcrest import (
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.error import ReactorNotRunning
+from twisted.internet.task import Clock
 from twisted.python.usage import UsageError
 from twisted.scripts.twistd import ServerOptions  # type: ignore[attr-defined]  # not in __all__
 from twisted.trial.unittest import SynchronousTestCase
@@ -45,6 +46,7 @@ from flip.log import LEVELS
 from flip.process.reactor import use_monotonic_clock
 from flip.process.signals import Signals
 from flip.programs.hooks import Hook
+from flip.reconciler.shutdown import Shutdown
 from flip.tap import BAD_CONFIGURATION, Options, makeService
 from tests.cluster.case import STORY
 from tests.matchers import all_of, not_
@@ -248,6 +250,7 @@ class StoppableReactor:
 
     def __init__(self) -> None:
         self.stops = 0
+        self.callLater = Clock().callLater
 
     def seconds(self) -> float:
         return 0.0
@@ -315,6 +318,7 @@ class DaemonTests(TapTestCase):
 
         self.patch(daemon.node, "stopService", lambda: left)
         self.patch(daemon.control, "stopService", end_control)
+        daemon.node.shutdown = Shutdown(self.reactor, None, None)
         stopped = daemon.stopService()
         self.assertNoResult(stopped)
         assert_that(ends, empty())

@@ -48,16 +48,16 @@ class OrphanTests(ClusterTestCase):
             self.expect(world, ALL_ACTIVE)
 
     def test_stopped(self) -> None:
-        """Nor does one that a clean stop gave up waiting for: it ends with the process."""
+        """Nor does one that is slow at a clean stop: the process waits for it."""
         for seed in range(10):
             world = self.story(seed)
             flip1 = world["flip1"]
             flip1.slow.add(("down", TWO))
             left = flip1.leave()
-            world.run(9)
+            world.run(11)
             self.successResultOf(left)
             assert_that(flip1.running_hooks, equal_to({}))
-            assert_that(flip1.held(), equal_to({TWO}))
+            assert_that(flip1.held(), equal_to(set()))
             flip1.slow.clear()
             flip1.start()
             world.run(SETTLING + 10)

@@ -169,5 +169,5 @@ class TransitionTests(ScriptTestCase):
         self.world[STANDBY].hook_time = Uniform(25, 25)
         self.flap_standby(1)
         self.world[STANDBY].leave()
-        self.expect_states("", "FAULT STOP")
+        self.expect_states("", "FAULT STOP", seconds=55)
         self.assertIsNone(self.world[STANDBY].node)

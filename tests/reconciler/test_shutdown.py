@@ -8,12 +8,13 @@ from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
+from flip.journal.journal import Held
 from flip.reconciler.shutdown import GOOD_BYES, leave
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.reconciler.case import KeeperTestCase
 
-LIMIT = 10.0  # seconds that a clean stop may take, whatever happens
+LIMIT = 17.0  # seconds that a stop may take with a `down` that survives its timeout and SIGKILL
 
 
 class DepartureTests(KeeperTestCase):
@@ -89,6 +90,16 @@ class DepartureTests(KeeperTestCase):
         assert_that(self.claims(), equal_to({"a": "RELEASING"}))
         assert_that([held.datum for held in self.journal.held()], equal_to(["a"]))
         assert_that(formatEvent(logs[-1]), contains_string("ip: a"))
+
+    def test_orphan(self) -> None:
+        """A slow `down` for a data point of an earlier configuration is awaited too."""
+        self.build(left=(Held("old", "x", Phase.HELD, ("/hooks/down",), "{}", ("x",)),))
+        left = self.leave()
+        self.clock.pump([0, 9, 0.1])
+        self.assertNoResult(left)
+        self.succeed_all()
+        self.seconds_until(left)
+        assert_that(self.successResultOf(left), equal_to(True))
 
     def test_down_fails(self) -> None:
         """The same for a `down` that fails as often as it is tried."""
