@@ -111,12 +111,12 @@ class SlowHookTests(ShutdownTestCase):
         assert_that(texts, has_item(contains_string(awaited)))
 
     def test_not_cancelled(self):
-        """A revision that readmits the node does not make it acquire again."""
-        owner = self.begin(system(hook_timeout=20000))
-        owner.slow.add(("down", TWO))
+        """A revision that readmits the node does not end its releases, even without a next owner."""
+        owner = self.begin(system())
+        self.world.await_fired(self.world[HEIR].leave(), 5)
         owner.leave()
         self.node.parts.reconciler.readiness.stay()
-        self.run_until_exit(22)
+        self.run_until_exit(3)
         assert_that(owner.held(), empty())
 
     def test_restart(self):
@@ -191,6 +191,7 @@ class FailingHookTests(ShutdownTestCase):
 
     def test_host_stopping(self):
         """A host that shuts down waits only for the hook's timeout."""
-        owner = self.leave("hanging", exclusive=True, hook_timeout=4000)
-        self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
-        assert_that(self.seconds_until_exit(owner), close_to(4, 0.5))
+        for fault in ("hanging", "failing"):
+            owner = self.leave(fault, exclusive=True, hook_timeout=4000)
+            self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
+            assert_that(self.seconds_until_exit(owner), close_to(4, 0.5))
