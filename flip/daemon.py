@@ -46,7 +46,7 @@ from flip.process.reaper import adopt
 from flip.process.signals import Signals
 from flip.process.systemd import SystemdLink
 from flip.programs.hooks import Hook
-from flip.programs.listing import Listing
+from flip.programs.listing import ResourceListing
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
 from flip.reconciler.restart_ticket import RestartTicket
@@ -243,7 +243,7 @@ class Daemon(MultiService):
                 guard=self._guard,
                 echo=_echo(config, reactor),
             )
-        self.notifier.switch(loaded.notified, Listing.of(config))
+        self.notifier.switch(loaded.notified, ResourceListing.of(config))
         log.set_level(config.log_level)
         self._output.json = config.log_format == "json"
         if config.realtime != before.realtime:

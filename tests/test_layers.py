@@ -31,6 +31,7 @@ BASE = {
     "flip.errors",
     "flip.escaping",
     "flip.log",
+    "flip.observers",
     "flip.version",
 }
 CLUSTER = {"flip.config", "flip.wire", "flip.allocation", "flip.membership"}
@@ -47,6 +48,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.errors": set(),
     "flip.escaping": set(),
     "flip.log": set(),
+    "flip.observers": set(),
     "flip.version": set(),
     "flip.config": set(),
     "flip.wire": {"flip.config"},

@@ -22,6 +22,8 @@ from twisted.internet.interfaces import (
 )
 from zope.interface import implementer
 
+from flip.observers import call_each
+
 _KINDS = {socket.AF_INET: IPv4Address, socket.AF_INET6: IPv6Address}
 
 Found = Sequence[tuple[Any, ...]]  # the result of getaddrinfo
@@ -89,5 +91,4 @@ class ThreadedResolver:
         self._reactor.callFromThread(self._end, name, found)
 
     def _end(self, name: str, found: Found) -> None:
-        for deliver in self._waiting.pop(name):
-            deliver(found)
+        call_each(self._waiting.pop(name), found)

@@ -13,7 +13,7 @@ from flip.errors import BadRequest, CannotConfirm, CannotRelease
 from flip.monitoring.ownership import where
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status import status
-from flip.programs.queue import Programs
+from flip.programs.queue import ProgramControl
 
 Command = Callable[[Mapping[str, Any]], Any]
 
@@ -30,11 +30,11 @@ def commands(
     :param further: additional commands that other components provide.
     """
 
-    def programs() -> list[Programs]:
+    def programs() -> list[ProgramControl]:
         return [running().state_hooks, *running().notifiers]
 
     def retry(request: Mapping[str, Any]) -> None:
-        system = None if request.get("system") is None else _text(request, "system")
+        system = request.get("system")
         failed = [one.retry(system) for one in programs()]
         if system is not None and not any(failed):  # programs can outlast their system
             systems(request)

@@ -22,6 +22,7 @@ from flip.exclusive.timers import Timers
 from flip.exclusive.transport import LeaseTransport
 from flip.guard.interface import ForcedRelease, Guard, ReleaseStage
 from flip.journal.journal import EventDetails
+from flip.observers import call_each
 from flip.wire.messages import (
     AllGranted,
     ClaimNumber,
@@ -282,5 +283,4 @@ class LeaseClient:
 
     def _changed(self, system: str, data: Sequence[str]) -> None:
         if data:
-            for observer in self._observers:
-                observer(system, data)
+            call_each(self._observers, system, data)

@@ -18,6 +18,7 @@ from flip.guard.messages import Begin, Ended, GuardPong, Kill, Note, Report, Run
 from flip.guard.running import PASSED
 from flip.guard.takeover import TakeoverLock
 from flip.log import Logger
+from flip.observers import call_each
 from flip.programs.call import HookCall, HookResult
 from flip.programs.runner import Runner
 
@@ -275,14 +276,12 @@ class RemoteGuard:
         self._missing += min(now - self._missing_updated, 2 * LOOK)
         self._missing_updated = now
         if before < ABSENCE <= self._missing:
-            for observer in self._absence_observers:
-                observer(True)
+            call_each(self._absence_observers, True)
 
     def _end_absence(self) -> None:
         missing, self._missing = self._missing, 0.0
         if missing >= ABSENCE:
-            for observer in self._absence_observers:
-                observer(False)
+            call_each(self._absence_observers, False)
 
     def _needs_standby(self, active: GuardHandle, now: float) -> bool:
         """Return whether to start a standby for a guard that seems stopped, not just slow."""
@@ -422,8 +421,7 @@ class RemoteGuard:
             )
         elif step.stage is ReleaseStage.ENDED:
             self._armed.pop(step.point, None)
-        for observer in self._release_observers:
-            observer(step)
+        call_each(self._release_observers, step)
 
     def _set_problem(self, trouble: str | None) -> None:
         self._problem = trouble
@@ -431,5 +429,4 @@ class RemoteGuard:
             _log.info("lease watchdog recovered")
         else:
             _log.error("lease watchdog: {trouble}", trouble=trouble)
-        for observer in self._problem_observers:
-            observer(trouble)
+        call_each(self._problem_observers, trouble)

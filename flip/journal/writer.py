@@ -22,6 +22,7 @@ from flip.journal.store import (
     Store,
 )
 from flip.log import Logger
+from flip.observers import call_each
 
 RETRY = 5.0  # seconds between write attempts after a failure
 REPORT = 60.0  # minimum seconds between reports of a persistent error
@@ -151,8 +152,7 @@ class Writer:
         # IDs follow the time in milliseconds, so they increase even if the last events were lost.
         self.newest = max(self.newest + 1, int(now * 1000))
         self._pending_events.append(Event(now, kind, text, self.newest, about))
-        for observer in self.observers:
-            observer()
+        call_each(self.observers)
 
     def events(self, limit: int) -> list[Event]:
         """Return the latest events, oldest first; only unwritten ones if the disk is unreadable."""

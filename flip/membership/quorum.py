@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from flip.durations import Durations
 from flip.membership.dissemination import SMALL
 from flip.membership.roster import Change, Roster, State
+from flip.observers import call_each
 
 GROWTH = 1.5  # the largest factor by which one ack raises the estimated round-trip time
 STARTUP_GAP = 4  # timeouts without a new member, after which no more are expected to start
@@ -116,8 +117,7 @@ class QuorumTracker:
         if self.reachable.get(member) is not True:
             self.reachable[member] = True
             self.silent_since.pop(member, None)
-            for observer in self._reached:
-                observer(member)
+            call_each(self._reached, member)
 
     def signed(self, member: str, sent: float) -> None:
         """Record a direct reply (ack or nack) from `member` to a request sent at `sent`."""

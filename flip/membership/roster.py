@@ -22,6 +22,7 @@ from flip.membership.member import Claims as Claims
 from flip.membership.member import Member as Member
 from flip.membership.member import State as State
 from flip.membership.member import supersedes as supersedes
+from flip.observers import call_each
 from flip.wire.claims import (
     UnreadableClaims,
     claims_hash,
@@ -150,7 +151,7 @@ class Roster:
         return {digest for member in self for digest in member.missing}
 
     def subscribe(self, observer: Callable[[Change], None]) -> None:
-        """Call `observer` after every merge that changed a member."""
+        """Call `observer` after every merge that changed a member, even if another one raises."""
         self._observers.append(observer)
 
     def on_buried(self, observer: Callable[[], None]) -> None:
@@ -201,8 +202,7 @@ class Roster:
             if member is not None and update != member.update:  # most gossip is repetition
                 self._merge_one(member, update, source)
         if self.buried != buried:
-            for observer in self._buried_observers:
-                observer()
+            call_each(self._buried_observers)
         self._deliver()
 
     def take_lists(self, lists: Mapping[bytes, tuple[str, ...]]) -> list[str]:
@@ -348,8 +348,7 @@ class Roster:
         try:
             while self._undelivered:
                 change = self._undelivered.popleft()
-                for observer in self._observers:
-                    observer(change)
+                call_each(self._observers, change)
         finally:
             self._delivering = False
 

@@ -30,6 +30,7 @@ from flip.membership.roster import Change, Claims, Roster
 from flip.membership.sync import Sync
 from flip.membership.triggered_probes import PeerSearch
 from flip.membership.witness import Echo, Witnesses
+from flip.observers import call_each
 from flip.wire.claims import data_digest
 from flip.wire.messages import INCARNATIONS, Record, RestartState, Status
 from flip.wire.seal import PROTOCOL_VERSION, Seal
@@ -349,7 +350,7 @@ class Membership(Service):
         if self.quorum_tracker.judge():
             if self.quorum_tracker.in_touch and not was_in_touch:
                 self.detector.hear_out()
-            _call_each(self._quorum_observers)
+            call_each(self._quorum_observers)
         if self.running:
             self._search.follow(in_touch=self.quorum_tracker.in_touch)
         self._anti_entropy.look()
@@ -368,7 +369,7 @@ class Membership(Service):
                 silence=silence,
             )
             self.quorum_tracker.begin_epoch()
-            _call_each(self._quorum_observers)
+            call_each(self._quorum_observers)
             self.detector.ask_anew()
 
     def _changed(self, change: Change) -> None:
@@ -403,8 +404,7 @@ class Membership(Service):
         if younger:
             self.protocol.mute = True
             self.sync.stop()
-        for observer in self._doubled_observers:
-            observer(younger)
+        call_each(self._doubled_observers, younger)
 
 
 def _head(record: Record) -> tuple[object, ...]:
@@ -423,8 +423,3 @@ def _lists(config: Config) -> dict[bytes, tuple[str, ...]]:
 
 def _addresses(config: Config) -> dict[str, tuple[str, int]]:
     return {id: (server.ip, server.port) for id, server in config.servers.items()}
-
-
-def _call_each(observers: list[Callable[[], None]]) -> None:
-    for observer in observers:
-        observer()

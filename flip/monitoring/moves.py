@@ -24,6 +24,7 @@ from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
 from flip.monitoring.move_causes import DIVIDED, ISOLATED, REANNOUNCED, Cause, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
+from flip.observers import call_each
 from flip.wire.claims import Phase, differing
 
 GATHER, PAUSE = 1.0, 0.1  # seconds to wait for similar moves: in total, and between checks
@@ -108,7 +109,7 @@ class MoveTracker:
             adopted = claims.get(held.system, {}).get(held.datum) is Phase.HELD
             if held.phase is Phase.HELD and self._has_one_owner(held.system) and not adopted:
                 self._losses[held.system][held.datum] = loss
-        self._membership.roster.subscribe(self._on_change)
+        self._membership.roster.subscribe(self._changed)
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
@@ -155,16 +156,9 @@ class MoveTracker:
         about = EventDetails(system, data, self._me, self._me, members=tuple(members))
         self._record(TAKEN, about, REANNOUNCED)
 
-    def _on_change(self, change: Change) -> None:
+    def _changed(self, change: Change) -> None:
         if self._stopped:
             return
-        try:
-            self._changed(change)
-        except Exception:  # noqa: BLE001
-            # A reporting error must not prevent the other subscribers from acting on the change.
-            _log.failure("failed to report a move; the event log may be incomplete")
-
-    def _changed(self, change: Change) -> None:
         member = change.member
         if change.state is State.ALIVE:
             self._suspected_at.pop(member, None)
@@ -408,8 +402,7 @@ class MoveTracker:
         log = _log.warn if kind == UNSERVED else _log.info
         log("{text}", text=text)
         self._journal.note_event(kind, text, about, defer=bool(self._membership.backoff()))
-        for observer in self.observers:
-            observer(kind, about)
+        call_each(self.observers, kind, about)
 
 
 def _transitions(had: Claims, has: Claims, lost: Mapping[str, Sized]) -> Iterator[_Transition]:

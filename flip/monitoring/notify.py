@@ -21,7 +21,7 @@ from flip.log import Logger, few
 from flip.monitoring.events import EventLog, EventSubscriber, plain
 from flip.monitoring.move_messages import RELEASED, TAKEN
 from flip.programs.call import EventCall, Hook, HookResult
-from flip.programs.listing import NO_SYSTEMS, Listing, identity
+from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity
 from flip.programs.queue import DELAY, Job, ProgramQueue, QueueRules, no_alarm
 from flip.programs.queue import TIMEOUT as TIMEOUT
 from flip.programs.resources import as_variables, describe
@@ -82,7 +82,7 @@ class Notifier(Service):
         self._node = node
         self._programs = programs
         self._former: dict[str, Hook] = {}  # of the systems that were taken from this node
-        self._listing: Listing | None = None  # until the first reconfiguration
+        self._listing: ResourceListing | None = None  # until the first reconfiguration
         self._events = events
         self._follower: EventSubscriber | None = None
         self._queue = ProgramQueue[_Delivery](clock, teller, alarm, self, RULES)
@@ -99,7 +99,7 @@ class Notifier(Service):
             events = self._events()
             self._follower = events.follow(self._enqueue, events.inherited)
 
-    def switch(self, programs: Mapping[str, Hook], listing: Listing = NO_SYSTEMS) -> None:
+    def switch(self, programs: Mapping[str, Hook], listing: ResourceListing = NO_SYSTEMS) -> None:
         """Replace the programs; events recorded so far still go to the previous ones.
 
         :param listing: this node's systems. The program of any other system is still told when this
@@ -173,7 +173,10 @@ class Notifier(Service):
         if self._listing is None or not system:
             return ()
         lanes = self._listing.lanes(system, self._own(event))
-        return [_command(self._programs[one]) if one in self._programs else one for one in lanes]
+        commands: dict[Hashable, Hashable] = {
+            name: _command(program) for name, program in self._programs.items()
+        }
+        return [commands.get(lane, lane) for lane in lanes]
 
     def begin(self, ready: Sequence[_Job]) -> tuple[Sequence[_Job], Sequence[EventCall]]:
         """Return a program's next event, and its call."""

@@ -20,7 +20,7 @@ from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
-from flip.programs.queue import Programs
+from flip.programs.queue import ProgramControl
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.state_hooks import StateHooks
 
@@ -62,4 +62,4 @@ class NodeParts:
     health: HealthChecks
     consensus: ConsensusService | None
     adopted: bool = False
-    notifiers: list[Programs] = field(default_factory=list)
+    notifiers: list[ProgramControl] = field(default_factory=list)

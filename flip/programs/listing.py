@@ -8,7 +8,6 @@ from functools import cached_property, lru_cache
 from flip.config import Config, System
 from flip.programs.resources import address_of
 
-
 _address_of = lru_cache(maxsize=65536)(address_of)
 
 
@@ -23,7 +22,7 @@ def members_of(system: System) -> frozenset[str]:
     return plain.union(*(point.members for point in system.special.values()))
 
 
-class Listing:
+class ResourceListing:
     """The members that each of a node's systems lists in one configuration.
 
     Two systems that both list a member are independent. A member that a system no longer lists has
@@ -34,7 +33,7 @@ class Listing:
         self.members = members
 
     @classmethod
-    def of(cls, config: Config) -> Listing:
+    def of(cls, config: Config) -> ResourceListing:
         """Return the listing of the node that a configuration belongs to."""
         return cls({name: members_of(config.systems[name]) for name in config.me.systems})
 
@@ -67,4 +66,4 @@ class Listing:
         return [*self.heirs(system, departed), *((None, identity(one)) for one in departed)]
 
 
-NO_SYSTEMS = Listing({})
+NO_SYSTEMS = ResourceListing({})

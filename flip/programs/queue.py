@@ -86,7 +86,7 @@ class Teller(Protocol):
     def tell(self, call: EventCall) -> Deferred[HookResult]: ...
 
 
-class Programs(Protocol):
+class ProgramControl(Protocol):
     """One kind of program, as the control commands and the shutdown see it."""
 
     @property
@@ -254,7 +254,7 @@ class ProgramQueue(Generic[T]):
             job.due = 0.0
         if not (self.idle or self._closed):
             self._wake(self._rules.delay)
-            self._drained = drained = Deferred()
+            self._drained = drained = Deferred[None]()
             later = self._clock.callLater
             if limit is None:
                 timers = [later(PATIENCE, self._skip_backlog)]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from flip.observers import call_each
+
 Resource = tuple[str, str]  # a system, and a member of one of its data points
 OwnershipObserver = Callable[[str, Sequence[str]], None]
 
@@ -30,8 +32,7 @@ class LocalOwnership:
     def acquired(self, system: str, datum: str, members: Sequence[str]) -> None:
         """Record that `alive` succeeded, possibly as a re-announcement."""
         self.adopted(system, datum, members)
-        for observer in self._observers:
-            observer(system, members)
+        call_each(self._observers, system, members)
 
     def adopted(self, system: str, datum: str, members: Sequence[str]) -> None:
         """Record a held data point without notifying the observers."""
@@ -43,5 +44,4 @@ class LocalOwnership:
         members = [one for one in members if self.held.get((system, one), datum) == datum]
         for member in members:
             self.held.pop((system, member), None)
-        for observer in self._observers:
-            observer(system, members)
+        call_each(self._observers, system, members)

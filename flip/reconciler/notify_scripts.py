@@ -20,7 +20,7 @@ from flip.log import Logger
 from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.programs.call import EventCall, Hook
-from flip.programs.listing import NO_SYSTEMS, Listing, members_of
+from flip.programs.listing import NO_SYSTEMS, ResourceListing, members_of
 from flip.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules, no_alarm
 from flip.programs.runner import HookProcesses
 from flip.reconciler.reconciler import Reconciler
@@ -182,7 +182,7 @@ class NotifyScriptRunner:
             system = self._systems.setdefault(name, _System(scripts, role, role))
             listed[name] = members_of(config.systems[name]) | _services(scripts)
             system.scripts, system.affects = scripts, system.affects | listed[name]
-        self._listing = Listing(listed)
+        self._listing = ResourceListing(listed)
         self._queue.clear(job.topic for job in self._queue.failed.values() if not self._owed(job))
         self._wake()
 

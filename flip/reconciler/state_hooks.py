@@ -17,7 +17,7 @@ from flip.journal.journal import Journal
 from flip.journal.store import ReleaseDuty
 from flip.log import Logger, few
 from flip.programs.call import EventCall, Hook
-from flip.programs.listing import NO_SYSTEMS, Listing, identity
+from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity
 from flip.programs.queue import DELAY as DELAY
 from flip.programs.queue import TIMEOUT as TIMEOUT
 from flip.programs.queue import Job, ProgramQueue, QueueRules
@@ -179,7 +179,7 @@ class StateHooks:
             for setting, hook in found.items()
             if setting in (ACQUIRE, RELEASE)
         }
-        self._listing = listing = Listing.of(config) if self._in_use else NO_SYSTEMS
+        self._listing = listing = ResourceListing.of(config) if self._in_use else NO_SYSTEMS
         changed = {key for key, _ in before.items() ^ self._programs.items()}
         for system in hooks:
             if (system, RELEASE) in changed:

@@ -30,6 +30,7 @@ from flip.errors import CheckFailed, ConfigError
 from flip.exclusive.lease import kept
 from flip.log import Logger
 from flip.monitoring.parts import NodeParts
+from flip.observers import call_each
 from flip.reconfiguration.inspection import (
     connectivity,
     decisive_checks,
@@ -146,8 +147,7 @@ class Reload:
     async def follow(self, revision: Revision) -> None:
         """Apply a revision, then notify the observers; see `Configurable.follow`."""
         await self._lock.run(lambda: Deferred.fromCoroutine(self._follow(revision)))
-        for observer in self._observers:
-            observer()
+        call_each(self._observers)
 
     def retire(self, *, retired: bool) -> None:
         """Release all resources and acquire no more, or resume normal operation."""

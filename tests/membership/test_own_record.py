@@ -179,8 +179,8 @@ class RefutationTests(OwnRecordTestCase):
             raise ZeroDivisionError
 
         life.own._raised = fail
-        with self.assertRaises(ZeroDivisionError):
-            life.hear(votes("a", 100, "b"))
+        life.hear(votes("a", 100, "b"))
+        assert_that(len(self.flushLoggedErrors(ZeroDivisionError)), equal_to(1))
         life.hear(votes("a", 100, "c"))
         assert_that((life.doubled, life.sees_itself()), equal_to(([], True)))
         assert_that(life.roster.state("a"), is_(State.ALIVE))

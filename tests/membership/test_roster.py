@@ -492,17 +492,22 @@ class ObserverTests(SynchronousTestCase):
         )
 
     def test_broken_observer(self) -> None:
-        """An observer's error reaches whoever merged, and later changes are still told."""
+        """An observer's error is logged, and later observers still get every change."""
         view = roster()
         changes: list[Change] = []
-
-        def observe(change: Change) -> None:
-            changes.append(change)
-            if len(changes) == 1:
-                raise ZeroDivisionError
-
-        view.subscribe(observe)
-        with self.assertRaises(ZeroDivisionError):
-            view.merge((Update("b", record("b")),), "b")
-        view.merge((Update("c", record("c")),), "b")
+        view.subscribe(lambda change: 1 / 0)
+        view.subscribe(changes.append)
+        view.merge((Update("b", record("b")), Update("c", record("c"))), "b")
         assert_that([change.member for change in changes], equal_to(["b", "c"]))
+        assert_that(len(self.flushLoggedErrors(ZeroDivisionError)), equal_to(2))
+
+    def test_broken_observer_of_burial(self) -> None:
+        """It deprives neither the other observers of the burial nor those of the change."""
+        view = roster()
+        told: list[object] = []
+        view.on_buried(lambda: 1 / 0)
+        view.on_buried(lambda: told.append("buried"))
+        view.subscribe(lambda change: told.append(change.member))
+        view.accuse("a", 1, ("b", "c", "d"))
+        assert_that(told, equal_to(["buried", "a"]))
+        assert_that(len(self.flushLoggedErrors(ZeroDivisionError)), equal_to(1))
