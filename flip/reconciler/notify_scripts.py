@@ -270,10 +270,17 @@ class NotifyScriptRunner:
         )
 
     def _supersedes(self, name: str, failed: _Job) -> bool:
-        """Return whether a system has taken over resources of a removed one whose script failed."""
-        members = (one for one in failed.item.affects if not one.startswith(SERVICE))
-        removed = self._systems[failed.subject].removed
-        return removed and name in self._listing.heirs(failed.subject, members)
+        """Return whether a system continues a removed one, with its services and some resources.
+
+        Only then do its scripts make up for the failure; any other service would be left running.
+        """
+        former, affects = failed.subject, failed.item.affects
+        services = {one for one in affects if one.startswith(SERVICE)}
+        return (
+            self._systems[former].removed
+            and name in self._listing.heirs(former, affects - services)
+            and services <= self._listing.members[name]
+        )
 
     def _owed(self, failed: _Job) -> list[Hook]:
         """Return the configured scripts for a failed transition that have not succeeded."""

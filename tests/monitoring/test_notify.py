@@ -14,9 +14,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.errors import HookFailed
 from flip.journal.journal import EventDetails
 from flip.journal.store import NOTHING
+from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
 from flip.monitoring.notify import LAST_WORDS, MOST_RUNNING, MOST_WAITING, PAUSE, Notifier
 from flip.programs.call import EventCall, Hook, HookResult
+from flip.programs.listing import ResourceListing
 from tests.reconciler.bed import open_journal
 
 MAIL, ROUTE = Hook("mail", ("/bin/mail",)), Hook("route", ("/bin/route",))
@@ -63,8 +65,15 @@ class NotifierTests(SynchronousTestCase):
     def start(self, **programs: Hook) -> None:
         """The node starts; a program under the name `all` is there for everything."""
         self.events = EventLog(self.journal, self.clock)
+        self.alarms = AlarmRegistry(self.clock, self.journal, tuple)
+        self.alarms.stop()  # the tests publish
         self.notifier = Notifier(
-            self.clock, self.programs, "flip1", self.by_system(programs), lambda: self.events
+            self.clock,
+            self.programs,
+            "flip1",
+            self.by_system(programs),
+            lambda: self.events,
+            self.alarms.set,
         )
         self.notifier.startService()
 
@@ -184,6 +193,64 @@ class NotifierTests(SynchronousTestCase):
                 self.programs.end(error)
         warnings = [log["reason"] for log in logs if log["log_level"] is LogLevel.warn]
         assert_that(warnings, equal_to(["no host", "no mail"]))
+
+    def test_own_failure(self) -> None:
+        """A program is not told of its own alarm, which its next success ends."""
+        self.start(all=MAIL)
+        for error, alarms in ("no host", ["notify-failed"]), (None, []):
+            self.note("a")
+            self.told()
+            self.programs.end(error)
+            self.alarms.publish()
+            assert_that([alarm.code for alarm in self.alarms.active()], equal_to(alarms))
+            assert_that(self.told(), empty())
+
+    def test_failure_of_another(self) -> None:
+        """A program is told of it, but the result of that call changes no alarm."""
+        self.start(all=MAIL, ip=ROUTE)
+        self.note("a", about=EventDetails("ip"))
+        self.told()
+        self.programs.end()
+        self.programs.end("no route")
+        self.alarms.publish()
+        assert_that([name for name, _ in self.told()], equal_to(["mail"]))
+        self.programs.end("no host")
+        assert_that([alarm.subject for alarm in self.alarms.active()], equal_to(["route"]))
+
+    def test_replaced_after_failure(self) -> None:
+        """A program that is no longer configured has no alarm, even if its backlog fails."""
+        self.start(all=MAIL)
+        self.note("a", "b")
+        self.told()
+        self.programs.end("no host")
+        self.notifier.switch({"": ROUTE})
+        self.told()
+        self.programs.end("no host")
+        assert_that(self.alarms.active(), empty())
+
+    def test_former_system(self) -> None:
+        """Its program gets only this node's moves; one that was merely unset gets nothing."""
+        self.start(ip=ROUTE, web=MAIL)
+        self.notifier.switch({}, ResourceListing({"web": frozenset("x")}))
+        for system, source in ("ip", "flip"), ("web", "flip1"), ("ip", "flip1"):
+            self.journal.note_event("released", source, EventDetails(system, ("x",), source))
+        assert_that(self.told(), equal_to([("route", "flip1")]))
+
+    def test_stop_without_limit(self) -> None:
+        """The running call and the last release are awaited, and the backlog is skipped."""
+        self.start(all=MAIL)
+        self.note("a", "b")
+        self.journal.note_event("released", "mine", EventDetails("ip", ("x",), "flip1"))
+        self.told()
+        stopped = Deferred.fromCoroutine(self.notifier.stop())
+        expected = ["notify: mail for kind", "notify: mail for kind, released"]
+        assert_that(self.notifier.pending, equal_to(expected))
+        self.clock.advance(20)
+        self.programs.end()
+        assert_that(self.told(), equal_to([("mail", "mine")]))
+        self.assertNoResult(stopped)
+        self.programs.end()
+        self.successResultOf(stopped)
 
     def test_end(self) -> None:
         """When the node has ended its last events are told before the process ends."""
