@@ -1,6 +1,6 @@
 """keepalived's notify scripts, in the simulator."""
 
-from hamcrest import assert_that, contains_exactly, empty, equal_to, has_length
+from hamcrest import assert_that, contains_exactly, empty, equal_to, has_key, has_length, not_
 
 from flip.reconciler.notify_scripts import MOST_WAITING
 from flip.simulation.distributions import Uniform
@@ -8,7 +8,8 @@ from flip.simulation.faults import read
 from flip.simulation.faults.schedule import schedule_faults
 from tests.cluster.case import ONE, ClusterTestCase, system
 from tests.cluster.test_checks import CHECK
-from tests.cluster.test_state_hooks import reconfigure
+from tests.cluster.test_state_hooks import alarms, reconfigure
+from tests.control.test_commands import ask
 
 MASTER, STANDBY = "flip1", "flip"
 ENTRY = {"name": "VI_1", "priority": {MASTER: 150}, "notify": "notify"}
@@ -71,6 +72,18 @@ class StartTests(ScriptTestCase):
         world = self.begin(ENTRY)
         world[MASTER].failing |= {("backup", "notify"), ("master", "notify")}
         self.expect_states("BACKUP MASTER", "BACKUP", seconds=60)
+
+    def test_retry(self):
+        """Of a transition's scripts, `flip retry` runs those that failed, as now configured."""
+        world = self.begin(ENTRY | {"notify_master": "typo"})
+        world[MASTER].failing.add(("master", "typo"))
+        world.run(10)
+        self.calls(MASTER)
+        reconfigure(world, description(ENTRY | {"notify_master": "fixed"}))
+        ask(world, MASTER, "retry")
+        world.run(1)
+        assert_that(self.calls(MASTER), contains_exactly("fixed"))
+        assert_that(alarms(world[MASTER]), not_(has_key("notify-script-failed")))
 
     def test_added_while_serving(self):
         """The owner is not told BACKUP, which would stop its service."""
