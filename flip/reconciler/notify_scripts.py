@@ -20,7 +20,7 @@ from flip.log import Logger
 from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.programs.call import EventCall, Hook
-from flip.programs.listing import NO_SYSTEMS, Listing, members_of
+from flip.programs.listing import NO_SYSTEMS, ResourceListing, members_of
 from flip.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules, no_alarm
 from flip.programs.runner import HookProcesses
 from flip.reconciler.reconciler import Reconciler
@@ -184,7 +184,7 @@ class NotifyScriptRunner:
             system = self._systems.setdefault(name, _System(scripts, role, role))
             listed[name] = members_of(config.systems[name]) | _services(scripts)
             system.scripts, system.affects = scripts, system.affects | listed[name]
-        self._listing = Listing(listed)
+        self._listing = ResourceListing(listed)
         self._queue.clear(job.topic for job in self._queue.failed.values() if not self._owed(job))
         self._wake()
 
@@ -272,10 +272,17 @@ class NotifyScriptRunner:
         )
 
     def _supersedes(self, name: str, failed: _Job) -> bool:
-        """Return whether a system has taken over resources of a removed one whose script failed."""
-        members = (one for one in failed.item.affects if not one.startswith(SERVICE))
-        removed = self._systems[failed.subject].removed
-        return removed and name in self._listing.heirs(failed.subject, members)
+        """Return whether a system continues a removed one, with its services and some resources.
+
+        Only then do its scripts make up for the failure; any other service would be left running.
+        """
+        former, affects = failed.subject, failed.item.affects
+        services = {one for one in affects if one.startswith(SERVICE)}
+        return (
+            self._systems[former].removed
+            and name in self._listing.heirs(former, affects - services)
+            and services <= self._listing.members[name]
+        )
 
     def _owed(self, failed: _Job) -> list[Hook]:
         """Return the configured scripts for a failed transition that have not succeeded."""

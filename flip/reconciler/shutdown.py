@@ -14,7 +14,7 @@ from twisted.internet.task import deferLater
 
 from flip.log import Logger, few
 from flip.membership.service import Membership
-from flip.programs.queue import Programs
+from flip.programs.queue import ProgramControl
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import Release, RetryPolicy, awaited_releases, describe
 from flip.wire.claims import Phase
@@ -43,7 +43,7 @@ class Shutdown:
         self._membership = membership
         self._reconciler = reconciler
         self._began: float | None = None
-        self._programs: Sequence[Programs] = ()
+        self._programs: Sequence[ProgramControl] = ()
         self._timer: IDelayedCall | None = None
 
     @property
@@ -71,7 +71,7 @@ class Shutdown:
             lambda: not any(self._releases()) and (published.called or bool(reconciler.claims()))
         )
 
-    async def leave(self, programs: Sequence[Programs] = ()) -> bool:
+    async def leave(self, programs: Sequence[ProgramControl] = ()) -> bool:
         """Leave the cluster; return whether all resources were released.
 
         A node that could not release everything never reports that it has left. Its peers vote it
@@ -105,7 +105,7 @@ class Shutdown:
         await self._announce_departure()
         return True
 
-    async def finish(self, programs: Sequence[Programs]) -> None:
+    async def finish(self, programs: Sequence[ProgramControl]) -> None:
         """Run the final calls of programs, until each has ended or reached its own timeout."""
         self._programs = programs
         await gatherResults([Deferred.fromCoroutine(one.stop()) for one in programs])
