@@ -111,7 +111,7 @@ class SlowHookTests(ShutdownTestCase):
         assert_that(texts, has_item(contains_string(awaited)))
 
     def test_not_cancelled(self):
-        """A revision that readmits the node does not end its releases, even without a next owner."""
+        """A revision that readmits the node does not end its releases, even without an heir."""
         owner = self.begin(system())
         self.world.await_fired(self.world[HEIR].leave(), 5)
         owner.leave()
