@@ -22,7 +22,7 @@ from flip.monitoring.events import EventLog, EventSubscriber, plain
 from flip.monitoring.move_messages import RELEASED, TAKEN
 from flip.programs.call import EventCall, Hook, HookResult
 from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity
-from flip.programs.queue import DELAY, Job, ProgramQueue, QueueRules, no_alarm
+from flip.programs.queue import DELAY, Job, ProgramQueue, QueueRules
 from flip.programs.queue import TIMEOUT as TIMEOUT
 from flip.programs.resources import as_variables, describe
 
@@ -70,7 +70,7 @@ class Notifier(Service):
         node: str,
         programs: Mapping[str, Hook],
         events: Callable[[], EventLog],
-        alarm: ReportAlarm = no_alarm,
+        alarm: ReportAlarm | None = None,
     ) -> None:
         """Create the service.
 

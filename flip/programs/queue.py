@@ -136,18 +136,17 @@ class _Run(Generic[T]):
             result.cancel()
 
 
-def no_alarm(code: AlarmCode, message: str | None, subject: str = "") -> None:
-    """Discard an alarm; a `ReportAlarm` for programs that run outside a node."""
-
-
 class ProgramQueue(Generic[T]):
-    """Runs the jobs of one kind of program."""
+    """Runs the jobs of one kind of program.
+
+    :param alarm: raises and clears alarms; without it, failures are only logged.
+    """
 
     def __init__(
         self,
         clock: IReactorTime,
         teller: Teller,
-        alarm: ReportAlarm,
+        alarm: ReportAlarm | None,
         kind: ProgramKind[T],
         rules: QueueRules,
     ) -> None:
@@ -386,14 +385,15 @@ class ProgramQueue(Generic[T]):
             self._continue(None if run.calls else 0.0)
 
     def _fail(self, jobs: Sequence[Job[T]], error: str) -> None:
-        if any(job.topic not in self._failed for job in jobs):
-            _log.warn("{call} failed: {reason}", call=self._kind.describe(jobs), reason=error)
         current = [
             job
             for job in jobs
             if not job.silent
             if all(later.state == job.state for later in self._topics.get(job.topic, ()))
         ]
+        logged = current and self._alarm is not None  # with the alarm
+        if not logged and any(job.topic not in self._failed for job in jobs):
+            _log.warn("{call} failed: {reason}", call=self._kind.describe(jobs), reason=error)
         self._failed |= {job.topic: job for job in current}
         self._report(current)
         if self._retries:
@@ -407,6 +407,8 @@ class ProgramQueue(Generic[T]):
     def _report(self, changed: Sequence[Job[T]]) -> None:
         subjects = self._unreported | dict.fromkeys(job.subject for job in changed)
         self._unreported = {}
+        if self._alarm is None:
+            return
         for subject in subjects:
             failed = [job for job in self._failed.values() if job.subject == subject]
             self._alarm(self._rules.alarm, self._kind.explain(failed) if failed else None, subject)

@@ -21,7 +21,7 @@ from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.programs.call import EventCall, Hook
 from flip.programs.listing import NO_SYSTEMS, ResourceListing, members_of
-from flip.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules, no_alarm
+from flip.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules
 from flip.programs.runner import HookProcesses
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.transition import Hooks
@@ -127,7 +127,7 @@ class NotifyScriptRunner:
         runner: HookProcesses,
         reconciler: Reconciler,
         membership: Membership,
-        alarm: ReportAlarm = no_alarm,
+        alarm: ReportAlarm | None = None,
     ) -> None:
         self._clock = clock
         self._reconciler = reconciler

@@ -8,7 +8,7 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_length
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
-from twisted.logger import LogLevel, capturedLogs
+from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import HookFailed
@@ -191,8 +191,10 @@ class NotifierTests(SynchronousTestCase):
             for error in ("no host", "no host", None, "no mail"):
                 self.told()
                 self.programs.end(error)
-        warnings = [log["reason"] for log in logs if log["log_level"] is LogLevel.warn]
-        assert_that(warnings, equal_to(["no host", "no mail"]))
+        lines = [formatEvent(log) for log in logs if log["log_level"] >= LogLevel.warn]
+        assert_that(
+            [line.partition("(")[2][:7] for line in lines], equal_to(["no host", "no mail"])
+        )
 
     def test_own_failure(self) -> None:
         """A program is not told of its own alarm, which its next success ends."""

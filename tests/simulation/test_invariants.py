@@ -73,8 +73,10 @@ class InvariantTests(ClusterTestCase):
         """Two vote against somebody who answers, which is refuted at once."""
         self.world.run(10)
         roster = self.world["flip"].running_node.parts.membership.roster
+        roster.accuse("flip1", roster["flip1"].incarnation, ("flip", "flip2"))
         with self.assertRaises(Violation) as caught:
-            roster.accuse("flip1", roster["flip1"].incarnation, ("flip", "flip2"))
+            self.world.run(1)
+        self.flushLoggedErrors(Violation)  # to the roster, it was a subscriber's error
         assert_that(str(caught.exception), contains_string("FalseDown: flip declares flip1 down"))
 
     def test_overlap(self) -> None:
