@@ -62,6 +62,10 @@ from flip.wire.seal import stretch
 if TYPE_CHECKING:
     from flip.guard.daemon import RemoteGuard
 
+# Seconds for `notify` programs after the node has left. They only report, and no peer waits for
+# them, so a hung mail server must not hold up a reboot.
+NOTIFY_LIMIT = 12.0
+
 _log = log.Logger()
 
 
@@ -271,7 +275,7 @@ class Daemon(MultiService):
         await self.node.stopService()
         watch.stop()
         if self.node.next_ticket is None:  # a graceful restart cannot wait for slow programs
-            await self.node.shutdown.finish([self.notifier])
+            await self.node.shutdown.finish([self.notifier], NOTIFY_LIMIT)
         await self.notifier.stopService()
         await self.control.stopService()
         await self.web.stopService()

@@ -105,10 +105,13 @@ class Shutdown:
         await self._announce_departure()
         return True
 
-    async def finish(self, programs: Sequence[ProgramControl]) -> None:
-        """Run the final calls of programs, until each has ended or reached its own timeout."""
+    async def finish(self, programs: Sequence[ProgramControl], limit: float | None = None) -> None:
+        """Run the final calls of programs, until each has ended or reached its own timeout.
+
+        :param limit: the most seconds to wait for all of them.
+        """
         self._programs = programs
-        await gatherResults([Deferred.fromCoroutine(one.stop()) for one in programs])
+        await gatherResults([Deferred.fromCoroutine(one.stop(limit)) for one in programs])
 
     async def _announce_departure(self) -> None:
         self.left = True
