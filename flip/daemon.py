@@ -40,14 +40,17 @@ from flip.monitoring.notify import Notifier
 from flip.monitoring.systemd_reporter import SystemdReporter
 from flip.node import Node
 from flip.process import realtime, reexec
+from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
 from flip.process.memory import release_free_memory
 from flip.process.output import Output
 from flip.process.reaper import adopt
 from flip.process.signals import Signals
 from flip.process.systemd import SystemdLink
 from flip.programs.hooks import Hook
+from flip.programs.listing import ResourceListing
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
+from flip.reconciler.releases import RetryPolicy
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch, summary
@@ -58,6 +61,10 @@ from flip.wire.seal import stretch
 
 if TYPE_CHECKING:
     from flip.guard.daemon import RemoteGuard
+
+# Seconds for `notify` programs after the node has left. They only report, and no peer waits for
+# them, so a hung mail server must not hold up a reboot.
+NOTIFY_LIMIT = 12.0
 
 _log = log.Logger()
 
@@ -157,6 +164,7 @@ class Daemon(MultiService):
             config.id,
             loaded.notified,
             lambda: self.node.parts.events,
+            lambda code, message, subject="": self.node.parts.alarms.set(code, message, subject),
         )
 
     def privilegedStartService(self) -> None:
@@ -189,6 +197,7 @@ class Daemon(MultiService):
             # in the terminal for the daemon to start, and would leave the pidfile behind.
             sys.excepthook = _suppress_traceback
             raise
+        self.node.parts.notifiers.append(self.notifier)
         self._file.start()
         self._reporter.start(self.node.parts)
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
@@ -240,7 +249,7 @@ class Daemon(MultiService):
                 guard=self._guard,
                 echo=_echo(config, reactor),
             )
-        self.notifier.switch(loaded.notified)
+        self.notifier.switch(loaded.notified, ResourceListing.of(config))
         log.set_level(config.log_level)
         self._output.json = config.log_format == "json"
         if config.realtime != before.realtime:
@@ -251,7 +260,7 @@ class Daemon(MultiService):
     def stopService(self) -> Deferred[None]:
         """Shut down gracefully."""
         self._signals.leaving()
-        self._reporter.stop(restarting=self._restarting)
+        self._reporter.stopping(restarting=self._restarting)
         # Twisted ignores the result of this Deferred, so log a failure here.
         return Deferred.fromCoroutine(self._stop()).addErrback(
             lambda failure: _log.failure("unexpected error while stopping", failure)
@@ -259,12 +268,25 @@ class Daemon(MultiService):
 
     async def _stop(self) -> None:
         self._file.stop()
-        # Stop the node first, so that ``flip status`` keeps working during the handover.
+        query = partial(self._in_thread, host_is_stopping)
+        watch = HostShutdownWatch(self._reactor, query, self._host_stopping)
+        watch.start()
+        # Stop the node first, so that ``flip status`` and ``flip release`` work while it waits.
         await self.node.stopService()
+        watch.stop()
+        if self.node.next_ticket is None:  # a graceful restart cannot wait for slow programs
+            await self.node.shutdown.finish([self.notifier], NOTIFY_LIMIT)
         await self.notifier.stopService()
         await self.control.stopService()
         await self.web.stopService()
+        self._reporter.stop(restarting=self._restarting)
         self._output.finish()  # blocking on the log's reader is harmless from here on
+
+    def _host_stopping(self) -> None:
+        _log.info("the host is shutting down; a failing down hook is retried only for its timeout")
+        self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
+        if self._guard is not None:
+            self._guard.host_stopping()
 
     def _replace(self) -> None:
         """Stop the reactor, and then execute the installed version."""

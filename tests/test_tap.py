@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from io import StringIO
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from hamcrest import (
@@ -30,6 +31,7 @@ from hamcrest import (
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.error import ReactorNotRunning
+from twisted.internet.task import Clock
 from twisted.python.usage import UsageError
 from twisted.scripts.twistd import ServerOptions  # type: ignore[attr-defined]  # not in __all__
 from twisted.trial.unittest import SynchronousTestCase
@@ -45,6 +47,7 @@ from flip.log import LEVELS
 from flip.process.reactor import use_monotonic_clock
 from flip.process.signals import Signals
 from flip.programs.hooks import Hook
+from flip.reconciler.shutdown import Shutdown
 from flip.tap import BAD_CONFIGURATION, Options, makeService
 from tests.cluster.case import STORY
 from tests.matchers import all_of, not_
@@ -248,6 +251,7 @@ class StoppableReactor:
 
     def __init__(self) -> None:
         self.stops = 0
+        self.callLater = Clock().callLater
 
     def seconds(self) -> float:
         return 0.0
@@ -298,7 +302,7 @@ class DaemonTests(TapTestCase):
         self.patch(daemon.control, "startService", lambda: None)
         self.patch(daemon._file, "start", lambda: None)
         self.patch(daemon._reporter, "start", lambda parts: None)
-        daemon.node.parts = None
+        daemon.node.parts = SimpleNamespace(notifiers=[])
         self.addCleanup(gc.unfreeze)
         daemon.startService()
         assert_that(gc.get_freeze_count(), greater_than(10_000))
@@ -315,6 +319,7 @@ class DaemonTests(TapTestCase):
 
         self.patch(daemon.node, "stopService", lambda: left)
         self.patch(daemon.control, "stopService", end_control)
+        daemon.node.shutdown = Shutdown(self.reactor, None, None)
         stopped = daemon.stopService()
         self.assertNoResult(stopped)
         assert_that(ends, empty())

@@ -11,6 +11,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import Config
 from flip.errors import HookFailed
+from flip.guard import messages
 from flip.guard.fallback import FallbackGuard
 from flip.guard.handle import GuardHandle, GuardLink
 from flip.guard.interface import PATIENCE, Deadline, ForcedRelease, GuardHealth, Point, ReleaseStage
@@ -18,6 +19,7 @@ from flip.guard.messages import Begin, Ended, GuardPong, Kill, Note, Report, Run
 from flip.guard.running import PASSED
 from flip.guard.takeover import TakeoverLock
 from flip.log import Logger
+from flip.observers import call_each
 from flip.programs.call import HookCall, HookResult
 from flip.programs.runner import Runner
 
@@ -153,6 +155,11 @@ class RemoteGuard:
             self._active.send(Kill(point))
             self._schedule_check()
 
+    def host_stopping(self) -> None:
+        """Let the guard exit at the end of the host's shutdown, even if a `down` still fails."""
+        for handle in self._handles():
+            handle.link.send(messages.HostStopping())
+
     def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
         """Observe forced releases; see `Guard.on_let_go`."""
         self._release_observers.append(observer)
@@ -275,14 +282,12 @@ class RemoteGuard:
         self._missing += min(now - self._missing_updated, 2 * LOOK)
         self._missing_updated = now
         if before < ABSENCE <= self._missing:
-            for observer in self._absence_observers:
-                observer(True)
+            call_each(self._absence_observers, True)
 
     def _end_absence(self) -> None:
         missing, self._missing = self._missing, 0.0
         if missing >= ABSENCE:
-            for observer in self._absence_observers:
-                observer(False)
+            call_each(self._absence_observers, False)
 
     def _needs_standby(self, active: GuardHandle, now: float) -> bool:
         """Return whether to start a standby for a guard that seems stopped, not just slow."""
@@ -422,8 +427,7 @@ class RemoteGuard:
             )
         elif step.stage is ReleaseStage.ENDED:
             self._armed.pop(step.point, None)
-        for observer in self._release_observers:
-            observer(step)
+        call_each(self._release_observers, step)
 
     def _set_problem(self, trouble: str | None) -> None:
         self._problem = trouble
@@ -431,5 +435,4 @@ class RemoteGuard:
             _log.info("lease watchdog recovered")
         else:
             _log.error("lease watchdog: {trouble}", trouble=trouble)
-        for observer in self._problem_observers:
-            observer(trouble)
+        call_each(self._problem_observers, trouble)

@@ -31,6 +31,7 @@ class Readiness:
     :ivar open: whether this node may acquire and release resources.
     :ivar isolated: whether this node has been without quorum for `timeout`.
     :ivar leaving: whether this node is stopping and releasing everything.
+    :ivar exiting: whether it is leaving because its process is about to exit.
     """
 
     def __init__(
@@ -50,7 +51,7 @@ class Readiness:
         self.isolated = False
         self.leaving = False
         self._vacating: set[str] = set()
-        self._suspended = False
+        self._suspended = self.exiting = False
         self._new = new
         self._clock = clock
         self._membership = membership
@@ -103,8 +104,12 @@ class Readiness:
         self._publish_status(Status.ACTIVE)
         self._set(open=True)
 
-    def leave(self) -> None:
-        """Begin leaving; from here on, the shutdown procedure sets the status."""
+    def leave(self, *, final: bool = False) -> None:
+        """Begin leaving; from here on, the shutdown procedure sets the status.
+
+        :param final: the process is about to exit, so `stay` has no effect.
+        """
+        self.exiting |= final
         self.leaving = True
         self._turn.ask()
 
@@ -129,7 +134,7 @@ class Readiness:
 
     def stay(self) -> None:
         """Cancel `leave`."""
-        self.leaving = False
+        self.leaving = self.exiting
         self.update()
         self._turn.ask()
 
