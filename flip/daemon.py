@@ -22,6 +22,7 @@ from twisted.python.failure import Failure
 
 import flip
 from flip import log
+from flip.addresses.hooked import HookedAddresses
 from flip.alarms import AlarmCode
 from flip.checks.probes import Probes
 from flip.config import Config
@@ -95,7 +96,9 @@ class Daemon(MultiService):
         self._prepared = self._restarting = False
         self._not_realtime: str | None = None
         running_hooks = RunningHooks(config.state_dir / "hooks")
-        self._runner = runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
+        self._hooked = HookedAddresses(reactor, random.Random(), config, lambda: _kernel(reactor))
+        environ = os.environ | {"FLIP_GATE": self._hooked.name}
+        self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
         self._guard = _guard(config, reactor, runner)
         disk = StateDirectory(config.state_dir)
         loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {})
@@ -190,6 +193,7 @@ class Daemon(MultiService):
             sys.excepthook = _suppress_traceback
             raise
         self._file.start()
+        self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
         # allocations would trigger that scan in the middle of a failover.
@@ -240,6 +244,7 @@ class Daemon(MultiService):
                 guard=self._guard,
                 echo=_echo(config, reactor),
             )
+        self._hooked.switch(config)
         self.notifier.switch(loaded.notified)
         log.set_level(config.log_level)
         self._output.json = config.log_format == "json"
@@ -261,6 +266,7 @@ class Daemon(MultiService):
         self._file.stop()
         # Stop the node first, so that ``flip status`` keeps working during the handover.
         await self.node.stopService()
+        self._hooked.stop()
         await self.notifier.stopService()
         await self.control.stopService()
         await self.web.stopService()

@@ -15,9 +15,10 @@ from random import Random
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
+from flip.addresses.gate import Transmitter
 from flip.addresses.managed import ManagedPoint
 from flip.config import System
-from flip.kernel.interface import Address, AnnouncementKind, Kernel
+from flip.kernel.interface import Address, AnnouncementKind
 from flip.log import Logger
 
 # Late repeats, in seconds after an address is added; they outlast any switch's forwarding delay.
@@ -55,7 +56,7 @@ class Announcer:
     def __init__(
         self,
         clock: IReactorTime,
-        kernel: Kernel,
+        kernel: Transmitter,
         systems: Mapping[str, System],
         kept: Callable[[Address], bool],
         disputed: Callable[[Address], bool],

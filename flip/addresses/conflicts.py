@@ -15,11 +15,12 @@ from itertools import islice
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
+from flip.addresses.gate import Transmitter
 from flip.addresses.managed import assignment
 from flip.config import System
 from flip.errors import HookFailed
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Kernel
+from flip.kernel.interface import Address
 from flip.log import Logger, few
 from flip.membership.roster import Change, Roster, State
 
@@ -71,7 +72,7 @@ class ConflictDetector:
     def __init__(
         self,
         clock: IReactorTime,
-        kernel: Kernel,
+        kernel: Transmitter,
         roster: Roster,
         systems: Mapping[str, System],
         *,

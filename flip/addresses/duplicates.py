@@ -35,6 +35,7 @@ class DuplicateWatch:
 
     :param systems: the systems that use this provider, by name.
     :param conflicts: returns the detector, which reports its findings to `report`.
+    :param heard: also receives what the kernel overhears.
     """
 
     def __init__(
@@ -46,7 +47,9 @@ class DuplicateWatch:
         managed: ManagedAddresses,
         conflicts: Callable[[], ConflictDetector],
         alarm: ReportAlarm,
+        heard: Callable[[str, str, bool], None] = lambda interface, ip, claimed: None,
     ) -> None:
+        self._forward = heard
         self._clock = clock
         self._kernel = kernel
         self._managed = managed
@@ -87,6 +90,7 @@ class DuplicateWatch:
         )
 
     def _heard(self, interface: str, ip: str, claimed: bool) -> None:
+        self._forward(interface, ip, claimed)
         for address in self._kernel.places(ip):
             kept = self._managed.owner(address)
             if kept and kept.assignment.interface == interface and kept.point[0] in self._watched:

@@ -18,6 +18,7 @@ from flip.addresses.conflicts import ConflictDetector
 from flip.addresses.detection import DetectionReport, InterfaceDetector
 from flip.addresses.dry_run import AddressDryRun
 from flip.addresses.duplicates import DuplicateWatch
+from flip.addresses.gate import AnnouncementGate
 from flip.addresses.guard import KernelGuard
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.lifetimes import Lifetimes
@@ -98,14 +99,15 @@ class AddressService:
         self._managed = ManagedAddresses()
         self._detector = InterfaceDetector(clock, kernel, systems, self._managed, self._detected)
         self._lifetimes = Lifetimes(systems, rng)
+        self._gate = AnnouncementGate(clock, kernel, rng, self._has_quorum)
         self._announcer = Announcer(
             clock,
-            kernel,
+            self._gate,
             systems,
             lambda address: self._managed.lasts(address, clock.seconds()),
             self._disputed,
         )
-        self._virtual_macs = VirtualMacRefresh(clock, kernel, self._managed, self._disputed)
+        self._virtual_macs = VirtualMacRefresh(clock, self._gate, self._managed, self._disputed)
         self.provider = AddressProvider(
             clock,
             kernel,
@@ -190,10 +192,11 @@ class AddressService:
             self._managed,
             lambda: conflicts,
             self._trouble,
+            self._gate.heard,
         )
         conflicts = ConflictDetector(
             self._clock,
-            self._kernel,
+            self._gate,
             roster,
             self._systems,
             inherited=lambda name, member: reconciler.systems[name].division.inherited(member),
@@ -213,6 +216,9 @@ class AddressService:
         roster.subscribe(conflicts.learn)
         reconciler.cluster_view.hinder(lease_wait.obstacle, lease_wait.concerns)
         reconciler.cluster_view.hinder(conflicts.obstacle, conflicts.concerns)
+        self._gate.switch(config, self._systems)
+        reconciler.readiness.on_quorum(self._gate.look)
+        self._kernel.observe(self._gate)
         self._kernel.supervise_order(self._order.schedule)
         self._kernel.observe(self._repair)
         self._kernel.observe(self._detector)
@@ -231,6 +237,7 @@ class AddressService:
         self._systems = systems
         self._lifetimes.switch(systems)
         self._announcer.switch(systems)
+        self._gate.switch(config, systems)
         self._renewals.switch(systems)
         self._detector.switch(systems)
         self._switch_interfaces()
@@ -277,6 +284,7 @@ class AddressService:
         self._repair.stop()
         self._order.stop()
         self._announcer.stop()
+        self._gate.stop()
         self._virtual_macs.stop()
         self._unmanaged.stop()
         self._routes.stop()
@@ -332,6 +340,7 @@ class AddressService:
                 reconciler.eligibility.admit(UNREACHED, name)
                 reconciler.systems[name].quarantine.try_with(partial(dry_run.run, name))
         self._detector.look()
+        self._gate.look()
         self._shared_lease.watch(self._systems)
 
     def _configured(
@@ -379,6 +388,9 @@ class AddressService:
         if self._cluster is not None:
             self._cluster.conflicts.taken(point for point in points if self._has_one_owner(point))
             self._cluster.duplicates.sweep_soon()
+
+    def _has_quorum(self) -> bool:
+        return self._cluster is not None and self._cluster.reconciler.readiness.has_quorum()
 
     def _disputed(self, address: Address) -> bool:
         kept, cluster = self._managed.owner(address), self._cluster

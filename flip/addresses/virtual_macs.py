@@ -8,6 +8,7 @@ from ipaddress import ip_address, ip_network
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
+from flip.addresses.gate import Transmitter
 from flip.addresses.managed import ManagedAddresses
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel, is_macvlan, parent_of
@@ -45,7 +46,7 @@ class VirtualMacRefresh:
     def __init__(
         self,
         clock: IReactorTime,
-        kernel: Kernel,
+        kernel: Transmitter,
         managed: ManagedAddresses,
         disputed: Callable[[Address], bool],
     ) -> None:

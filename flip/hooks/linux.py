@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from flip.errors import AddressError
 from flip.hooks import request
 from flip.hooks.failure import FAILED, REFUSED, HookError
+from flip.hooks.handover import handed_over
 from flip.hooks.reannounce import announce_again
 from flip.kernel.announcement import Gateways, announcement
 from flip.kernel.blocking import BlockingRequests, table_of
@@ -157,7 +158,7 @@ def _announce(address: Address, table: Table) -> bool:
     :raises OSError: CAP_NET_RAW is missing, or the interface is missing or down.
     """
     frames = list(announcement([address], table.links, AnnouncementKind, Gateways(time.monotonic)))
-    if frames:
+    if frames and not handed_over(address):
         host = HostSockets()
         sock = host.packets()
         sock.settimeout(SENT_WITHIN)

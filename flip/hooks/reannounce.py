@@ -9,16 +9,15 @@ from __future__ import annotations
 import heapq
 import os
 import socket
-import struct
 import time
 from collections.abc import Callable
 
 from flip.hooks.failure import HookError
+from flip.hooks.handover import CREDENTIALS, gate
 from flip.kernel.interface import Address
 
 AGAIN = (1.0, 5.0, 15.0, 35.0)  # seconds after the first one; spanning tree takes 15 to 30 s
 PAUSE = 0.04  # seconds between two addresses: strict switches pass 100 packets a second
-CREDENTIALS = struct.Struct("=iII")  # pid, uid, gid
 LONGEST = 256  # maximum message size in bytes
 
 Announce = Callable[[Address], bool]  # announces an address if present; returns whether it did
@@ -26,8 +25,9 @@ Announce = Callable[[Address], bool]  # announces an address if present; returns
 
 def announce_again(address: Address, announce: Announce) -> None:
     """Schedule repeats at the times in `AGAIN` while the address is present; do not block."""
-    # An abstract socket is local to the network namespace, and needs no directory.
-    name = f"\0flip-announces-{os.getuid()}"
+    # An abstract socket is local to the network namespace, and needs no directory. Each daemon has
+    # its own background process, which asks that daemon before each repeat.
+    name = f"\0flip-announces-{os.getuid()}{gate()}"
     message = f"{address.interface} {address.ip}/{address.prefix}".encode()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as messages:
         messages.setblocking(False)

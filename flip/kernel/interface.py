@@ -193,6 +193,11 @@ def link_problem(name: str, link: Link | None) -> str | None:
     return None if link.up else f"link down: {name}"
 
 
+def can_probe(link: Link | None) -> bool:
+    """Return whether a link has neighbours that can be probed when it is up: Ethernet only."""
+    return link is not None and link.announces and len(link.mac) == len(BROADCAST)
+
+
 class AnnouncementKind(Enum):
     """A kind of announcement packet; neighbours differ in which kinds they learn from."""
 
@@ -267,13 +272,28 @@ class Kernel(Protocol):
         Fail with `AddressError` if either fails.
         """
 
-    def probe(self, address: Address) -> Deferred[str | None]:
+    def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
         """Send one probe to find out whether another host has an address.
 
         Fire with the MAC of the first responder, or with None on timeout. Fire with None at once if
         the link cannot be probed. Fail with `AddressError` if sending fails. For an address with a
         virtual MAC, probe on the parent interface.
+
+        :param source: the IP to ask from, which the responder then caches.
         """
+
+    def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
+        """Keep the kernel from using addresses in ARP and neighbour discovery, until `stop`.
+
+        Each call replaces the previous one. The addresses still receive traffic.
+
+        :param entirely: neither answered for nor asked from. A macvlan with one sends nothing.
+        :param requests: still answered for, but not asked from.
+        :raises AddressError: the kernel refuses; nothing is muted then.
+        """
+
+    def neighbours_on(self, interface: str) -> Deferred[list[str]]:
+        """Fire with an interface's gateways and cached neighbours, or fail with `AddressError`."""
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
         """Report when a neighbour claims one of these IPs, or broadcasts a request for it.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from ipaddress import ip_address
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -15,7 +16,7 @@ from flip.kernel.changes import Changes
 from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
 from flip.kernel.exchange import KernelRequests
-from flip.kernel.frames import reverse_request
+from flip.kernel.frames import ETHERNET, SIZES, reverse_request
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -26,10 +27,12 @@ from flip.kernel.interface import (
     Macvlan,
     RemoveAddress,
     Renewal,
+    parent_of,
 )
 from flip.kernel.macvlan_deletion import MacvlanDeleter
 from flip.kernel.macvlans import Macvlans
-from flip.kernel.neighbours import cached_ips
+from flip.kernel.muting import Muting
+from flip.kernel.neighbours import cached_ips, cached_on
 from flip.kernel.packets import Packets
 from flip.kernel.plans import misplaced
 from flip.kernel.probe import AdvertisementReader, ArpReader, PendingProbes, question
@@ -41,8 +44,8 @@ from flip.kernel.sockets import HostSockets, Sockets
 from flip.kernel.table import Table
 from flip.kernel.watch import ChangeNotifier, KernelWatch
 
+PROBED = SIZES[ETHERNET]  # hardware address length of links that can be probed
 PROBE_LIMIT = 0.2  # seconds; a neighbour on the same Ethernet answers within a few milliseconds
-PROBED = 6  # hardware address length of links that can be probed: Ethernet only
 
 
 class LinuxKernel:
@@ -85,6 +88,7 @@ class LinuxKernel:
         self._packets = Packets(reactor, pace)
         self._gateways = Gateways(reactor.seconds)
         self._probes = PendingProbes(reactor, self._table.links, probe_limit)
+        self._muting = Muting(lambda: self._sockets.netfilter(), self._table.links)
         self._readers: list[Reader] = []
 
     def start(self) -> Deferred[None]:
@@ -119,6 +123,7 @@ class LinuxKernel:
             reader.close()
         self._readers.clear()
         self._packets.close()
+        self._muting.close()
         self._deleter.flush()
 
     def apply(
@@ -155,15 +160,15 @@ class LinuxKernel:
         await self._packets.send([(macvlan.name, reverse_request(macvlan.mac))])
         await self._macvlans.configure_parent(macvlan.parent)
 
-    def probe(self, address: Address) -> Deferred[str | None]:
+    def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
         """Probe once for another host that has an address."""
-        return Deferred.fromCoroutine(self._probe(address))
+        return Deferred.fromCoroutine(self._probe(address, source))
 
-    async def _probe(self, address: Address) -> str | None:
+    async def _probe(self, address: Address, source: str | None) -> str | None:
         link = self._table.links.get(address.interface)
         if link is None or not link.up or not link.announces or len(link.mac) != PROBED:
             return None
-        frame = question(address, link.mac)
+        frame = question(address, link.mac, source)
         answered = self._probes.wait(address)
         try:
             await self._packets.send([frame])
@@ -171,14 +176,26 @@ class LinuxKernel:
             answered.addErrback(lambda failure: failure.trap(CancelledError))
             answered.cancel()
             raise
-        mac = await answered
-        if mac is not None:
-            shared = Macvlan(link.name, bytes.fromhex(mac.replace(":", "")))
-            if shared.name in self._table.links and any(
-                one.interface == shared.name for one in self._table.addresses
-            ):
-                await self._refresh(shared)  # the reply has led switches to the other host
-        return mac
+        return await answered
+
+    def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
+        """Keep the kernel from using addresses in ARP and neighbour discovery."""
+        self._muting.replace(entirely, requests)
+
+    def neighbours_on(self, interface: str) -> Deferred[list[str]]:
+        """List the gateways and cached neighbours of an interface and its macvlans."""
+        return Deferred.fromCoroutine(self._neighbours_on(interface))
+
+    async def _neighbours_on(self, interface: str) -> list[str]:
+        links = self._table.links
+        family = {name: links[name].number for name in links if parent_of(name, links) == interface}
+        gateways = [
+            str(ip_address(gateway))
+            for name in family
+            for version in (4, 6)
+            for gateway in self._gateways.of(name, version)[0]
+        ]
+        return gateways + await cached_on(self._exchange, family.values())
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
         """Report when a neighbour claims or asks for one of these IPs."""

@@ -1,9 +1,10 @@
-"""Looks up a neighbour's IP addresses by its MAC address, in the kernel's ARP and NDP caches."""
+"""Looks up neighbours in the kernel's ARP and NDP caches."""
 
 from __future__ import annotations
 
 import socket
 import struct
+from collections.abc import Collection
 from functools import partial
 
 from flip.kernel.exchange import KernelRequests
@@ -12,6 +13,8 @@ from flip.kernel.rtnetlink import DUMP, FAMILIES, Message, Request, attributes, 
 GET_NEIGHBOUR = 30
 NEIGHBOUR_HEADER = struct.Struct("=B3xiHBB")  # family, interface, state, flags, type
 DESTINATION, LINK_LAYER = 1, 2  # attributes
+NO_ARP = 0x40  # the state of an entry that is not a host, such as a multicast group
+ALL = Request(GET_NEIGHBOUR, DUMP, NEIGHBOUR_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
 
 
 async def cached_ips(exchange: KernelRequests, mac: str) -> list[str]:
@@ -19,8 +22,22 @@ async def cached_ips(exchange: KernelRequests, mac: str) -> list[str]:
 
     :raises AddressError: the dump fails.
     """
-    request = Request(GET_NEIGHBOUR, DUMP, NEIGHBOUR_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
-    return await exchange.listing(request, partial(_ip_of, mac))
+    return await exchange.listing(ALL, partial(_ip_of, mac))
+
+
+async def cached_on(exchange: KernelRequests, interfaces: Collection[int]) -> list[str]:
+    """Return the IP addresses that this host has resolved, or tried to, on these interfaces.
+
+    :raises AddressError: the dump fails.
+    """
+    return await exchange.listing(ALL, partial(_ip_on, interfaces))
+
+
+def _ip_on(interfaces: Collection[int], message: Message) -> str | None:
+    family, interface, state, _, _ = unpack(NEIGHBOUR_HEADER, message.payload)
+    if family not in FAMILIES or interface not in interfaces or state & NO_ARP:
+        return None
+    return spelling(family, attributes(message.payload[NEIGHBOUR_HEADER.size :])[DESTINATION])
 
 
 def _ip_of(mac: str, message: Message) -> str | None:

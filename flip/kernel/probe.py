@@ -36,12 +36,15 @@ _Place = tuple[str, bytes]  # an interface name and a packed IP address
 LINK_LOCAL_HOPS = 255  # a routed packet has a lower hop limit (RFC 4861, 7.1.2)
 
 
-def question(address: Address, mac: bytes) -> Frame:
-    """Return the probe frame for an address.
+def question(address: Address, mac: bytes, source: str | None = None) -> Frame:
+    """Return the probe frame for an address, or an ordinary request if there is a `source` IP.
 
     :raises AddressError: the address is invalid.
     """
     asked = pack(address.ip)
+    if source is not None:
+        request = frames.request_to if address.version == 4 else frames.solicitation_to
+        return address.interface, request(mac, pack(source), asked)
     if address.version == 4:
         return address.interface, frames.arp(frames.REQUEST, mac, bytes(4), bytes(6), asked)
     body = struct.pack("!BBHI", frames.NEIGHBOUR_SOLICITATION, 0, 0, 0) + asked

@@ -14,9 +14,9 @@ from flip.kernel import frames
 from flip.kernel.interface import PROTOCOL
 from flip.kernel.rtnetlink import REPEATED
 
-NETLINK_ROUTE, NETLINK_SOCK_DIAG = 0, 4
+NETLINK_ROUTE, NETLINK_SOCK_DIAG, NETLINK_NETFILTER = 0, 4, 12
 SOL_NETLINK, NETLINK_CAP_ACK, NETLINK_EXT_ACK = 270, 10, 11
-SO_PRIORITY, SO_ATTACH_FILTER, SO_RCVBUFFORCE = 12, 26, 33
+SO_PRIORITY, SO_ATTACH_FILTER, SO_SNDBUFFORCE, SO_RCVBUFFORCE = 12, 26, 32, 33
 INTERNETWORK_CONTROL = 6  # the socket priority that corresponds to CS6 on a VLAN or in a qdisc
 NETLINK_GET_STRICT_CHK = 12
 NEW_ROUTE, DELETE_ROUTE, NEW_RULE, DELETE_RULE = 24, 25, 32, 33
@@ -41,6 +41,7 @@ class Sock(Protocol):
 
     def fileno(self) -> int: ...
     def close(self) -> None: ...
+    def getsockname(self) -> Any: ...
     def settimeout(self, seconds: float, /) -> None: ...
     def send(self, data: bytes, /) -> int: ...
     def sendto(self, data: bytes, address: Any, /) -> int: ...
@@ -58,6 +59,9 @@ class Sockets(Protocol):
 
     def diagnosis(self) -> Sock:
         """Open a NETLINK_SOCK_DIAG socket."""
+
+    def netfilter(self) -> Sock:
+        """Open a NETLINK_NETFILTER socket."""
 
     def packets(self) -> Sock:
         """Open a send-only packet socket for Ethernet frames."""
@@ -80,6 +84,12 @@ class HostSockets:
 
     def diagnosis(self) -> socket.socket:
         return self._netlink(NETLINK_SOCK_DIAG, 0)
+
+    def netfilter(self) -> socket.socket:
+        opened = self._netlink(NETLINK_NETFILTER, 0)
+        with suppress(PermissionError):  # a transaction is a single datagram
+            opened.setsockopt(socket.SOL_SOCKET, SO_SNDBUFFORCE, RECEIVE_BUFFER)
+        return opened
 
     def _netlink(self, protocol: int, groups: int) -> socket.socket:
         if not hasattr(socket, "AF_NETLINK"):

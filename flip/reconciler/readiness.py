@@ -72,6 +72,15 @@ class Readiness:
         """True while this node has quorum."""
         return self._membership.in_touch
 
+    def has_quorum(self) -> bool:
+        """Return `in_touch` after checking for a stall, for code that runs from its own timer."""
+        self._membership.check_pulse()
+        return self.in_touch
+
+    def on_quorum(self, observer: Callable[[], None]) -> None:
+        """Call `observer` whenever `in_touch` may have changed."""
+        self._membership.on_touch(observer)
+
     def update(self) -> None:
         """Re-evaluate the quorum and readiness state."""
         if self._membership.in_touch:

@@ -27,6 +27,7 @@ from flip.simulation.reactor import VirtualReactor
 
 AT_ONCE = 50  # changes per system call
 PROBE_LIMIT = 0.2  # seconds to wait for a reply to an address probe
+OWN_MAC = "02:00:00:00:00:00"  # answers for the address of any machine
 
 _Results = list[AddressError | None]
 
@@ -53,7 +54,7 @@ class SimulatedKernel:
     def start(self) -> Deferred[None]:
         self._stack.remove_empty_macvlans()
         self._stack.watch(self)
-        self._reactor.at_end.append(partial(self._stack.unwatch, self))
+        self._reactor.at_end.append(self._disconnect)
         self._running = True
         self._addresses.update(self._stack.dump())
         self._links.update(self._stack.links)
@@ -64,11 +65,15 @@ class SimulatedKernel:
 
     def stop(self) -> None:
         self._running = False
-        self._stack.unwatch(self)
+        self._disconnect()
         self._notifier.close()
         pending, self._pending = self._pending, {}
         for done, (results, count) in pending.items():
             done.callback([*results, *_unavailable(count - len(results))])
+
+    def _disconnect(self) -> None:
+        self._stack.unwatch(self)
+        self._stack.muted = ()
 
     def apply(
         self, changes: Sequence[AddAddress | RemoveAddress]
@@ -122,7 +127,7 @@ class SimulatedKernel:
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
         return succeed(None)  # the simulated network has no switches
 
-    def probe(self, address: Address) -> Deferred[str | None]:
+    def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
         link = self._stack.links.get(address.interface)
         if link is None or not link.up or not link.announces:
             return succeed(None)
@@ -138,6 +143,12 @@ class SimulatedKernel:
             arrives = partial(self._reactor.deliver, partial(on_reply, mac))
             self._machine.world.schedule(after, arrives)
         return found
+
+    def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
+        self._stack.muted = frozenset(entirely)  # a simulated kernel sends no requests
+
+    def neighbours_on(self, interface: str) -> Deferred[list[str]]:
+        return succeed([])  # the only neighbours are the other machines
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
         """Do nothing, because simulated hosts see each other's addresses only by probing."""
@@ -245,7 +256,7 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
     if ip in world.strangers:
         yield 2 * network.delay(), world.strangers[ip]
     for machine in world.machines.values():
-        mac = machine.stack.mac_of(ip)
+        mac = OWN_MAC if ip == machine.address else machine.stack.mac_of(ip)
         passes = network.mutual(asker.address, machine.address)
         if machine is not asker and mac is not None and passes:
             yield 2 * network.delay(), mac

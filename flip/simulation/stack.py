@@ -46,6 +46,7 @@ class Stack:
     :param interfaces: the names of the network interfaces, all initially up.
     :param number: distinguishes this machine's MAC addresses from those of other machines.
     :ivar refuses: returns whether a change should fail.
+    :ivar muted: the addresses for which the kernel does not answer probes.
     :ivar lapsing: called with an expired address just before it is removed.
     """
 
@@ -59,6 +60,7 @@ class Stack:
     ) -> None:
         self.refuses: Callable[[AddAddress | RemoveAddress], bool] = lambda change: False
         self.lapsing: Callable[[Address], None] = lambda address: None
+        self.muted: Collection[Address] = ()
         self._clock = clock
         self._number = number
         self._made = 0  # interfaces created so far
@@ -87,7 +89,7 @@ class Stack:
     def mac_of(self, ip: str) -> str | None:
         """Return the MAC address that answers for an IP address, or None if there is no reply."""
         for address in self._entries:
-            if address.ip == ip and self.reachable(address):
+            if address.ip == ip and self.reachable(address) and address not in self.muted:
                 return self._links[address.interface].mac.hex(":")
         return None
 

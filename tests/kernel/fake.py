@@ -89,6 +89,8 @@ class FakeKernel:
         self.notices: list[AnnouncementKind | None] = []
         self.probed: list[Address] = []
         self.refreshed: list[Macvlan] = []
+        self.muted: set[Address] = set()
+        self.muted_requests: set[Address] = set()
         self.refused: dict[Address, int] = {}
         self.slow = 0.0
         self.neighbours: dict[str, str] = {}
@@ -150,12 +152,18 @@ class FakeKernel:
         self.refreshed.append(macvlan)
         return succeed(None)
 
-    def probe(self, address: Address) -> Deferred[str | None]:
+    def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
         self.probed.append(address)
         answer: Deferred[str | None] = Deferred()
         mac = self.neighbours.get(address.ip)
         self._probes.append(self._clock.callLater(0.01 if mac else 0.2, answer.callback, mac))
         return answer
+
+    def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
+        self.muted, self.muted_requests = set(entirely), set(requests)
+
+    def neighbours_on(self, interface: str) -> Deferred[list[str]]:
+        return succeed([ip for ips in self.cached.values() for ip in ips])
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
         self.heard = heard

@@ -153,7 +153,7 @@ class MacvlanTests(LayerTestCase):
         assert_that(self.one.run("cat", setting).stdout, equal_to("1\n"))
 
     def test_second_owner(self) -> None:
-        """A probe finds a host with the same MAC address, and then corrects the switch."""
+        """A probe finds a host with the same MAC address, without sending from that address."""
         self.put(FOUR, SIX)
         probes = [["eth0", *address[1:]] for address in (FOUR, SIX)]
         assert_that([self.owner.ask("probe", one) for one in probes], equal_to([None, None]))
@@ -161,7 +161,7 @@ class MacvlanTests(LayerTestCase):
         self.owner.ask("capture", "eth0")
         assert_that([self.owner.ask("probe", one) for one in probes], equal_to([MAC, MAC]))
         assert_that(
-            self.owner.ask("captured").count(reverse_request(MACVLAN.mac).hex()), equal_to(2)
+            self.owner.ask("captured").count(reverse_request(MACVLAN.mac).hex()), equal_to(0)
         )
 
     def test_refused(self) -> None:

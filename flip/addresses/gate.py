@@ -1,0 +1,217 @@
+"""The gate for everything that can draw a VIP's traffic to this node (R10).
+
+With quorum, frames pass at once. Without it, `flip.addresses.passive_link` decides, and the kernel
+is kept from answering for a VIP that another host has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
+from random import Random
+from typing import Protocol
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from flip.addresses.neighbours import Neighbours
+from flip.addresses.passive_link import PassiveLink
+from flip.addresses.unmanaged import data_of
+from flip.config import Config, System
+from flip.errors import AddressError
+from flip.kernel.interface import (
+    Address,
+    AnnouncementKind,
+    Assigned,
+    Kernel,
+    Link,
+    Macvlan,
+    can_probe,
+    parent_of,
+)
+from flip.log import Logger
+
+_log = Logger()
+
+
+class Transmitter(Protocol):
+    """The methods of `flip.kernel.interface.Kernel` that send frames."""
+
+    def announce(
+        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+    ) -> Deferred[None]:
+        """Announce addresses to all neighbours."""
+
+    def refresh(self, macvlan: Macvlan) -> Deferred[None]:
+        """Send one frame from a macvlan."""
+
+    def probe(self, address: Address) -> Deferred[str | None]:
+        """Probe for another host that has an address."""
+
+
+class AnnouncementGate:
+    """A `Transmitter` that applies R10, and a `flip.kernel.interface.AddressObserver`.
+
+    :param has_quorum: returns whether this node has quorum at this moment.
+    """
+
+    def __init__(
+        self, clock: IReactorTime, kernel: Kernel, rng: Random, has_quorum: Callable[[], bool]
+    ) -> None:
+        self._clock = clock
+        self._kernel = kernel
+        self._rng = rng
+        self._has_quorum = has_quorum
+        self._links: dict[str, PassiveLink] = {}  # empty while this node has quorum
+        self._peers: list[str] = []
+        self._muting: IDelayedCall | None = None
+        self._muted: tuple[list[Address], list[Address]] = [], []
+        self._refusal: str | None = None
+        self._stopped = False
+        self.vips: Collection[str] = ()
+
+    def switch(self, config: Config, systems: Mapping[str, System]) -> None:
+        """Apply a new configuration; call `look` afterwards."""
+        self._peers = [server.ip for id, server in config.servers.items() if id != config.id]
+        self.vips = {ip for system in systems.values() for ip, _ in data_of(system)}
+
+    def look(self) -> None:
+        """Start or stop checking links, after a change of quorum or configuration."""
+        if self._has_quorum():
+            self._discard_links()  # R6 announces what this node keeps
+        else:
+            for address in self._present():
+                self._link_of(address)
+        self._mute_soon()
+
+    def stop(self) -> None:
+        """Stop checking; stopping the kernel ends the muting."""
+        self._stopped = True
+        self._discard_links()
+        if self._muting is not None:
+            self._muting.cancel()
+            self._muting = None
+
+    def announce(
+        self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
+    ) -> Deferred[None]:
+        """Announce addresses now if this node has quorum, and otherwise when a check allows it."""
+        if self._has_quorum():
+            return self._kernel.announce(addresses, notice)
+        for address in addresses:
+            if link := self._link_of(address):
+                link.announce(address, AnnouncementKind if notice is None else (notice,))
+        return succeed(None)
+
+    def refresh(self, macvlan: Macvlan) -> Deferred[None]:
+        """Refresh a virtual MAC now if this node has quorum, and otherwise if a check allows it."""
+        if self._has_quorum():
+            return self._kernel.refresh(macvlan)
+        address = self._first_on(macvlan)
+        if address is not None and (link := self._link_of(address)):
+            link.refresh(address, macvlan)
+        return succeed(None)
+
+    def probe(self, address: Address) -> Deferred[str | None]:
+        """Probe for another host that has an address, and act on its answer."""
+        return Deferred.fromCoroutine(self._probe(address))
+
+    async def _probe(self, address: Address) -> str | None:
+        mac = await self._kernel.probe(address)
+        if mac is not None:
+            self.heard(address.interface, address.ip, True)
+            shared = Macvlan(address.interface, bytes.fromhex(mac.replace(":", "")))
+            if self._first_on(shared) is not None:
+                await self.refresh(shared)  # the reply has led switches to the other host
+        return mac
+
+    def heard(self, interface: str, ip: str, claimed: bool) -> None:
+        """Handle a neighbour's claim or request; see `flip.kernel.interface.Kernel.overhear`."""
+        link = self._links.get(interface)
+        if link is None or ip not in self.vips:
+            return
+        for address in self._kernel.places(ip):
+            if parent_of(address.interface, self._kernel.links()) != interface:
+                continue
+            if claimed:
+                link.contest(address)
+            else:
+                link.hasten((address,))
+
+    def appeared(self, address: Address, assigned: Assigned) -> None:
+        """Check a VIP that was added while this node has no quorum."""
+        if address.ip in self.vips and not self._has_quorum() and (link := self._link_of(address)):
+            link.hasten((address,))
+            self._mute_soon()
+
+    def vanished(self, address: Address) -> None:
+        """Ignore the removed address; the next check drops it."""
+
+    def link_changed(self, name: str, link: Link | None) -> None:
+        """Ignore the change; each check reads the state of its link."""
+
+    def _first_on(self, macvlan: Macvlan) -> Address | None:
+        name = macvlan.name
+        addresses = self._kernel.addresses() if name in self._kernel.links() else ()
+        return next((address for address in addresses if address.interface == name), None)
+
+    def _present(self, interface: str | None = None) -> list[Address]:
+        """Return the VIPs on this host or on one link, including those left by a previous run."""
+        links = self._kernel.links()
+        names = {name for name in links if interface in (None, parent_of(name, links))}
+        there = self._kernel.addresses()
+        return [one for one in there if one.ip in self.vips and one.interface in names]
+
+    def _link_of(self, address: Address) -> PassiveLink | None:
+        """Return the checks of an address's link, or None if that link cannot be probed."""
+        links = self._kernel.links()
+        name = parent_of(address.interface, links)
+        if name not in self._links and not self._stopped and can_probe(links.get(name)):
+            kernel, vips = self._kernel, partial(self._present, name)
+            neighbours = Neighbours(kernel, name, lambda: self._peers, lambda ip: ip in self.vips)
+            self._links[name] = PassiveLink(
+                self._clock, kernel, self._rng, name, neighbours, vips, self._mute_soon
+            )
+        return self._links.get(name)
+
+    def _discard_links(self) -> None:
+        for link in self._links.values():
+            link.stop()
+        self._links.clear()
+
+    def _mute_soon(self) -> None:
+        if self._muting is None and not self._stopped and (self._links or any(self._muted)):
+            self._muting = self._clock.callLater(0, self._mute)
+
+    def _mute(self) -> None:
+        self._muting = None
+        entirely, requests = [], []
+        for name, link in self._links.items():
+            entirely += [address for address in link.contested if address.ip in self.vips]
+            requests += self._present(name) if link.deaf else []
+        if not (entirely or requests or any(self._muted)):
+            return
+        try:
+            self._kernel.mute(entirely, requests)
+        except AddressError as error:
+            self._muted = [], []
+            self._report_refusal(str(error))
+            return
+        if entirely and not self._muted[0]:
+            _log.warn(
+                "another host has {ip} and this node has no quorum, so it stops answering ARP and"
+                " neighbour discovery for the VIPs that both have",
+                ip=entirely[0].ip,
+            )
+        elif self._muted[0] and not entirely:
+            _log.info("this node answers for all of its VIPs again")
+        self._muted, self._refusal = (entirely, requests), None
+
+    def _report_refusal(self, refusal: str) -> None:
+        if refusal != self._refusal:
+            self._refusal = refusal
+            _log.error(
+                "cannot control the kernel's ARP and neighbour discovery, so clients may reach this"
+                " node instead of a VIP's other owner (needs nf_tables and Linux 5.12): {error}",
+                error=refusal,
+            )

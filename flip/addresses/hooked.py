@@ -1,0 +1,186 @@
+"""Applies R10 to the VIPs that `ip_up` adds.
+
+While the node has no quorum, it listens on a socket, and `ip_up` leaves its announcements there
+(`flip.hooks.handover`). They then pass the same gate as those of the address provider.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import zlib
+from collections.abc import Callable, Mapping
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import maybeDeferred
+from twisted.internet.error import CannotListenError
+from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.protocol import Factory
+from twisted.protocols.basic import LineOnlyReceiver
+from twisted.python.failure import Failure
+
+from flip.config import Config, System
+from flip.kernel.interface import Address, Kernel
+from flip.log import Logger
+from flip.programs.hooks import is_own
+from flip.reconciler.reconciler import Reconciler
+
+if TYPE_CHECKING:
+    from flip.addresses.gate import AnnouncementGate
+
+STARTUP = 1.0  # seconds that a starting node waits for quorum before it connects to the kernel
+BACKLOG = 4096  # connections; beyond that, ip_up announces by itself
+
+_log = Logger()
+
+
+def gate_name(config: Config) -> str:
+    """Return the name of a node's abstract socket, which is the same for each of its runs."""
+    return f"flip-gate-{zlib.crc32(os.fsencode(config.state_dir / config.id)):08x}"
+
+
+class _Requests(LineOnlyReceiver):
+    """Reads lines of the form ``INTERFACE IP/PREFIX``."""
+
+    delimiter = b"\n"
+    MAX_LENGTH = 256
+
+    def __init__(self, requested: Callable[[Address], None]) -> None:
+        self._requested = requested
+
+    def lineReceived(self, line: bytes) -> None:
+        interface, _, address = os.fsdecode(line).partition(" ")
+        ip, _, prefix = address.partition("/")
+        if prefix.isdecimal():
+            self._requested(Address(interface, ip, int(prefix)))
+
+
+class HookedAddresses:
+    """Runs an `AnnouncementGate` for the systems with hooks, while this node has no quorum.
+
+    :param kernel: returns a new connection to the host's network stack.
+    :ivar name: the socket's name, which hooks receive as FLIP_GATE.
+    """
+
+    def __init__(
+        self, reactor: Any, rng: Random, config: Config, kernel: Callable[[], Kernel]
+    ) -> None:
+        self.name = gate_name(config)
+        self._reactor = reactor
+        self._rng = rng
+        self._config = config
+        self._connect = kernel
+        self._reconciler: Reconciler | None = None
+        self._port: Any = None
+        self._closing = self._refused = False
+        self._starting: IDelayedCall | None = None
+        self._kernel: Kernel | None = None
+        self._gate: AnnouncementGate | None = None
+        self._waiting: dict[Address, None] = {}  # requests that arrived before the gate existed
+
+    def start(self, reconciler: Reconciler) -> None:
+        """Follow the node's quorum; only Linux has probes and abstract sockets."""
+        if sys.platform == "linux":
+            self._reconciler = reconciler
+            self._starting = self._reactor.callLater(STARTUP, self._started)
+            reconciler.readiness.on_quorum(self._look)
+            self._look()
+
+    def switch(self, config: Config) -> None:
+        """Apply a new configuration, after the reconciler has."""
+        self._config = config
+        self._look()
+
+    def stop(self) -> None:
+        """Close the socket and the connection to the kernel."""
+        self._reconciler = None
+        if self._starting is not None:
+            self._starting.cancel()
+            self._starting = None
+        self._look()
+
+    def _started(self) -> None:
+        self._starting = None
+        self._look()
+
+    def _systems(self) -> Mapping[str, System]:
+        """Return the systems whose `alive` is `ip_up`."""
+        systems = self._reconciler.systems if self._reconciler is not None else {}
+        return {name: one.system for name, one in systems.items() if is_own(one.hooks["alive"])}
+
+    def _look(self) -> None:
+        if self._reconciler is None or self._reconciler.readiness.in_touch:
+            self._refused = False
+            self._close()
+            return
+        if self._refused or all(one.system.provider for one in self._reconciler.systems.values()):
+            return
+        self._listen()
+        if self._gate is not None and self._kernel is not None:
+            self._gate.switch(self._config, self._systems())
+            self._kernel.overhear(self._gate.vips, self._gate.heard)
+            self._gate.look()
+        elif self._starting is None and self._systems():
+            self._open()
+
+    def _listen(self) -> None:
+        if self._port is None and not self._closing:
+            factory = Factory.forProtocol(lambda: _Requests(self._requested))
+            factory.noisy = False
+            try:
+                self._port = self._reactor.listenUNIX(f"\0{self.name}", factory, BACKLOG)
+            except CannotListenError as error:
+                self._report(str(error.socketError))
+
+    def _requested(self, address: Address) -> None:
+        if self._gate is not None:
+            self._gate.announce((address,))
+        elif self._port is not None:
+            self._waiting[address] = None
+            self._open()
+
+    def _open(self) -> None:
+        if self._kernel is None:
+            kernel = self._kernel = self._connect()
+            kernel.start().addCallbacks(
+                lambda _: self._opened(kernel), lambda failure: self._failed(kernel, failure)
+            ).addErrback(lambda failure: _log.failure("unexpected error in the gate", failure))
+
+    def _opened(self, kernel: Kernel) -> None:
+        from flip.addresses.gate import AnnouncementGate
+
+        if kernel is self._kernel:
+            # This gate ends when quorum returns, so it never lets an announcement pass unchecked.
+            gate = self._gate = AnnouncementGate(self._reactor, kernel, self._rng, lambda: False)
+            kernel.observe(gate)
+            self._look()
+            waiting, self._waiting = self._waiting, {}
+            gate.announce(waiting)
+
+    def _failed(self, kernel: Kernel, failure: Failure) -> None:
+        if kernel is self._kernel:
+            self._refused = True
+            self._close()
+            self._report(failure.getErrorMessage())
+
+    def _report(self, reason: str) -> None:
+        _log.warn(
+            "this node has no quorum, but ip_up announces without probing, so it may draw traffic"
+            " from another owner: {reason}",
+            reason=reason,
+        )
+
+    def _close(self) -> None:
+        gate, kernel, port = self._gate, self._kernel, self._port
+        self._gate = self._kernel = self._port = None
+        self._waiting.clear()
+        for part in filter(None, (gate, kernel)):
+            part.stop()
+        if port is not None:
+            self._closing = True
+            maybeDeferred(port.stopListening).addCallback(self._closed)
+
+    def _closed(self, _: object) -> None:
+        self._closing = False
+        self._look()

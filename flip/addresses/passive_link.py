@@ -1,0 +1,238 @@
+"""Decides what a node without quorum may send on one link (R10).
+
+A check probes a batch of addresses `ROUNDS` times. Each round ends with a request to a neighbour,
+so a link that has lost the probes or their replies is likely to lose that answer too. Whatever is
+waiting for an address is sent right after a check in which every neighbour request was answered
+and no probe was. No result is kept for a later announcement.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from itertools import islice
+from random import Random
+
+from twisted.internet.defer import Deferred, FirstError, gatherResults
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.python.failure import Failure
+
+from flip.addresses.neighbours import Neighbours
+from flip.errors import AddressError
+from flip.kernel.interface import Address, AnnouncementKind, Kernel, Macvlan, is_macvlan
+from flip.log import Logger
+
+ROUNDS = 2  # probes per address and check
+AT_ONCE, ROUTINE = 20, 5  # addresses per check, and the share of those that nothing waits for
+PAUSE = 0.2  # minimum seconds between two checks
+# Seconds between routine checks. The variation separates two owners that have both muted an
+# address: the first to find it unanswered resumes, and the other then finds that owner.
+IDLE = (1.0, 2.0)
+FRESH = 1.0  # seconds after which a round proves nothing, because this process has stalled
+SILENT = 3  # consecutive checks that another owner must miss, because packets get lost
+DEAF = 2  # consecutive checks without a neighbour's answer before the kernel's requests are muted
+QUIET = 60.0  # minimum seconds between two logged failures
+
+_log = Logger()
+
+
+class PassiveLink:
+    """Holds back the announcements for one link, and tracks the other owners there.
+
+    :param vips: returns the single-owner VIPs that are present on the link or its macvlans.
+    :param changed: called when `contested` or `deaf` has changed.
+    :ivar contested: the addresses that another host has, and the checks that it has missed since.
+    :ivar deaf: whether no neighbour answers, so that another owner would go unnoticed.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        rng: Random,
+        interface: str,
+        neighbours: Neighbours,
+        vips: Callable[[], Collection[Address]],
+        changed: Callable[[], None],
+    ) -> None:
+        self.contested: dict[Address, int] = {}
+        self.deaf = False
+        self._clock = clock
+        self._kernel = kernel
+        self._rng = rng
+        self._interface = interface
+        self._neighbours = neighbours
+        self._vips = vips
+        self._changed = changed
+        self._announcements: dict[Address, set[AnnouncementKind]] = {}
+        self._refreshes: dict[Address, Macvlan] = {}
+        self._urgent: dict[Address, None] = {}
+        self._routine: dict[Address, None] = {}  # the rest of the current pass over all addresses
+        self._answered: set[Address] = set()  # by another host, since the check began
+        self._calm = 0  # consecutive checks of contested addresses without any answer
+        self._unheard = 0  # consecutive checks without a neighbour's answer
+        self._earliest = clock.seconds()  # start of the next check
+        self._reported = -QUIET
+        self._stopped = False
+        self._call: IDelayedCall | None = clock.callLater(0, self._begin)  # None during a check
+
+    def announce(self, address: Address, kinds: Iterable[AnnouncementKind]) -> None:
+        """Announce an address as soon as a check allows it."""
+        self._announcements.setdefault(address, set()).update(kinds)
+        self.hasten((address,))
+
+    def refresh(self, address: Address, macvlan: Macvlan) -> None:
+        """Refresh a virtual MAC if the next check of one of its addresses allows it."""
+        self._refreshes[address] = macvlan
+        self.hasten((address,))
+
+    def contest(self, address: Address) -> None:
+        """Record that another host has answered for an address, or has announced it."""
+        if self._stopped:
+            return
+        first, new = not self.contested, address not in self.contested
+        self._answered.add(address)
+        self.contested[address] = self._calm = 0
+        if first:  # a host that took over one address has probably taken over the others
+            self.hasten(one for one in self._vips() if one != address)
+        if new:
+            self._changed()
+
+    def hasten(self, addresses: Iterable[Address]) -> None:
+        """Check these addresses before the others."""
+        self._urgent.update(dict.fromkeys(addresses))
+        if self._urgent and self._call is not None and self._call.getTime() > self._earliest:
+            self._call.reset(max(0.0, self._earliest - self._clock.seconds()))
+
+    def stop(self) -> None:
+        """Stop checking, and discard what is waiting."""
+        self._stopped = True
+        if self._call is not None:
+            self._call.cancel()
+            self._call = None
+
+    def _begin(self) -> None:
+        self._call = None
+        Deferred.fromCoroutine(self._check()).addErrback(
+            lambda failure: _log.failure("unexpected error while probing without quorum", failure)
+        ).addCallback(lambda _: self._schedule())
+
+    def _schedule(self) -> None:
+        if not self._stopped:
+            self._call = self._clock.callLater(self._rng.uniform(*IDLE), self._begin)
+            self.hasten(())
+
+    async def _check(self) -> None:
+        self._earliest = self._clock.seconds() + PAUSE
+        batch = self._next_batch()
+        link = self._kernel.links().get(self._interface)
+        if link is None or not link.up:  # silence means nothing, so other owners are remembered
+            self._set_unheard(DEAF)
+            return
+        self._answered.clear()
+        heard = True
+        for _ in range(ROUNDS if batch else 0):
+            heard &= await self._round([one for one in batch if one not in self._answered])
+            if self._stopped:
+                return
+        if batch:
+            self._set_unheard(0 if heard else self._unheard + 1)
+            silent = [one for one in batch if one not in self._answered]
+            self._count_silence(silent)
+            self._send(silent if heard else ())
+        for address in batch:
+            self._refreshes.pop(address, None)
+
+    def _next_batch(self) -> list[Address]:
+        there = self._kernel.addresses()
+        for waiting in (self._announcements, self._refreshes, self._urgent):
+            for address in [one for one in waiting if one not in there]:
+                del waiting[address]
+        if gone := [one for one in self.contested if one not in there]:
+            for address in gone:
+                del self.contested[address]
+            self._changed()
+        if not self._routine:
+            self._routine = dict.fromkeys([*self.contested, *self._announcements, *self._vips()])
+        batch = dict.fromkeys(islice(self._urgent, AT_ONCE - ROUTINE))
+        batch |= dict.fromkeys(islice(self._routine, AT_ONCE - len(batch)))
+        for address in batch:
+            self._urgent.pop(address, None)
+            self._routine.pop(address, None)
+        return [address for address in batch if address in there]
+
+    async def _round(self, addresses: Iterable[Address]) -> bool:
+        """Probe addresses once; return whether the lack of an answer can be trusted."""
+        began = self._clock.seconds()
+        asked = [*map(self._probe, addresses), Deferred.fromCoroutine(self._neighbours.ask())]
+        results = await gatherResults([one.addErrback(self._failed) for one in asked])
+        return all(results) and self._clock.seconds() - began < FRESH
+
+    def _probe(self, address: Address) -> Deferred[bool]:
+        def probed(mac: str | None) -> bool:
+            if mac is not None:
+                self.contest(address)
+            return True
+
+        return self._kernel.probe(address._replace(interface=self._interface)).addCallback(probed)
+
+    def _set_unheard(self, checks: int) -> None:
+        if self._unheard and not checks:
+            self.hasten(self._announcements)
+        self._unheard = checks
+        if self.deaf != (checks >= DEAF):
+            self.deaf = not self.deaf
+            self._changed()
+
+    def _count_silence(self, silent: Iterable[Address]) -> None:
+        """End the contests whose other owner has been silent for long enough."""
+        missed = [address for address in silent if address in self.contested]
+        if missed and not self._answered:
+            self._calm += 1
+        for address in missed:
+            self.contested[address] += 1
+        # If no host answers for any address, the first few checks count for all the others.
+        ended = [one for one in missed if max(self.contested[one], self._calm) >= SILENT]
+        for address in ended:
+            del self.contested[address]
+            self._announcements[address] = set(AnnouncementKind)  # neighbours still use that host
+        self._urgent = dict.fromkeys(one for one in missed if one in self.contested) | self._urgent
+        if ended:
+            self._changed()
+            if self._calm == SILENT:
+                self.hasten(self.contested)
+            if not self.contested:
+                self.hasten(self._announcements)
+
+    def _send(self, silent: Collection[Address]) -> None:
+        # A frame from a virtual MAC draws the traffic of all its addresses.
+        shared = set(filter(is_macvlan, {address.interface for address in self.contested}))
+        there = self._kernel.addresses()
+        free = [
+            address
+            for address in silent
+            if address in there and not (address in self.contested or address.interface in shared)
+        ]
+        due = {one: self._announcements.pop(one) for one in free if one in self._announcements}
+        for address in due:
+            self._urgent.pop(address, None)
+        for kind in AnnouncementKind:
+            if addresses := [address for address in due if kind in due[address]]:
+                self._kernel.announce(addresses, kind).addErrback(self._failed)
+        for address in free:
+            if address in self._refreshes:
+                self._kernel.refresh(self._refreshes[address]).addErrback(self._failed)
+
+    def _failed(self, failure: Failure) -> bool:
+        if isinstance(failure.value, FirstError):
+            failure = failure.value.subFailure
+        failure.trap(AddressError)
+        now = self._clock.seconds()
+        if not self._stopped and now - self._reported >= QUIET:
+            self._reported = now
+            _log.error(
+                "cannot probe or announce on {interface}, so neighbours may not find this node's"
+                " VIPs until it has quorum: {error}",
+                interface=self._interface,
+                error=failure.getErrorMessage(),
+            )
+        return False

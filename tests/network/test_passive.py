@@ -1,0 +1,205 @@
+"""A node without quorum on a real LAN (R10), as a client experiences it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import Any
+
+from hamcrest import assert_that, contains_string, empty, equal_to
+
+from tests.network.addresses import STEADY, AddressLan
+from tests.network.namespaces import Host
+from tests.network.test_macvlans import MAC
+from tests.network.test_provider import AddressTestCase
+from tests.required import require
+
+OLD, NEW, ARBITER = "flip1", "flip", "flip2"  # in the order of their priorities
+VIPS = ("10.77.0.101", "fd77::101")
+THOUSAND = tuple(f"10.78.{n // 250}.{n % 250 + 1}" for n in range(1000))
+
+
+class PassiveLan(AddressLan):
+    """A failover system whose VIPs the provider or the hooks manage."""
+
+    def __init__(self, data: tuple[str, ...] = VIPS, hooks: bool = False, **config: Any) -> None:
+        super().__init__(data, config, {"type": "failover"}, **STEADY)
+        if hooks:
+            del self.system["provider"]
+            self.system.update(alive="ip_up", down="ip_down")
+
+    def addresses(self, id: str, interface: str | None = None) -> set[str]:
+        links = json.loads(self.hosts[id].run("ip", "-j", "addr").stdout)
+        return {one["local"] for link in links for one in link["addr_info"]} & self.data
+
+    def block_gossip(self, id: str) -> None:
+        """Drop a node's incoming gossip, and nothing else."""
+        self.hosts[id].run(
+            "nft",
+            "add table inet fault; add chain inet fault in { type filter hook input priority 0; };"
+            " add rule inet fault in th dport 2200 drop; add rule inet fault in th sport 2200 drop",
+        )
+
+    def muted(self, id: str, name: str = "answers") -> set[str]:
+        """Return the IPs in flip's nftables sets of this name on a host."""
+        listed = json.loads(self.hosts[id].run("nft", "-j", "list", "ruleset").stdout)["nftables"]
+        sets = [one["set"] for one in listed if one.get("set", {}).get("name") == name]
+        elements = [element for one in sets for element in one.get("elem", ())]
+        return {one if isinstance(one, str) else one["concat"][1] for one in elements}
+
+    def await_muted(self, id: str, ips: frozenset[str], name: str = "answers") -> None:
+        self.wait(lambda: self.muted(id, name) == ips, 60, lambda: f"muted: {self.muted(id, name)}")
+
+    def count(self, id: str, **matches: str) -> Callable[[str], int]:
+        """Count, by name, the frames that the switch receives from a host."""
+        port = self.hosts[id].port
+        self.on_switch(
+            "add table bridge seen;"
+            " add chain bridge seen in { type filter hook prerouting priority 0; };"
+            + "".join(
+                f"add counter bridge seen {name};"
+                f"add rule bridge seen in iifname {port} {match} counter name {name};"
+                for name, match in matches.items()
+            )
+        )
+
+        def counted(name: str) -> int:
+            listed = json.loads(self.on_switch("-j", f"list counter bridge seen {name}"))
+            return listed["nftables"][-1]["counter"]["packets"]
+
+        return counted
+
+    def on_switch(self, *words: str) -> str:
+        return Host(self.lan.switch, "", "", "").run("nft", *words).stdout
+
+    def resolve(self, ip: str) -> str | None:
+        """Make the client look a VIP up again and reach it; return the MAC address that it got."""
+        self.client.run("ip", "neigh", "flush", "to", ip)
+        self.client.run("ping", "-c1", "-w30", ip)
+        return self.client.neighbour(ip)
+
+
+class PassiveTests(AddressTestCase):
+    """The preferred owner loses quorum and keeps its VIPs."""
+
+    def lan(self, **options: Any) -> PassiveLan:
+        require("nft", "ping")
+        cluster = PassiveLan(**options)
+        cluster.__enter__()
+        self.addCleanup(cluster.close)
+        return cluster
+
+    def assert_passive(self, cluster: PassiveLan) -> None:
+        """The old owner has the VIPs, and sends nothing from them although the client asks."""
+        cluster.await_on(NEW, set(VIPS))
+        cluster.await_muted(OLD, cluster.data)
+        counted = cluster.count(
+            OLD,
+            arp=f"arp saddr ip {VIPS[0]}",
+            ndp=f"icmpv6 type nd-neighbor-advert icmpv6 taddr {VIPS[1]}",
+            virtual=f"ether saddr {MAC}",
+            probes=f"arp saddr ip 0.0.0.0 arp daddr ip {VIPS[0]}",
+        )
+
+        def asked() -> bool:
+            for ip in VIPS:
+                self.assertIn(cluster.resolve(ip), (cluster.hosts[NEW].mac(), MAC))
+            return counted("probes") >= 4
+
+        cluster.wait(asked, 60, "the old owner keeps probing")
+        assert_that([counted(name) for name in ("arp", "ndp", "virtual")], equal_to([0, 0, 0]))
+        assert_that(cluster.addresses(OLD), equal_to(set(VIPS)))
+
+    def assert_takes_back(self, cluster: PassiveLan) -> None:
+        """The new owner's host fails, and the client is told where the VIPs remain."""
+        counted = cluster.count(OLD, announced=f"arp saddr ip {VIPS[0]} arp daddr ip {VIPS[0]}")
+        cluster.lan.unplug(cluster.hosts[NEW])
+        cluster.wait(lambda: counted("announced"), 60, "the sole owner announces")
+        cluster.await_muted(OLD, frozenset())
+        for ip in VIPS:
+            self.assertIn(cluster.resolve(ip), (cluster.hosts[OLD].mac(), MAC))
+        self.assert_no_traceback(cluster)
+
+    def behind_firewall(self, **options: Any) -> None:
+        cluster = self.lan(**options)
+        cluster.block_gossip(OLD)
+        self.assert_passive(cluster)
+        self.assert_takes_back(cluster)
+
+    def test_firewall(self) -> None:
+        """With gossip blocked, the old owner is silent for as long as the new one is there."""
+        self.behind_firewall(announce={"repeat": 1000})
+
+    def test_virtual_mac(self) -> None:
+        """No frame leaves from the virtual MAC, because it would move the switch's entry."""
+        self.behind_firewall(virtual_mac=MAC)
+
+    def test_hooks(self) -> None:
+        """The same holds for `ip_up`, whose repeats are still running."""
+        self.behind_firewall(hooks=True)
+
+    def test_own_address_lost(self) -> None:
+        """An owner that cannot reply leaves the clients alone, and serves again with quorum."""
+        cluster = self.lan()
+        old = cluster.hosts[OLD]
+        old.run("ip", "addr", "del", f"{old.address}/24", "dev", "eth0")
+        self.assert_passive(cluster)
+        old.run("ip", "addr", "add", f"{old.address}/24", "dev", "eth0")
+        cluster.await_all()
+        assert_that(old.run("nft", "list", "ruleset").stdout, empty())
+        for ip in cluster.addresses(OLD):
+            assert_that(cluster.resolve(ip), equal_to(old.mac()))
+
+    def test_killed_and_started(self) -> None:
+        """The muting ends with the process, and the next run mutes the VIPs that were left."""
+        cluster = self.lan()
+        cluster.block_gossip(OLD)
+        cluster.await_muted(OLD, cluster.data)
+        cluster.kill(OLD)
+        cluster.await_muted(OLD, frozenset())
+        cluster.start(OLD)
+        self.assert_passive(cluster)
+
+    def test_deaf(self) -> None:
+        """A host that receives nothing cannot find the new owner, so it announces nothing."""
+        cluster = self.lan(announce={"repeat": 1000})
+        cluster.on_switch(
+            "add table bridge fault;"
+            " add chain bridge fault out { type filter hook forward priority 0; };"
+            f" add rule bridge fault out oifname {cluster.hosts[OLD].port} drop"
+        )
+        cluster.await_muted(OLD, cluster.data, "requests")
+        counted = cluster.count(OLD, arp=f"arp saddr ip {VIPS[0]}", probes="arp saddr ip 0.0.0.0")
+        for ip in VIPS:  # as a retransmission would, this makes the kernel ask from the VIP
+            client = cluster.client.address6 if ":" in ip else cluster.client.address
+            cluster.hosts[OLD].run("ping", "-c1", "-w1", "-I", ip, client, check=False)
+        cluster.wait(lambda: counted("probes") >= 6, 60, "the old owner keeps probing")
+        assert_that(counted("arp"), equal_to(0))
+        assert_that(cluster.client.neighbour(VIPS[1]) == cluster.hosts[OLD].mac(), equal_to(False))
+
+    def test_sole_owner(self) -> None:
+        """With only the client left to answer, a repaired VIP is announced."""
+        cluster = self.lan(announce={"count": 1})
+        old = cluster.hosts[OLD]
+        cluster.resolve(VIPS[0])
+        for id in (NEW, ARBITER):
+            cluster.kill(id)
+            cluster.lan.unplug(cluster.hosts[id])
+        cluster.wait(lambda: (cluster.status(OLD) or {}).get("in_touch") is False, 30, "no quorum")
+        for ip in VIPS:
+            cluster.client.run(*f"ip neigh replace {ip} lladdr {MAC} dev eth0 nud stale".split())
+            old.run("ip", "addr", "del", f"{ip}/{128 if ':' in ip else 32}", "dev", "eth0")
+        cluster.wait(
+            lambda: {cluster.client.neighbour(ip) for ip in VIPS} == {old.mac()}, 30, "announced"
+        )
+        self.assert_no_traceback(cluster)
+
+    def test_thousand(self) -> None:
+        """A thousand VIPs are muted, and resumed."""
+        cluster = self.lan(data=THOUSAND)
+        cluster.block_gossip(OLD)
+        cluster.await_muted(OLD, cluster.data)
+        assert_that(cluster.logged(OLD), contains_string("stops answering ARP"))
+        cluster.lan.unplug(cluster.hosts[NEW])
+        cluster.await_muted(OLD, frozenset())
+        self.assert_no_traceback(cluster)
