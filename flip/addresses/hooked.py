@@ -175,8 +175,10 @@ class HookedAddresses:
         gate, kernel, port = self._gate, self._kernel, self._port
         self._gate = self._kernel = self._port = None
         self._waiting.clear()
-        for part in filter(None, (gate, kernel)):
-            part.stop()
+        if gate is not None:
+            gate.stop()
+        if kernel is not None:
+            kernel.stop()
         if port is not None:
             self._closing = True
             maybeDeferred(port.stopListening).addCallback(self._closed)

@@ -257,7 +257,7 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
         yield 2 * network.delay(), world.strangers[ip]
     for machine in world.machines.values():
         mac = OWN_MAC if ip == machine.address else machine.stack.mac_of(ip)
-        passes = network.mutual(asker.address, machine.address)
+        passes = network.arp_passes or network.mutual(asker.address, machine.address)
         if machine is not asker and mac is not None and passes:
             yield 2 * network.delay(), mac
 

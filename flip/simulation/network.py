@@ -48,6 +48,7 @@ class Network:
     :ivar duplication: the probability that a datagram arrives twice.
     :ivar reordering: the probability that a datagram is delayed so that later ones overtake it.
     :ivar udp_only: true while a firewall blocks all TCP traffic.
+    :ivar arp_passes: true if partitions are firewall rules, which address probes pass.
     :ivar changes: the number of connectivity changes so far.
     :ivar sent: datagram counts by source address.
     :ivar sent_bytes: UDP and TCP byte counts by source address.
@@ -61,6 +62,7 @@ class Network:
         self.duplication = 0.0
         self.reordering = 0.0
         self.udp_only = False
+        self.arp_passes = False
         self.changes = 0
         self.sent: Counter[str] = Counter()
         self.sent_bytes: Counter[str] = Counter()

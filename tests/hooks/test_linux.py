@@ -104,6 +104,15 @@ class LinuxTests(SynchronousTestCase):
         self.host.remove_link(2)
         assert_that(linux.announce_if_here(address), equal_to(False))
 
+    def test_handed_over(self) -> None:
+        """While the daemon has no quorum, the hook and its repeats send nothing themselves."""
+        address, handed = Address("eth0", "192.0.2.1", 32), []
+        self.patch(linux, "handed_over", lambda one: handed.append(one) or True)
+        assert_that(self.run_hook("up", "192.0.2.1"), equal_to((0, "")))
+        assert_that(linux.announce_if_here(address), equal_to(True))
+        assert_that((handed, self.again), equal_to(([address] * 2, [address])))
+        assert_that(self.host.opened.get("packets", []), empty())
+
     def test_down_refused(self) -> None:
         """What cannot be removed is still there, or it is no failure."""
         self.host.refuse[OWN] = errno.EPERM, ""

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
+from ipaddress import ip_address
 from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to
@@ -42,10 +44,9 @@ class PassiveLan(AddressLan):
 
     def muted(self, id: str, name: str = "answers") -> set[str]:
         """Return the IPs in flip's nftables sets of this name on a host."""
-        listed = json.loads(self.hosts[id].run("nft", "-j", "list", "ruleset").stdout)["nftables"]
-        sets = [one["set"] for one in listed if one.get("set", {}).get("name") == name]
-        elements = [element for one in sets for element in one.get("elem", ())]
-        return {one if isinstance(one, str) else one["concat"][1] for one in elements}
+        listed = self.hosts[id].run("nft", "list", "ruleset").stdout
+        sets = re.findall(rf"set {name} {{[^{{]*{{([^}}]*)}}", listed)
+        return {one.split()[-1] for elements in sets for one in elements.split(",")}
 
     def await_muted(self, id: str, ips: frozenset[str], name: str = "answers") -> None:
         self.wait(lambda: self.muted(id, name) == ips, 60, lambda: f"muted: {self.muted(id, name)}")
@@ -57,14 +58,14 @@ class PassiveLan(AddressLan):
             "add table bridge seen;"
             " add chain bridge seen in { type filter hook prerouting priority 0; };"
             + "".join(
-                f"add counter bridge seen {name};"
-                f"add rule bridge seen in iifname {port} {match} counter name {name};"
+                f"add counter bridge seen n_{name};"
+                f"add rule bridge seen in iifname {port} {match} counter name n_{name};"
                 for name, match in matches.items()
             )
         )
 
         def counted(name: str) -> int:
-            listed = json.loads(self.on_switch("-j", f"list counter bridge seen {name}"))
+            listed = json.loads(self.on_switch("-j", f"list counter bridge seen n_{name}"))
             return listed["nftables"][-1]["counter"]["packets"]
 
         return counted
@@ -79,12 +80,30 @@ class PassiveLan(AddressLan):
         return self.client.neighbour(ip)
 
 
+class TwoLinkLan(PassiveLan):
+    """Gossip uses a second link, and the VIPs are the only IPv4 addresses on the first."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        for number, id in enumerate(self.hosts, 1):
+            self.servers[id]["ip"] = f"10.79.0.{number}"
+
+    def prepare(self) -> None:
+        for id, host in self.hosts.items():
+            cable = f"link add g{host.port} master lan2 up type veth peer eth1 netns"
+            host.run("ip", "-n", self.lan.switch, *cable.split(), host.namespace)
+            host.run("ip", "addr", "add", f"{self.servers[id]['ip']}/24", "dev", "eth1")
+            host.run("ip", "link", "set", "eth1", "up")
+            host.run("ip", "addr", "del", f"{host.address}/24", "dev", "eth0")
+            host.run("ip", "route", "add", "10.77.0.0/24", "dev", "eth0")
+
+
 class PassiveTests(AddressTestCase):
     """The preferred owner loses quorum and keeps its VIPs."""
 
-    def lan(self, **options: Any) -> PassiveLan:
+    def lan(self, kind: type[PassiveLan] = PassiveLan, **options: Any) -> PassiveLan:
         require("nft", "ping")
-        cluster = PassiveLan(**options)
+        cluster = kind(**options)
         cluster.__enter__()
         self.addCleanup(cluster.close)
         return cluster
@@ -96,7 +115,7 @@ class PassiveTests(AddressTestCase):
         counted = cluster.count(
             OLD,
             arp=f"arp saddr ip {VIPS[0]}",
-            ndp=f"icmpv6 type nd-neighbor-advert icmpv6 taddr {VIPS[1]}",
+            ndp=f"icmpv6 type nd-neighbor-advert @th,64,128 {int(ip_address(VIPS[1])):#x}",
             virtual=f"ether saddr {MAC}",
             probes=f"arp saddr ip 0.0.0.0 arp daddr ip {VIPS[0]}",
         )
@@ -128,7 +147,7 @@ class PassiveTests(AddressTestCase):
 
     def test_firewall(self) -> None:
         """With gossip blocked, the old owner is silent for as long as the new one is there."""
-        self.behind_firewall(announce={"repeat": 1000})
+        self.behind_firewall(announce={"count": 1, "repeat": 1000})
 
     def test_virtual_mac(self) -> None:
         """No frame leaves from the virtual MAC, because it would move the switch's entry."""
@@ -137,6 +156,13 @@ class PassiveTests(AddressTestCase):
     def test_hooks(self) -> None:
         """The same holds for `ip_up`, whose repeats are still running."""
         self.behind_firewall(hooks=True)
+
+    def test_gossip_link_lost(self) -> None:
+        """Neighbours are found on the VIPs' link, although the host has no address there."""
+        cluster = self.lan(TwoLinkLan)
+        cluster.hosts[OLD].run("ip", "link", "set", "eth1", "down")
+        self.assert_passive(cluster)
+        self.assert_takes_back(cluster)
 
     def test_own_address_lost(self) -> None:
         """An owner that cannot reply leaves the clients alone, and serves again with quorum."""
@@ -162,7 +188,7 @@ class PassiveTests(AddressTestCase):
 
     def test_deaf(self) -> None:
         """A host that receives nothing cannot find the new owner, so it announces nothing."""
-        cluster = self.lan(announce={"repeat": 1000})
+        cluster = self.lan(announce={"count": 1, "repeat": 1000})
         cluster.on_switch(
             "add table bridge fault;"
             " add chain bridge fault out { type filter hook forward priority 0; };"

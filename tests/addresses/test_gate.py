@@ -1,0 +1,279 @@
+"""The gate (R10), judged by what is really on a link when a frame leaves."""
+
+from __future__ import annotations
+
+from random import Random
+from unittest.mock import Mock
+
+from hamcrest import assert_that, empty, equal_to, greater_than, has_length, less_than
+from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.addresses.gate import AnnouncementGate
+from flip.errors import AddressError
+from flip.kernel.interface import AddAddress, Macvlan
+from tests.addresses.case import addresses
+from tests.configuration import config
+from tests.kernel.fake import ETH0, FakeKernel, on
+
+FOUR, SIX = "192.0.2.10", "2001:db8::10"
+GATEWAY, OTHER_MAC = "192.0.2.254", "02:00:00:00:00:99"
+MACVLAN = Macvlan("eth0", bytes.fromhex("00005e000133"))
+SETTLED = 6.0  # seconds in which the gate reacts to any change
+
+
+class Host(FakeKernel):
+    """A gate and its kernel, on a link with a gateway.
+
+    :ivar others: the IPs that a host without flip has.
+    :ivar rival: a second `Host` on the link.
+    :ivar lost: how many of the next replies from another owner are lost.
+    :ivar sent: the time and the IP or macvlan of each frame that draws traffic.
+    """
+
+    def __init__(self, clock, ips=(FOUR, SIX), macvlan=None, seed=0, **settings):
+        super().__init__(clock)
+        self.clock, self.quorum, self.receives = clock, False, True
+        self.others, self.rival, self.lost, self.sent, self.sources = set(), None, 0, [], set()
+        self.cached = {OTHER_MAC: [GATEWAY]}
+        self.vips = [on(ip, interface=macvlan.name if macvlan else "eth0") for ip in ips]
+        self.apply([AddAddress(one, macvlan=macvlan) for one in self.vips])
+        system = addresses(ips, **settings)
+        self.gate = AnnouncementGate(clock, self, Random(seed), lambda: self.quorum)
+        self.gate.switch(config(system), {"ip": system})
+        self.gate.look()
+
+    def answers(self, ip):
+        return any(one.ip == ip and one not in self.muted for one in self.vips)
+
+    def probe(self, address, source=None):
+        assert address.interface == "eth0"
+        self.probed.append(address)
+        self.sources.add((address.ip, source))
+        owned = address.ip in self.others or (self.rival and self.rival.answers(address.ip))
+        if owned and self.lost:
+            owned, self.lost = False, self.lost - 1
+        answered = self.receives and (owned or address.ip == GATEWAY)
+        if answered:
+            return succeed(OTHER_MAC)
+        timeout = Deferred()
+        self.clock.callLater(0.2, timeout.callback, None)
+        return timeout
+
+    def announce(self, addresses, notice=None):
+        self.sent += [(self.clock.seconds(), address.ip) for address in addresses]
+        return succeed(None)
+
+    def refresh(self, macvlan):
+        self.sent.append((self.clock.seconds(), macvlan))
+        return succeed(None)
+
+    def drawn(self):
+        """Return what has drawn traffic since the last call."""
+        sent, self.sent = self.sent, []
+        return {what for _, what in sent}
+
+    def set_quorum(self, quorum):
+        self.quorum = quorum
+        self.gate.look()
+
+
+class GateCase(SynchronousTestCase):
+    def setUp(self):
+        self.clock = Clock()
+
+    def run_for(self, seconds=SETTLED):
+        end = self.clock.seconds() + seconds
+        while (calls := self.clock.getDelayedCalls()) and calls[0].getTime() <= end:
+            self.clock.advance(max(0, calls[0].getTime() - self.clock.seconds()))
+        self.clock.advance(end - self.clock.seconds())
+
+
+class RuleTests(GateCase):
+    """Random histories of quorum, other owners, reception and requests."""
+
+    def test_histories(self):
+        """Nothing is sent against the rule, and whatever it allows is sent."""
+        for seed in range(150):
+            self.clock = Clock()
+            self.play(Random(seed), seed)
+
+    def play(self, rng, seed):
+        macvlan = rng.choice([None, MACVLAN])
+        host = Host(self.clock, macvlan=macvlan, seed=seed)
+        for _ in range(8):
+            host.gate.announce(host.vips)  # still waiting when the situation changes
+            host.drawn()
+            host.others = set(rng.sample([FOUR, SIX], rng.choice([0, 0, 1, 2])))
+            host.receives = rng.random() < 0.7
+            host.set_quorum(rng.random() < 0.25)
+            self.run_for(0.45)  # a check that began earlier has ended
+            host.drawn()
+            for _ in range(int(SETTLED)):
+                host.gate.announce(host.vips)
+                if macvlan:
+                    host.gate.refresh(macvlan)
+                self.run_for(1)
+            allowed = {FOUR, SIX, macvlan} - {None}
+            if not host.quorum:
+                blocked = not host.receives or (macvlan and host.others)
+                allowed = set() if blocked else allowed - host.others
+            muted = host.others if host.receives and not host.quorum else set()
+            deaf = set() if host.receives or host.quorum else {FOUR, SIX}
+            found = host.drawn(), *({a.ip for a in s} for s in (host.muted, host.muted_requests))
+            assert_that(found, equal_to((allowed, muted, deaf)), f"seed {seed}")
+
+    def test_two_owners_without_quorum(self):
+        """Of two owners that have both muted a VIP, exactly one resumes."""
+        for seed in range(30):
+            self.clock = Clock()
+            one, two = (Host(self.clock, (FOUR,), seed=2 * seed + n) for n in range(2))
+            one.rival, two.rival = two, one
+            for host in (one, two):
+                host.gate.heard("eth0", FOUR, True)
+            self.run_for(20)
+            for _ in range(10):
+                assert_that(one.answers(FOUR) + two.answers(FOUR), equal_to(1), f"seed {seed}")
+                self.run_for(1)
+
+
+class CheckTests(GateCase):
+    """What counts as evidence."""
+
+    def contested(self, **settings):
+        host = Host(self.clock, **settings)
+        host.others = {one.ip for one in host.vips}
+        self.run_for(15)
+        assert_that(host.muted, equal_to(set(host.vips)))
+        return host
+
+    def test_quorum(self):
+        """With quorum, frames pass at once, and nothing is probed."""
+        host = Host(self.clock)
+        host.set_quorum(True)
+        host.gate.announce(host.vips)
+        assert_that(host.drawn(), equal_to({FOUR, SIX}))
+        self.run_for()
+        assert_that(host.probed + self.clock.getDelayedCalls(), empty())
+
+    def test_quorum_during_check(self):
+        """A check that outlasts the loss of quorum sends nothing, because R6 picks the owner."""
+        host = Host(self.clock)
+        host.gate.announce(host.vips)
+        self.run_for(0.3)
+        host.set_quorum(True)
+        self.run_for()
+        assert_that(host.drawn(), empty())
+
+    def test_other_owner_leaves(self):
+        """The remaining owner announces without being asked, but only once."""
+        host = self.contested()
+        host.others = set()
+        self.run_for()
+        assert_that((host.drawn(), host.muted), equal_to(({FOUR, SIX}, set())))
+        self.run_for()
+        assert_that(host.drawn(), empty())
+
+    def test_lost_reply(self):
+        """One lost reply does not hide a new owner, and five do not hide a known one."""
+        host = Host(self.clock, (FOUR,))
+        for lost in (1, 5):
+            host.others, host.lost = {FOUR}, lost
+            host.gate.announce(host.vips)
+            self.run_for()
+            assert_that((host.drawn(), host.lost), equal_to((set(), 0)))
+
+    def test_announcement_overheard(self):
+        """Another host's announcement mutes the VIP at once, and overrules a running check."""
+        host = Host(self.clock, (FOUR,))
+        host.gate.announce(host.vips)
+        self.run_for(0.3)
+        host.gate.heard("eth0", FOUR, True)
+        self.run_for(0.2)
+        assert_that((host.drawn(), host.muted), equal_to((set(), set(host.vips))))
+
+    def test_stall(self):
+        """Probes that timed out while the process was stalled prove nothing."""
+        host = Host(self.clock)
+        host.gate.announce(host.vips)
+        self.run_for(0.3)
+        host.others = {FOUR, SIX}
+        self.clock.advance(10)
+        self.run_for()
+        assert_that(host.drawn(), empty())
+
+    def test_released(self):
+        """An address that was removed during its check is not announced."""
+        host = Host(self.clock)
+        host.gate.announce(host.vips)
+        self.run_for(0.3)
+        host.take(on(FOUR))
+        self.run_for()
+        assert_that(host.drawn(), equal_to({SIX}))
+
+    def test_link_down(self):
+        """Another owner is remembered while the link is down."""
+        host = self.contested()
+        host.others = set()
+        host.link("eth0", ETH0._replace(up=False))
+        self.run_for()
+        assert_that(host.muted, equal_to(set(host.vips)))
+
+    def test_cannot_probe(self):
+        """A probe that cannot be sent is no permission."""
+        host = Host(self.clock)
+        probe = host.probe
+        host.probe = lambda one, source=None: (
+            probe(one) if one.ip == GATEWAY else fail(AddressError("full"))
+        )
+        host.gate.announce(host.vips)
+        self.run_for()
+        assert_that(host.drawn(), empty())
+
+    def test_cannot_mute(self):
+        """Without nftables, announcements are still held back."""
+        host = Host(self.clock)
+        host.others, host.mute = {FOUR}, Mock(side_effect=AddressError("no"))
+        host.gate.announce(host.vips)
+        self.run_for()
+        assert_that(host.drawn(), equal_to({SIX}))
+
+    def test_replicated(self):
+        """A VIP that is meant to have several owners is not muted."""
+        host = Host(self.clock, type="replicate")
+        host.others = {FOUR, SIX}
+        host.gate.announce(host.vips)
+        self.run_for()
+        assert_that((host.drawn(), host.muted), equal_to((set(), set())))
+
+    def test_reply_from_virtual_mac(self):
+        """After a second owner's reply, only a node with quorum corrects the switches."""
+        host = Host(self.clock, macvlan=MACVLAN)
+        host.probe = lambda address, source=None: succeed(MACVLAN.mac.hex(":"))
+        for quorum, expected in ((False, set()), (True, {MACVLAN})):
+            host.set_quorum(quorum)
+            host.gate.probe(on(FOUR))
+            self.run_for()
+            assert_that(host.drawn(), equal_to(expected))
+
+    def test_neighbours(self):
+        """One live neighbour among many is found, and is never asked from a VIP."""
+        host = Host(self.clock)
+        host.cached = {OTHER_MAC: [*(f"192.0.2.{n}" for n in range(100, 130)), "fe80::9", GATEWAY]}
+        host.add(on("192.0.2.1", 24))
+        host.gate.announce(host.vips)
+        self.run_for()
+        assert_that(host.drawn(), equal_to({FOUR, SIX}))
+        asked = {(":" in ip, source) for ip, source in host.sources if ip not in (FOUR, SIX)}
+        assert_that(asked, equal_to({(False, "192.0.2.1")}))
+
+    def test_thousand(self):
+        """A thousand VIPs are muted and resumed within seconds, at a bounded rate."""
+        host = self.contested(ips=[f"10.1.{n // 250}.{n % 250 + 1}" for n in range(1000)])
+        host.others, host.probed = set(), []
+        self.run_for(35)
+        assert_that(host.drawn(), has_length(1000))
+        assert_that(host.muted, empty())
+        assert_that(len(host.probed), less_than(35 * 110))
+        assert_that(len(host.probed), greater_than(2000))

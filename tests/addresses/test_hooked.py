@@ -1,0 +1,108 @@
+"""`ip_up` leaves its announcements to a daemon that has no quorum."""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+from random import Random
+from types import SimpleNamespace
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.internet.testing import MemoryReactorClock, StringTransport
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.addresses.hooked import HookedAddresses
+from flip.hooks import handover
+from flip.programs.hooks import OWN, Hook
+from tests.configuration import config, system
+from tests.kernel.fake import FakeKernel, on
+
+VIP, GATEWAY, MAC = "192.0.2.10", "192.0.2.254", "02:00:00:00:00:99"
+NOT_LINUX = None if sys.platform == "linux" else "needs abstract sockets"
+
+
+class HookedTests(SynchronousTestCase):
+    """The daemon's side."""
+
+    skip = NOT_LINUX
+
+    def start(self, program=OWN / "ip_up", lacks=None):
+        self.reactor = MemoryReactorClock()
+        self.kernel = FakeKernel(self.reactor)
+        self.kernel.add(on(VIP))
+        self.kernel.lacks = lacks
+        self.kernel.cached, self.kernel.neighbours = {MAC: [GATEWAY]}, {GATEWAY: MAC}
+        observers, ip = [], system(data=[VIP])
+        self.observers = observers
+        self.readiness = SimpleNamespace(in_touch=True, on_quorum=observers.append)
+        systems = {"ip": SimpleNamespace(system=ip, hooks={"alive": Hook("up", (str(program),))})}
+        hooked = HookedAddresses(self.reactor, Random(0), config(ip), lambda: self.kernel)
+        hooked.start(SimpleNamespace(readiness=self.readiness, systems=systems))
+        self.addCleanup(hooked.stop)
+        self.wait()
+        assert_that((self.reactor.unixServers, self.kernel.started), equal_to(([], False)))
+        self.set_quorum(False)
+
+    def set_quorum(self, quorum):
+        self.readiness.in_touch = quorum
+        for observer in self.observers:
+            observer()
+
+    def wait(self):
+        self.reactor.pump([0.1] * 50)
+
+    def request(self, line=b"eth0 192.0.2.10/32"):
+        protocol = self.reactor.unixServers[-1][1].buildProtocol(None)
+        protocol.makeConnection(StringTransport())
+        protocol.dataReceived(line + b"\n")
+        self.wait()
+
+    def test_other_owner(self):
+        """A VIP that another host has is muted and not announced, until quorum returns."""
+        self.start()
+        self.kernel.neighbours[VIP] = MAC
+        self.wait()
+        assert_that(self.kernel.muted, equal_to({on(VIP)}))
+        self.request()
+        assert_that(self.kernel.announced, empty())
+        self.set_quorum(True)
+        assert_that(self.kernel.stopped)
+
+    def test_wrapped(self):
+        """If a script calls `ip_up`, its first request opens the gate, which announces."""
+        self.start("/usr/local/bin/up")
+        assert_that(self.kernel.started, equal_to(False))
+        self.request()
+        assert_that([sent for _, sent in self.kernel.announced], equal_to([(on(VIP),)]))
+
+    def test_bad_requests(self):
+        """Malformed lines, and addresses that this host does not have, are ignored."""
+        self.start()
+        for line in (b"", b"\xff \xff/1", b"eth0 x/32", b"eth0 192.0.2.11/32", b"eth0 1/-1"):
+            self.request(line)
+        assert_that(self.kernel.announced, empty())
+
+    def test_no_kernel(self):
+        """A daemon that cannot probe stops listening, and does not try again at once."""
+        self.start(lacks="CAP_NET_RAW")
+        self.wait()
+        assert_that(len(self.reactor.unixServers), equal_to(1))
+
+
+class HandoverTests(SynchronousTestCase):
+    """The hook's side."""
+
+    skip = NOT_LINUX
+
+    def test_listening(self):
+        """The announcement is handed over only while this user's daemon listens."""
+        name = f"flip-test-{os.getpid()}"
+        self.patch(os, "environ", {"FLIP_GATE": name})
+        assert_that(handover.handed_over(on(VIP)), equal_to(False))
+        with socket.socket(socket.AF_UNIX) as daemon:
+            daemon.bind(f"\0{name}")
+            daemon.listen()
+            assert_that(handover.handed_over(on(VIP)))
+            with daemon.accept()[0] as connection:
+                assert_that(connection.recv(100), equal_to(b"eth0 192.0.2.10/32\n"))

@@ -1,0 +1,120 @@
+"""A node without quorum draws no traffic from another owner (R10), whatever makes it announce."""
+
+from __future__ import annotations
+
+from hamcrest import assert_that, empty, equal_to
+
+from flip.kernel.interface import Address
+from flip.simulation.observer import WorldObserver
+from tests.cluster.case import ClusterTestCase, system
+
+OLD, NEW, VIP = "flip1", "flip", "192.0.2.10"
+ADDRESS = Address("eth0", VIP, 32)
+
+
+class Announcements(WorldObserver):
+    """The machines that have announced an address."""
+
+    def __init__(self):
+        self.by = set()
+
+    def announced(self, machine, point):
+        self.by.add(machine.id)
+
+
+def repair(world):
+    world[OLD].stack.remove(ADDRESS)
+
+
+def link_returns(world):
+    world[OLD].stack.set_link("eth0", up=False)
+    world.run(0.5)
+    world[OLD].stack.set_link("eth0", up=True)
+
+
+class PassiveTests(ClusterTestCase):
+    """Gossip is blocked while the link keeps working."""
+
+    def started(self, **config):
+        description = system(
+            provider="address", type="failover", data=[VIP], config={"interface": "eth0", **config}
+        )
+        for hook in ("alive", "down"):
+            del description["cluster"]["system"]["ip"][hook]
+        world = self.cluster(description)
+        world.network.arp_passes = True
+        self.announcements = Announcements()
+        world.observe(self.announcements)
+        world.start()
+        world.await_served(OLD, {VIP}, 12)
+        return world
+
+    def block_gossip(self, world, *ids):
+        for id in ids:
+            world.cut([id], world.others(id))
+        world.run_until(lambda: not world[OLD].node.parts.membership.in_touch, 10)
+
+    def announcers(self, world, seconds):
+        self.announcements.by.clear()
+        world.run(seconds)
+        return self.announcements.by
+
+    def test_other_owner(self):
+        """Periodic repeats, a repair and a returning link all stay silent."""
+        world = self.started(announce={"count": 1, "repeat": 1000})
+        self.block_gossip(world, OLD)
+        world.await_served(NEW, {VIP}, 10)
+        world.run(0.5)
+        for trigger in (lambda world: None, repair, link_returns):
+            self.announcements.by.clear()
+            trigger(world)
+            world.run(6)
+            assert_that(self.announcements.by, equal_to({NEW}))
+            assert_that(set(world[OLD].stack.muted), equal_to({ADDRESS}))
+        assert_that(world[OLD].held(), equal_to({VIP}))
+        world[NEW].reboot()
+        assert_that(self.announcers(world, 6), equal_to({OLD}))
+        assert_that(world[OLD].stack.muted, empty())
+
+    def test_sole_owner(self):
+        """When every node has lost quorum, the owner still announces."""
+        world = self.started(announce={"count": 1})
+        self.block_gossip(world, *world.machines)
+        for trigger in (repair, link_returns):
+            trigger(world)
+            assert_that(self.announcers(world, 4), equal_to({OLD}))
+
+    def test_no_neighbour(self):
+        """A node that can send but not receive announces nothing, until it has quorum again."""
+        world = self.started(announce={"count": 1, "repeat": 1000})
+        world.network.arp_passes = False
+        world.cut(world.others(OLD), [OLD], one_way=True)
+        world.run_until(lambda: not world[OLD].node.parts.membership.in_touch, 10)
+        self.assertNotIn(OLD, self.announcers(world, 6))
+        world.heal()
+        world.run(12)
+        assert_that(self.announcers(world, 2), equal_to({OLD}))
+
+    def test_stall(self):
+        """A repeat that fell due during a stall does not use the quorum from before it."""
+        for frozen_after in (0.1, 0.5, 0.95):
+            world = self.started(announce={"count": 1, "repeat": 1000})
+            world.run(frozen_after)
+            world[OLD].freeze()
+            world.cut([OLD], world.others(OLD))
+            world.await_served(NEW, {VIP}, 10)
+            world.run(1)
+            self.announcements.by.clear()
+            world[OLD].thaw()
+            world.run(3)
+            assert_that(self.announcements.by, equal_to({NEW}))
+
+    def test_left_by_previous_run(self):
+        """A node that starts without quorum mutes a VIP that it no longer manages."""
+        world = self.started()
+        world[OLD].kill()
+        world.await_served(NEW, {VIP}, 10)
+        world.cut([OLD], world.others(OLD))
+        world.start(OLD)
+        self.assertNotIn(OLD, self.announcers(world, 2))
+        assert_that(set(world[OLD].stack.muted), equal_to({ADDRESS}))

@@ -1,0 +1,37 @@
+"""Failures of nftables; tests/network/test_passive.py has the effect on a real kernel."""
+
+from __future__ import annotations
+
+import errno
+import struct
+from unittest.mock import Mock
+
+from hamcrest import assert_that, calling, equal_to, raises
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.errors import AddressError
+from flip.kernel.muting import Muting
+from flip.kernel.rtnetlink import ERROR, Request, frame
+from tests.kernel.fake import ETH0, on
+
+
+class MutingTests(SynchronousTestCase):
+    """One transaction per change."""
+
+    def muting(self, *replies):
+        self.sock = Mock(**{"getsockname.return_value": (7, 0)})
+        self.sock.recv.side_effect = [*replies, BlockingIOError]
+        return Muting(lambda: self.sock, {"eth0": ETH0})
+
+    def test_refused(self):
+        """A refusal closes the socket, so that an earlier muting cannot outlast its reason."""
+        refusal = struct.pack("=i16x", -errno.EOPNOTSUPP)
+        muting = self.muting(frame(Request(ERROR, 0, refusal), 1))
+        assert_that(calling(muting.replace).with_args([], []), raises(AddressError))
+        assert_that(self.sock.close.call_count, equal_to(1))
+
+    def test_many(self):
+        """Thousands of addresses fit in one datagram, and a missing interface is skipped."""
+        addresses = [on(f"2001:db8::{n:x}") for n in range(1, 5000)]
+        self.muting().replace([*addresses, on("2001:db8::1", interface="gone")], addresses)
+        assert_that(self.sock.send.call_count, equal_to(1))
