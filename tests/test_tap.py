@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from io import StringIO
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from hamcrest import (
@@ -298,7 +299,8 @@ class DaemonTests(TapTestCase):
         self.patch(daemon.control, "startService", lambda: None)
         self.patch(daemon._file, "start", lambda: None)
         self.patch(daemon._reporter, "start", lambda parts: None)
-        daemon.node.parts = None
+        self.patch(daemon._hooked, "start", lambda reconciler: None)
+        daemon.node.parts = SimpleNamespace(reconciler=None)
         self.addCleanup(gc.unfreeze)
         daemon.startService()
         assert_that(gc.get_freeze_count(), greater_than(10_000))

@@ -14,7 +14,7 @@ from typing import Protocol
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.addresses.neighbours import Neighbours
+from flip.addresses.neighbours import NeighbourCheck
 from flip.addresses.passive_link import PassiveLink
 from flip.addresses.unmanaged import data_of
 from flip.config import Config, System
@@ -168,7 +168,9 @@ class AnnouncementGate:
         name = parent_of(address.interface, links)
         if name not in self._links and not self._stopped and can_probe(links.get(name)):
             kernel, vips = self._kernel, partial(self._present, name)
-            neighbours = Neighbours(kernel, name, lambda: self._peers, lambda ip: ip in self.vips)
+            neighbours = NeighbourCheck(
+                kernel, name, lambda: self._peers, lambda ip: ip in self.vips
+            )
             self._links[name] = PassiveLink(
                 self._clock, kernel, self._rng, name, neighbours, vips, self._mute_soon
             )

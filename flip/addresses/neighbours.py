@@ -11,7 +11,7 @@ from flip.kernel.interface import Address, Kernel
 AT_ONCE = 8  # neighbours asked together
 
 
-class Neighbours:
+class NeighbourCheck:
     """The gateways, peers and cached neighbours of one link.
 
     :param peers: returns the IPs of the other servers.

@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred, FirstError, gatherResults
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses.neighbours import Neighbours
+from flip.addresses.neighbours import NeighbourCheck
 from flip.errors import AddressError
 from flip.kernel.interface import Address, AnnouncementKind, Kernel, Macvlan, is_macvlan
 from flip.log import Logger
@@ -50,7 +50,7 @@ class PassiveLink:
         kernel: Kernel,
         rng: Random,
         interface: str,
-        neighbours: Neighbours,
+        neighbours: NeighbourCheck,
         vips: Callable[[], Collection[Address]],
         changed: Callable[[], None],
     ) -> None:

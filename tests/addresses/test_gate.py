@@ -55,11 +55,11 @@ class Host(FakeKernel):
         if owned and self.lost:
             owned, self.lost = False, self.lost - 1
         answered = self.receives and (owned or address.ip == GATEWAY)
-        if answered:
-            return succeed(OTHER_MAC)
-        timeout = Deferred()
-        self.clock.callLater(0.2, timeout.callback, None)
-        return timeout
+        result = Deferred()
+        self.clock.callLater(
+            0.002 if answered else 0.2, result.callback, OTHER_MAC if answered else None
+        )
+        return result
 
     def announce(self, addresses, notice=None):
         self.sent += [(self.clock.seconds(), address.ip) for address in addresses]
@@ -85,8 +85,8 @@ class GateCase(SynchronousTestCase):
 
     def run_for(self, seconds=SETTLED):
         end = self.clock.seconds() + seconds
-        while (calls := self.clock.getDelayedCalls()) and calls[0].getTime() <= end:
-            self.clock.advance(max(0, calls[0].getTime() - self.clock.seconds()))
+        while (due := min((one.getTime() for one in self.clock.calls), default=end)) < end:
+            self.clock.advance(max(0, due - self.clock.seconds()))
         self.clock.advance(end - self.clock.seconds())
 
 
@@ -130,10 +130,11 @@ class RuleTests(GateCase):
             self.clock = Clock()
             one, two = (Host(self.clock, (FOUR,), seed=2 * seed + n) for n in range(2))
             one.rival, two.rival = two, one
-            for host in (one, two):
-                host.gate.heard("eth0", FOUR, True)
+            one.others = two.others = {FOUR}  # a third owner, which then goes away
+            self.run_for(1)
+            one.others = two.others = set()
             self.run_for(20)
-            for _ in range(10):
+            for _ in range(30):
                 assert_that(one.answers(FOUR) + two.answers(FOUR), equal_to(1), f"seed {seed}")
                 self.run_for(1)
 

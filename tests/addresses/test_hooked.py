@@ -7,6 +7,7 @@ import socket
 import sys
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 from hamcrest import assert_that, empty, equal_to
 from twisted.internet.testing import MemoryReactorClock, StringTransport
@@ -106,3 +107,6 @@ class HandoverTests(SynchronousTestCase):
             assert_that(handover.handed_over(on(VIP)))
             with daemon.accept()[0] as connection:
                 assert_that(connection.recv(100), equal_to(b"eth0 192.0.2.10/32\n"))
+            stranger = 1, os.getuid() + 1, 1
+            self.patch(handover, "CREDENTIALS", Mock(size=12, unpack=lambda _: stranger))
+            assert_that(handover.handed_over(on(VIP)), equal_to(False))

@@ -57,6 +57,38 @@ class VirtualMacTests(AddressesCase):
         self.settle(3 * INTERVAL)
         assert_that(self.kernel.refreshed, equal_to([MACVLAN] * 3))
 
+    def test_second_owner_without_quorum(self) -> None:
+        """Neither the timer nor the defence against a conflict sends a frame (R10)."""
+        self.kernel.neighbours = dict.fromkeys((ONE, TWO), MACVLAN.mac.hex(":"))
+        self.kernel.announced.clear()
+        self.membership.become(in_touch=False, settled=False)
+        self.settle(5)
+        assert_that(self.kernel.refreshed + self.kernel.announced, empty())
+        self.membership.become(in_touch=True, settled=True)
+        self.settle()
+        assert_that((self.kernel.muted, bool(self.kernel.announced)), equal_to((set(), True)))
+
+    def test_second_owner_with_quorum(self) -> None:
+        """The switches are corrected after each reply to a probe, besides once per interval."""
+        self.kernel.neighbours = {ONE: MACVLAN.mac.hex(":")}
+        self.settle(4 * INTERVAL)
+        assert_that(self.kernel.refreshed, equal_to([MACVLAN] * 5))
+
+    def test_overheard_without_quorum(self) -> None:
+        """The next owner's first announcement mutes the address."""
+        self.membership.become(in_touch=False, settled=False)
+        self.kernel.heard("eth0", ONE, True)
+        self.settle(0.01)
+        assert_that(self.kernel.muted, equal_to({HELD[0]}))
+
+    def test_stall_unnoticed(self) -> None:
+        """A timer that runs first after a stall does not rely on the quorum from before it."""
+        self.membership.check_pulse = lambda: setattr(self.membership, "in_touch", False)
+        self.addresses.provider.stop()
+        self.reconciler.stop()
+        self.settle(INTERVAL)
+        assert_that(self.kernel.refreshed, empty())
+
     def test_parent_down(self) -> None:
         """The addresses are released, not restored, and the MAC is no longer refreshed."""
         self.others.say("flip1", incarnation=9)
