@@ -305,6 +305,11 @@ class DaemonTests(TapTestCase):
         daemon.startService()
         assert_that(gc.get_freeze_count(), greater_than(10_000))
 
+    def test_hooks_find_the_gate(self) -> None:
+        """`ip_up` learns where to leave its announcements while the node has no quorum."""
+        daemon = self.daemon()
+        assert_that(daemon._runner._environ[b"FLIP_GATE"].decode(), equal_to(daemon._hooked.name))
+
     def test_node_before_control(self) -> None:
         """At the end ``flip status`` can be asked until the node has left."""
         daemon = self.daemon()

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Callable
 from ipaddress import ip_address
 from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
+from flip.hooks.reannounce import AGAIN
 from tests.network.addresses import STEADY, AddressLan
 from tests.network.namespaces import Host
 from tests.network.test_macvlans import MAC
@@ -108,7 +110,7 @@ class PassiveTests(AddressTestCase):
         self.addCleanup(cluster.close)
         return cluster
 
-    def assert_passive(self, cluster: PassiveLan) -> None:
+    def assert_passive(self, cluster: PassiveLan, until: float = 0.0) -> None:
         """The old owner has the VIPs, and sends nothing from them although the client asks."""
         cluster.await_on(NEW, set(VIPS))
         cluster.await_muted(OLD, cluster.data)
@@ -123,7 +125,7 @@ class PassiveTests(AddressTestCase):
         def asked() -> bool:
             for ip in VIPS:
                 self.assertIn(cluster.resolve(ip), (cluster.hosts[NEW].mac(), MAC))
-            return counted("probes") >= 4
+            return counted("probes") >= 4 and time.monotonic() >= until
 
         cluster.wait(asked, 60, "the old owner keeps probing")
         assert_that([counted(name) for name in ("arp", "ndp", "virtual")], equal_to([0, 0, 0]))
@@ -155,7 +157,10 @@ class PassiveTests(AddressTestCase):
 
     def test_hooks(self) -> None:
         """The same holds for `ip_up`, whose repeats are still running."""
-        self.behind_firewall(hooks=True)
+        cluster = self.lan(hooks=True)
+        cluster.block_gossip(OLD)
+        self.assert_passive(cluster, until=time.monotonic() + AGAIN[2] + 1)
+        self.assert_takes_back(cluster)
 
     def test_gossip_link_lost(self) -> None:
         """Neighbours are found on the VIPs' link, although the host has no address there."""
