@@ -22,6 +22,7 @@ from twisted.python.failure import Failure
 
 import flip
 from flip import log
+from flip.addresses.hooked import HookedAddresses
 from flip.alarms import AlarmCode
 from flip.checks.probes import Probes
 from flip.config import Config
@@ -102,7 +103,9 @@ class Daemon(MultiService):
         self._prepared = self._restarting = False
         self._not_realtime: str | None = None
         running_hooks = RunningHooks(config.state_dir / "hooks")
-        self._runner = runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
+        self._hooked = HookedAddresses(reactor, random.Random(), config, lambda: _kernel(reactor))
+        environ = os.environ | {"FLIP_GATE": self._hooked.name}
+        self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
         self._guard = _guard(config, reactor, runner)
         disk = StateDirectory(config.state_dir)
         loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {})
@@ -199,6 +202,7 @@ class Daemon(MultiService):
             raise
         self.node.parts.notifiers.append(self.notifier)
         self._file.start()
+        self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
         # allocations would trigger that scan in the middle of a failover.
@@ -250,6 +254,7 @@ class Daemon(MultiService):
                 echo=_echo(config, reactor),
             )
         self.notifier.switch(loaded.notified, ResourceListing.of(config))
+        self._hooked.switch(config)
         log.set_level(config.log_level)
         self._output.json = config.log_format == "json"
         if config.realtime != before.realtime:
@@ -274,6 +279,7 @@ class Daemon(MultiService):
         # Stop the node first, so that ``flip status`` and ``flip release`` work while it waits.
         await self.node.stopService()
         watch.stop()
+        self._hooked.stop()
         if self.node.next_ticket is None:  # a graceful restart cannot wait for slow programs
             await self.node.shutdown.finish([self.notifier], NOTIFY_LIMIT)
         await self.notifier.stopService()
