@@ -26,9 +26,10 @@ demo: $(STAMP)   ## the README's story with real processes, sockets and hooks
 	$(BIN)/flip demo
 
 test: $(STAMP)   ## unit and cluster tests and a few real failovers, in WORKERS processes
-	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.quick
+	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # once, not in each worker
+	FLIP_TEST_SAMPLES=small PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.quick
 
-test-slow: $(STAMP)  ## the tests that `make test` leaves out
+test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the whole samples
 	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow
 
 test-all: $(STAMP)  ## all tests

@@ -10,6 +10,7 @@ import ast
 import sys
 from collections import Counter
 from collections.abc import Iterator
+from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -109,12 +110,15 @@ CLASSES_OF_CHANCE = {"random.Random", "random.SystemRandom"}
 REACTOR_IN_FUNCTIONS = {"flip.process", "flip.demo", "flip.cli"}
 
 
-def modules() -> Iterator[tuple[str, Path, ast.Module]]:
+@cache
+def modules() -> list[tuple[str, Path, ast.Module]]:
     """Every module of flip: its dotted name, its file, its source."""
+    found = []
     for path in sorted(FLIP.rglob("*.py")):
         parts = path.relative_to(ROOT).with_suffix("").parts
         name = ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
-        yield name, path, ast.parse(path.read_text(), str(path))
+        found.append((name, path, ast.parse(path.read_text(), str(path))))
+    return found
 
 
 def layer(name: str) -> str:
@@ -128,7 +132,7 @@ def imported(tree: ast.AST, *, for_types: bool = False) -> Iterator[tuple[str, i
     :param for_types: whether to tell what only type checkers read, too: nothing depends on
         that when flip runs.
     """
-    for node in ast.walk(tree) if for_types else to_run(tree):
+    for node in statements(tree, for_types=for_types):
         if isinstance(node, ast.Import):
             for alias in node.names:
                 yield alias.name, node.lineno
@@ -138,16 +142,17 @@ def imported(tree: ast.AST, *, for_types: bool = False) -> Iterator[tuple[str, i
                 yield f"{node.module}.{alias.name}", node.lineno
 
 
+def statements(tree: ast.AST, *, for_types: bool = True) -> Iterator[ast.AST]:
+    """A node and all statements below it; expressions contain none, so they are skipped."""
+    yield tree
+    for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for node in getattr(tree, block, ()):
+            if for_types or not for_type_checkers(node):
+                yield from statements(node, for_types=for_types)
+
+
 def for_type_checkers(node: ast.AST) -> bool:
     return isinstance(node, ast.If) and ast.unparse(node.test).endswith("TYPE_CHECKING")
-
-
-def to_run(tree: ast.AST) -> Iterator[ast.AST]:
-    """All nodes, but for those that are only for type checkers."""
-    yield tree
-    for node in ast.iter_child_nodes(tree):
-        if not for_type_checkers(node):
-            yield from to_run(node)
 
 
 def outside_functions(tree: ast.AST) -> Iterator[ast.AST]:
@@ -165,7 +170,7 @@ def outside_functions(tree: ast.AST) -> Iterator[ast.AST]:
 def used(tree: ast.Module) -> Iterator[tuple[str, int]]:
     """The dotted names that a module uses, written out in full, and where."""
     names = {}
-    for node in ast.walk(tree):
+    for node in statements(tree):
         if isinstance(node, ast.Import):
             names.update({alias.asname or alias.name: alias.name for alias in node.names})
         elif isinstance(node, ast.ImportFrom):
@@ -253,6 +258,8 @@ class SurroundingsTests(SynchronousTestCase):
         found = []
         for name, path, tree in modules():
             lines = [line for target, line in imported(tree) if target.endswith("internet.reactor")]
+            if not lines:
+                continue
             at_import = {
                 line
                 for node in outside_functions(tree)
@@ -312,14 +319,14 @@ class ShapeTests(SynchronousTestCase):
         classes = Counter(
             node.name
             for _, _, tree in modules()
-            for node in ast.walk(tree)
+            for node in statements(tree)
             if isinstance(node, ast.ClassDef) and not node.name.startswith("_")
         )
         assert_that([name for name, count in classes.items() if count > 1], empty())
         renaming = [
             f"{module}: {name.name} as {name.asname}"
             for module, _, tree in modules()
-            for node in ast.walk(tree)
+            for node in statements(tree)
             if isinstance(node, (ast.Import, ast.ImportFrom))
             for name in node.names
             if name.asname not in {None, name.name}

@@ -4,6 +4,7 @@ from hamcrest import assert_that, empty, equal_to, has_item
 from twisted.trial.runner import TestLoader
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.samples import has_sample
 from tests.suites import REAL_FAILOVERS, flatten
 
 
@@ -15,13 +16,17 @@ class SuiteTests(SynchronousTestCase):
     """The suites, loaded as trial loads them."""
 
     def test_division(self):
-        """Every test is in exactly one suite, and the quick one has its real failovers."""
+        """Every test is in a suite, and in both only if it is quick and has a sample."""
         quick, slow = (
             [test.id() for test in flatten(load(f"tests.suites.{name}"))]
             for name in ("quick", "slow")
         )
-        assert_that(len(quick) + len(slow), equal_to(load("tests").countTestCases()))
-        assert_that(set(quick) & set(slow), empty())
+        tests = list(flatten(load("tests")))
+        both = {test.id() for test in tests if has_sample(test)}.intersection(quick)
+        assert_that(len(quick) + len(slow) - len(both), equal_to(len(tests)))
+        assert_that(set(quick) & set(slow), equal_to(both))
+        assert_that(both, has_item("tests.cluster.test_story.StoryTests.test_killed"))
+        assert_that(both, has_item("tests.wire.test_messages.NonsenseTests.test_values"))
         assert_that(set(REAL_FAILOVERS) - set(quick), empty())
         assert_that(quick, has_item(self.id()))
 

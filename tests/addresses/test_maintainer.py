@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from errno import EPERM
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 
@@ -18,6 +18,7 @@ from flip.guard.interface import Deadline
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
 from tests.addresses.case import WELL, ProviderCase, addresses, call, outcome_of
 from tests.kernel.fake import on
+from tests.samples import examples
 
 A = ("ip", "10.0.0.1")
 B = ("ip", "10.0.0.2")
@@ -310,6 +311,7 @@ class ExclusiveTests(ProviderCase):
         self.lifetimes.arm("ip", [A[1], *map(str, range(9999))], 10.0)
         assert_that(self.lifetimes.by(A), equal_to(8.5))
 
+    @settings(max_examples=examples(100))
     @given(st.floats(-5, 60), st.floats(0, 1.0), st.floats(0, 0.1))
     def test_never_outlives(self, left: float, late: float, way: float) -> None:
         """Whatever is told, with the kernel's delay and ours it ends before the grants do."""

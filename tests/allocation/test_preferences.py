@@ -12,8 +12,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.allocation.preferences import PlacementPreferences, divide
 from flip.allocation.topology import Division, shard
+from tests.samples import examples
 
-laws = settings(deadline=None, derandomize=True, max_examples=200)
+laws = settings(deadline=None, derandomize=True, max_examples=examples(200))
 Cluster = tuple[list[str], list[str], frozenset[str], PlacementPreferences]
 
 

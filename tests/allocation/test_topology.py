@@ -12,8 +12,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.allocation.topology import TOPOLOGIES, Division, failover, replicate, shard
 from flip.config.declarations import ONE_OWNER, TYPES
+from tests.samples import examples
 
-laws = settings(deadline=None, derandomize=True, max_examples=200)
+laws = settings(deadline=None, derandomize=True, max_examples=examples(200))
 
 
 @st.composite

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli.page import Cell, Page, lasted, listed, listing
+from tests.samples import examples
 
 
 class Terminal(io.StringIO):
@@ -56,7 +57,7 @@ class PageTests(SynchronousTestCase):
         self.page.table([["a long word"] * 8])
         assert_that(self.lines(), equal_to(["  ".join(["a lon..."] * 8)]))
 
-    @settings(derandomize=True, max_examples=50)
+    @settings(derandomize=True, max_examples=examples(50))
     @given(st.lists(st.lists(st.text(max_size=60), min_size=3, max_size=3), min_size=1))
     def test_fits(self, rows: list[list[str]]) -> None:
         """Whatever is in it, a table of few columns fits and every row is one line."""
@@ -127,7 +128,7 @@ class ListedTests(SynchronousTestCase):
         assert_that(listed(["abc", "def", "ghi"], 11), equal_to("3: abc, ..."))
         assert_that(listed(["abc", "def", "ghi"], 10), equal_to("3"))
 
-    @settings(derandomize=True, max_examples=100)
+    @settings(derandomize=True, max_examples=examples(100))
     @given(st.lists(st.text("ab", min_size=1), max_size=30), st.integers(8, 60))
     def test_never_too_long(self, data: list[str], width: int) -> None:
         """It fits."""

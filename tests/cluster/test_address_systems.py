@@ -18,6 +18,7 @@ from flip.simulation.schedules.clusters import crowded
 from flip.simulation.schedules.generator import CHANGING, generate
 from flip.simulation.schedules.play import play
 from flip.simulation.world import World
+from tests.samples import sampled
 
 ADDRESSES = {"type": "shard", "provider": "address", "config": {"interface": "eth0"}}
 
@@ -51,7 +52,8 @@ class SecondSystemTests(SynchronousTestCase):
 class CrowdTests(SynchronousTestCase):
     """Hundreds of addresses."""
 
-    def test_one_decision(self) -> None:
+    @sampled(4, small=1)
+    def test_one_decision(self, plays) -> None:
         """What is decided for many at once is what each would get, and is decided seldom."""
         step, calls = Situations.step, Counter()
 
@@ -65,6 +67,6 @@ class CrowdTests(SynchronousTestCase):
         self.patch(Situations, "step", compared)
         schedules = (generate(seed) for seed in count(CHANGING))
         provided = (one for one in schedules if "provider" in one.config["cluster"]["system"]["s"])
-        for schedule in islice(provided, 4):
+        for schedule in islice(provided, plays):
             play(replace(schedule, config=crowded(schedule.config)))
         assert_that(0 < 10 * calls["decided"] < calls["asked"], str(calls))

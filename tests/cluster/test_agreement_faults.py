@@ -13,6 +13,7 @@ from flip.errors import CannotAgree
 from flip.simulation.world import World
 from tests.cluster.case import SETTLING, holdings, larger
 from tests.cluster.test_agreement import AgreementCase
+from tests.samples import sampled
 
 # More find more, at a second each. In the last one who has asked is dead when it is asked back.
 SEEDS = (*range(4), 155)
@@ -82,8 +83,9 @@ class FaultTests(AgreementCase):
             world.run(lasting)
             world.heal()
 
-    def test_stories(self) -> None:
+    @sampled(SEEDS, small=SEEDS[-1:])
+    def test_stories(self, seeds) -> None:
         """In the end all wanted servers decide, and serve all data."""
-        for seed in SEEDS:
+        for seed in seeds:
             self.lost = False
             self.play(seed)

@@ -26,6 +26,7 @@ from tests.cluster.case import (
     larger,
 )
 from tests.matchers import has_item, not_
+from tests.samples import sampled
 
 THREE = "192.168.0.3"
 
@@ -260,9 +261,10 @@ class AddingTests(ClusterTestCase):
         self.await_holdings(world, planned(world.base))
         return dark.longest
 
-    def test_nothing_dark(self) -> None:
+    @sampled((2, 3), small=(2,))
+    def test_nothing_dark(self, counts) -> None:
         """Nothing is dark for longer than a handoff, at any pace, on a slow host, too."""
-        for count in (2, 3):
+        for count in counts:
             for pause, boot in ((0.0, 0.5), (3.0, 0.5), (1.0, 4.0)):
                 longest = self.add(count, pause, boot)
                 assert_that(longest, less_than(0.1), f"{count} servers, {pause} s, {boot} s")

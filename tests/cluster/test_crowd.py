@@ -5,10 +5,10 @@ from hamcrest import assert_that, equal_to, less_than
 from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
 from tests.cluster.case import ClusterTestCase, larger
+from tests.samples import sampled
 
-NODES = 24
 CALL = 0.0003  # seconds of CPU charged for each datagram and each timer
-PROCESSORS = 0.15  # at rest, the nodes need half of this
+PROCESSORS = 0.15 / 24  # per node; at rest, a node needs half of this
 SLICE = 0.05  # seconds between adjustments of the nodes' shares
 AT_REST = 6  # datagrams per node and second
 
@@ -16,13 +16,13 @@ AT_REST = 6  # datagrams per node and second
 class CrowdTests(ClusterTestCase):
     """Nodes that start one after another on one host."""
 
-    def setUp(self):
-        self.world = world = World(larger(NODES, NODES), seed=1)
+    def start(self, nodes):
+        self.world = world = World(larger(nodes, nodes), seed=1)
         self.addCleanup(world.close)
         self.share_processors()
         for number, id in enumerate(world.machines):
             world.schedule(0.4 * number, lambda id=id: world.start(id))
-        world.run(0.4 * NODES)
+        world.run(0.4 * nodes)
         self.members = [one.running_node.parts.membership for one in world.machines.values()]
 
     def share_processors(self):
@@ -30,7 +30,7 @@ class CrowdTests(ClusterTestCase):
         machines = self.world.machines.values()
         busy = sum(one.reactor.waiting > 0 for one in machines if one.reactor)
         for machine in machines:
-            machine.slowness = CALL * max(1.0, busy / PROCESSORS)
+            machine.slowness = CALL * max(1.0, busy / (PROCESSORS * len(machines)))
         self.world.schedule(SLICE, self.share_processors)
 
     def sent(self):
@@ -43,10 +43,12 @@ class CrowdTests(ClusterTestCase):
         self.world.run_until(calm, 90)
         before = self.sent()
         self.world.run(10)
-        assert_that((self.sent() - before) / NODES / 10, less_than(1.2 * AT_REST))
+        assert_that((self.sent() - before) / len(self.members) / 10, less_than(1.2 * AT_REST))
 
-    def test_start_and_pause(self):
+    @sampled(24, small=12)
+    def test_start_and_pause(self, nodes):
         """The load ends after startup, and again after half of the nodes were paused for 10 s."""
+        self.start(nodes)
         self.assert_calms_down()
         paused = [*self.world.machines.values()][::2]
         for machine in paused:
@@ -59,9 +61,10 @@ class CrowdTests(ClusterTestCase):
 
 
 class LaggingNodeTests(ClusterTestCase):
-    def test_postponed_claims_are_no_reannouncement(self):
+    @sampled((10, 200), small=(3, 60))
+    def test_postponed_claims_are_no_reannouncement(self, size):
         """A node that publishes its acquisitions late reports one event per `alive` hook."""
-        world = self.cluster(larger(10, 200))
+        world = self.cluster(larger(*size))
         lagging = world["n0"]
         lagging.hook_time = Uniform(0.1, 0.2)
         world.start()

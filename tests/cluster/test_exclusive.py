@@ -39,6 +39,7 @@ from tests.cluster.case import (
 )
 from tests.cluster.test_lives import kinds
 from tests.matchers import has_item, is_not
+from tests.samples import sampled
 
 LEASE = 5.0  # 2 x ping_timeout + 2 x hook_timeout
 WAIT = LEASE * (1 + DRIFT) / (1 - DRIFT)  # for which a voter keeps a grant
@@ -118,9 +119,10 @@ class StartTests(ExclusiveTestCase):
         world.run(SETTLING)
         self.expect(world, ALL_ACTIVE)
 
-    def test_mass_restart(self) -> None:
+    @sampled(range(5))
+    def test_mass_restart(self, seeds) -> None:
         """All at once: what was granted before stands in nobody's way."""
-        for seed in range(5):
+        for seed in seeds:
             world = self.exclusive(seed)
             for id in world.machines:
                 world[id].kill()
@@ -141,12 +143,11 @@ class TakeoverTests(ExclusiveTestCase):
         world.await_served("flip", {ONE, TWO}, DETECTION + WAIT + 1)
         return world.now - began
 
-    def test_kill(self) -> None:
+    @sampled(range(20))
+    def test_kill(self, seeds) -> None:
         """After SIGKILL the guard lets go; it takes at most a lease longer than otherwise."""
-        ordinary = [self.takeover(lambda w: w["flip1"].kill(), seed) for seed in range(20)]
-        later = [
-            self.takeover(lambda w: w["flip1"].kill(), seed, exclusive=True) for seed in range(20)
-        ]
+        ordinary = [self.takeover(lambda w: w["flip1"].kill(), seed) for seed in seeds]
+        later = [self.takeover(lambda w: w["flip1"].kill(), seed, exclusive=True) for seed in seeds]
         assert_that(max(later), less_than(WAIT + TWO_ROUND_TRIPS + HOOK))
         more = statistics.median(later) - statistics.median(ordinary)
         assert_that(more, less_than_or_equal_to(LEASE))
@@ -157,15 +158,17 @@ class TakeoverTests(ExclusiveTestCase):
         world["flip1"].kill()
         world.await_served("flip1", set(), 0.5)
 
-    def test_reboot(self) -> None:
+    @sampled(range(10))
+    def test_reboot(self, seeds) -> None:
         """A machine without power takes as long."""
-        for seed in range(10):
+        for seed in seeds:
             taken = self.takeover(lambda w: w["flip1"].reboot(), seed, exclusive=True)
             assert_that(taken, less_than(WAIT + TWO_ROUND_TRIPS + HOOK))
 
-    def test_freeze(self) -> None:
+    @sampled(range(10))
+    def test_freeze(self, seeds) -> None:
         """A daemon that stands still: the guard lets go before anybody takes over."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.exclusive(seed)
             world["flip1"].freeze()
             world.await_served("flip1", set(), LEASE)
@@ -185,9 +188,10 @@ class TakeoverTests(ExclusiveTestCase):
         self.expect(world, ALL_ACTIVE)
         assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
 
-    def test_cut(self) -> None:
+    @sampled(range(10))
+    def test_cut(self, seeds) -> None:
         """A holder that nobody can reach lets go; the others take over; it gets it back."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.exclusive(seed)
             world.cut(("flip1",), ("flip", "flip2"))
             world.await_served("flip1", set(), LEASE)
@@ -208,9 +212,10 @@ class TakeoverTests(ExclusiveTestCase):
         world.run(SETTLING)
         self.expect(world, ALL_ACTIVE)
 
-    def test_one_way(self) -> None:
+    @sampled(range(5))
+    def test_one_way(self, seeds) -> None:
         """A holder that hears and is not heard, and one that is heard and does not hear."""
-        for seed in range(5):
+        for seed in seeds:
             for one, other in ((("flip1",), ("flip", "flip2")), (("flip", "flip2"), ("flip1",))):
                 world = self.exclusive(seed)
                 world.cut(one, other, one_way=True)
@@ -219,9 +224,10 @@ class TakeoverTests(ExclusiveTestCase):
                 world.run(SETTLING)
                 self.expect(world, ALL_ACTIVE)
 
-    def test_slow_hooks(self) -> None:
+    @sampled(range(10))
+    def test_slow_hooks(self, seeds) -> None:
         """Hooks that take all the time that they may are over before the lease is."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.exclusive(seed)
             for event in ("alive", "down"):
                 world["flip1"].slow.add((event, TWO))
@@ -230,9 +236,10 @@ class TakeoverTests(ExclusiveTestCase):
             world.cut(("flip1",), ("flip", "flip2"))
             world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
 
-    def test_hanging_alive(self) -> None:
+    @sampled(range(10))
+    def test_hanging_alive(self, seeds) -> None:
         """An `alive` that hangs is killed in time for `down`."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.exclusive(seed)
             world["flip1"].hanging.add(("alive", TWO))
             world["flip1"].slow.add(("down", TWO))
@@ -255,9 +262,10 @@ class TakeoverTests(ExclusiveTestCase):
         world.cut(("n0",), ("n1", "n2"))
         world.run_until(lambda: holdings(world)["n1"] | holdings(world)["n2"] == everything, 15)
 
-    def test_drift(self) -> None:
+    @sampled(range(20))
+    def test_drift(self, seeds) -> None:
         """The holder's clock as slow as may be, the voters' as fast: still never two."""
-        for seed in range(20):
+        for seed in seeds:
             world = self.cluster(system(exclusive=True), seed)
             for id in world.machines:
                 world[id].drift = -DRIFT if id == "flip1" else DRIFT
@@ -290,9 +298,10 @@ class VoterTests(ExclusiveTestCase):
         self.expect(world, ALL_ACTIVE)
         assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
 
-    def test_without_disk(self) -> None:
+    @sampled(range(10))
+    def test_without_disk(self, seeds) -> None:
         """One that lost its disk grants nothing until what it may have granted is over (E-d)."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.exclusive(seed)
             # flip1 holds by itself and by flip2, which forgets; flip would be granted by flip2.
             world.cut(("flip1",), ("flip",))
@@ -349,11 +358,12 @@ class VoterTests(ExclusiveTestCase):
         assert_that(self.owner(world, TWO), equal_to("flip1"))
         assert_that(self.granted(world, "flip2", TWO), equal_to("flip1"))
 
-    def test_loss(self) -> None:
+    @sampled(600, small=120)
+    def test_loss(self, seconds) -> None:
         """At 20 % loss renewals keep every lease for ten minutes."""
         world = self.exclusive()
         world.network.loss = 0.2
-        world.run(600)
+        world.run(seconds)
         assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
         assert_that([event for _, event, _ in world["flip"].runs[3:]], is_not(has_item("down")))
 
@@ -398,10 +408,11 @@ class HandoffTests(ExclusiveTestCase):
         world.run_until(lambda: TWO in world["flip"].held(), 8)
         return world.now - released
 
-    def test_leave(self) -> None:
+    @sampled(range(30))
+    def test_leave(self, seeds) -> None:
         """At a clean stop it takes at most two round trips longer."""
-        ordinary = [self.handoff(seed) for seed in range(30)]
-        exclusive = [self.handoff(seed, exclusive=True) for seed in range(30)]
+        ordinary = [self.handoff(seed) for seed in seeds]
+        exclusive = [self.handoff(seed, exclusive=True) for seed in seeds]
         assert_that(max(exclusive), less_than(max(ordinary) + TWO_ROUND_TRIPS))
         more = statistics.median(exclusive) - statistics.median(ordinary)
         assert_that(more, less_than(TWO_ROUND_TRIPS))
@@ -418,9 +429,10 @@ class HandoffTests(ExclusiveTestCase):
         world.await_served("flip1", {TWO}, 1)
         assert_that(world.now - released, less_than(2 * TWO_ROUND_TRIPS))
 
-    def test_lost_release(self) -> None:
+    @sampled(range(20))
+    def test_lost_release(self, seeds) -> None:
         """A release that got lost is asked for: nobody waits until the lease is over."""
-        for seed in range(20):
+        for seed in seeds:
             world = self.exclusive(seed)
             world["flip1"].leave()
             world.network.loss = 0.6

@@ -5,18 +5,20 @@ from __future__ import annotations
 from hamcrest import assert_that, equal_to, greater_than, has_length, less_than
 
 from tests.cluster.case import ALL_ACTIVE, TWO, ClusterTestCase
+from tests.samples import sampled
 
 
 class LastWordTests(ClusterTestCase):
     """flip1 was cut off, flip has taken over what it holds, and the cut heals."""
 
-    def test_loser_is_silent(self) -> None:
+    @sampled(range(10))
+    def test_loser_is_silent(self, seeds) -> None:
         """Only the one that keeps a data point announces it (K9).
 
         The loser's announcement would draw the neighbours away from the winner and
         leave them dark as soon as the loser has let go.
         """
-        for seed in range(10):
+        for seed in seeds:
             world = self.story(seed)
             world.cut(("flip1",), world.others("flip1"))
             world.await_served("flip", {*ALL_ACTIVE["flip"], TWO}, 10)

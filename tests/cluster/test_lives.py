@@ -23,6 +23,7 @@ from tests.cluster.case import (
     larger,
 )
 from tests.matchers import has_item
+from tests.samples import sampled
 
 
 def kinds(machine: Machine) -> list[str]:
@@ -33,9 +34,10 @@ def kinds(machine: Machine) -> list[str]:
 class OrphanTests(ClusterTestCase):
     """Hooks that outlive the process that ran them."""
 
-    def test_killed(self) -> None:
+    @sampled(range(10))
+    def test_killed(self, seeds) -> None:
         """A `down` of a killed process does not take away what the next one serves."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.story(seed)
             flip1 = world["flip1"]
             flip1.slow.add(("down", TWO))
@@ -47,9 +49,10 @@ class OrphanTests(ClusterTestCase):
             world.run(SETTLING + 10)
             self.expect(world, ALL_ACTIVE)
 
-    def test_stopped(self) -> None:
+    @sampled(range(10))
+    def test_stopped(self, seeds) -> None:
         """Nor does one that a clean stop gave up waiting for: it ends with the process."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.story(seed)
             flip1 = world["flip1"]
             flip1.slow.add(("down", TWO))
@@ -67,9 +70,10 @@ class OrphanTests(ClusterTestCase):
 class StallTests(ClusterTestCase):
     """SIGSTOP and SIGCONT."""
 
-    def test_long_freeze(self) -> None:
+    @sampled(range(10))
+    def test_long_freeze(self, seeds) -> None:
         """A node that stood still finds out first, and lets go of nothing it keeps."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.story(seed)
             self.invariants.overlaps.limit = 0.3
             world["flip1"].freeze()
@@ -82,9 +86,10 @@ class StallTests(ClusterTestCase):
             word = [at for at, event, _ in world["flip1"].runs if event == "alive"]
             assert_that(max(word), greater_than(max(let_go)), f"seed {seed}")
 
-    def test_thaw(self) -> None:
+    @sampled(range(20))
+    def test_thaw(self, seeds) -> None:
         """A node that stood still asks at once, and only answers to that bring it in touch."""
-        for seed in range(20):
+        for seed in seeds:
             world = self.story(seed)
             world.run(world.rng.uniform(0, 3))
             world["flip1"].freeze()
@@ -95,9 +100,10 @@ class StallTests(ClusterTestCase):
             took = world.await_touch("flip1", 1)
             assert_that(took, less_than(0.02), f"seed {seed}")
 
-    def test_short_freeze(self) -> None:
+    @sampled(range(10))
+    def test_short_freeze(self, seeds) -> None:
         """A pause shorter than a probe's time is no failure."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.story(seed)
             for _ in range(5):
                 world["flip1"].freeze()
@@ -109,9 +115,10 @@ class StallTests(ClusterTestCase):
             )
             self.expect(world, ALL_ACTIVE)
 
-    def test_voter_freezes(self) -> None:
+    @sampled(range(10))
+    def test_voter_freezes(self, seeds) -> None:
         """A node that stood still does not accuse those whose answers it has not read yet."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.story(seed)
             world["flip2"].freeze()
             world.run(1.4)
@@ -290,9 +297,10 @@ class HookTests(ClusterTestCase):
 class DoubleTests(ClusterTestCase):
     """Two processes with one id (M5)."""
 
-    def test_double(self) -> None:
+    @sampled(range(5))
+    def test_double(self, seeds) -> None:
         """The younger one lets go of everything and stops; the elder goes on and says so."""
-        for seed in range(5):
+        for seed in seeds:
             world = self.story(seed)
             twin = Machine(world, world["flip1"].config, MemoryDisk("twin"))
             me = replace(twin.config.me, ip="10.0.0.9")
@@ -317,9 +325,9 @@ class DoubleTests(ClusterTestCase):
 class ManyTests(ClusterTestCase):
     """What one death costs among many."""
 
-    def fifty(self) -> World:
-        """Fifty nodes that have settled."""
-        world = self.cluster(larger(50, 0))
+    def settled(self, count: int) -> World:
+        """Return a cluster of `count` nodes that have settled."""
+        world = self.cluster(larger(count, 0))
         world.start()
         nodes = [machine.running_node for machine in world.machines.values()]
         world.run_until(
@@ -327,9 +335,10 @@ class ManyTests(ClusterTestCase):
         )
         return world
 
-    def test_sweep_ends(self) -> None:
+    @sampled(50, small=20)
+    def test_sweep_ends(self, count) -> None:
         """The doubt about one dead member does not make everybody probe everybody for ever (S1)."""
-        world = self.fifty()
+        world = self.settled(count)
         world.run(5)
         idle = packets(world, 5)
         world["n7"].kill()
@@ -337,14 +346,15 @@ class ManyTests(ClusterTestCase):
         assert_that(
             [m.state("n7") for m in world.machines.values() if m.node], only_contains(State.DOWN)
         )
-        assert_that(death, less_than(49 * 150))
+        assert_that(death, less_than((count - 1) * 150))
         # Everybody goes on looking for it in turn, and that is all.
         assert_that(packets(world, 5), less_than(1.3 * idle))
 
-    def test_many_deaths(self) -> None:
-        """A third of fifty nodes dies at once: all are found, nobody else is."""
-        world = self.fifty()
-        dead = random.Random(1).sample(sorted(world.machines), 16)
+    @sampled(50, small=15)
+    def test_many_deaths(self, count) -> None:
+        """A third of the nodes dies at once: all are found, nobody else is."""
+        world = self.settled(count)
+        dead = random.Random(1).sample(sorted(world.machines), count // 3)
         for id in dead:
             world[id].kill()
         live = [m for m in world.machines.values() if m.node]

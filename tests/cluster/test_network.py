@@ -22,6 +22,7 @@ from tests.cluster.case import (
     larger,
     system,
 )
+from tests.samples import sampled
 
 PAIRS = (("flip", "flip1"), ("flip", "flip2"), ("flip1", "flip2"))
 
@@ -40,9 +41,10 @@ def downs(world: World) -> list[str]:
 class LossTests(ClusterTestCase):
     """Datagrams that are lost, doubled, late and out of order."""
 
-    def test_loss(self) -> None:
+    @sampled(range(3, 6))
+    def test_loss(self, seeds) -> None:
         """At 30 % loss on every link nobody is falsely down in ten minutes."""
-        for seed in range(3, 6):
+        for seed in seeds:
             world = self.story(seed)
             world.network.loss = 0.3
             world.run(600)
@@ -57,9 +59,10 @@ class LossTests(ClusterTestCase):
             world.start()
             self.await_holdings(world, ALL_ACTIVE, 10)
 
-    def test_disorder(self) -> None:
+    @sampled(range(3))
+    def test_disorder(self, seeds) -> None:
         """Doubled and reordered datagrams change nothing, not even during failures."""
-        for seed in range(3):
+        for seed in seeds:
             world = self.story(seed)
             world.network.duplication = 0.5
             world.network.latency = Uniform(0.0005, 0.15)
@@ -163,9 +166,10 @@ class PartitionTests(ClusterTestCase):
         world.run(5)
         self.expect(world, ALL_ACTIVE)
 
-    def test_last_word(self) -> None:
+    @sampled(range(20))
+    def test_last_word(self, seeds) -> None:
         """After the heal the one that keeps a data point announces it at once, and again (R6)."""
-        for seed in range(20):
+        for seed in seeds:
             world = self.story(seed)
             world.cut(["flip1"], world.others("flip1"))
             world.await_served("flip", {ONE, TWO}, SETTLING)
@@ -189,10 +193,11 @@ class PartitionTests(ClusterTestCase):
             # The rotation finds the heal within an interval, or a probe under way does.
             assert_that(max(word) - healed, less_than(2.0), f"seed {seed}")
 
-    def test_reunion(self) -> None:
+    @sampled((0.0, 0.3, 1.0, 2.0), small=(1.0,))
+    def test_reunion(self, pauses) -> None:
         """A total cut of 15 s heals pair by pair, in every order: nothing moves."""
         for order in permutations(PAIRS):
-            for pause in (0.0, 0.3, 1.0, 2.0):
+            for pause in pauses:
                 world = self.story()
                 world.cut_all()
                 world.run(15)

@@ -19,6 +19,7 @@ from tests.cluster.case import (
     holdings,
     larger,
 )
+from tests.samples import sampled
 
 
 class StoryTests(ClusterTestCase):
@@ -32,9 +33,10 @@ class StoryTests(ClusterTestCase):
         world.run(20)
         self.expect(world, ALL_ACTIVE)
 
-    def test_killed(self) -> None:
+    @sampled(range(10))
+    def test_killed(self, seeds) -> None:
         """A killed owner's data has a new owner within an interval and a probe's time."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.story(seed)
             world["flip1"].reboot()
             took = self.await_holdings(world, FLIP1_DOWN)
@@ -58,9 +60,10 @@ class StoryTests(ClusterTestCase):
         self.expect(world, ALL_ACTIVE)
         assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 
-    def test_nobody_reaches_anybody(self) -> None:
+    @sampled(range(5))
+    def test_nobody_reaches_anybody(self, seeds) -> None:
         """Nobody can agree, so nothing moves: neither while it lasts nor afterwards."""
-        for seed in range(5):
+        for seed in seeds:
             self.cut_all(self.story(seed))
 
     def cut_all(self, world: World) -> None:
@@ -99,9 +102,10 @@ class StartTests(ClusterTestCase):
         world.start("flip", "flip2")
         self.await_holdings(world, FLIP1_DOWN, 10)
 
-    def test_mass_restart(self) -> None:
+    @sampled(range(5))
+    def test_mass_restart(self, seeds) -> None:
         """All processes are killed and come back: everybody keeps what it had."""
-        for seed in range(5):
+        for seed in seeds:
             world = self.story(seed)
             for machine in world.machines.values():
                 machine.kill()
@@ -180,9 +184,10 @@ class StartTests(ClusterTestCase):
 class LeaveTests(ClusterTestCase):
     """A clean stop (R5)."""
 
-    def test_handoff(self) -> None:
+    @sampled(range(10))
+    def test_handoff(self, seeds) -> None:
         """Everything is let go of and taken over, without a moment of two owners, within 10 s."""
-        for seed in range(10):
+        for seed in seeds:
             world = self.story(seed)
             world["flip1"].leave()
             took = self.await_holdings(world, FLIP1_DOWN)
@@ -236,17 +241,18 @@ class LeaveTests(ClusterTestCase):
 class LargerTests(ClusterTestCase):
     """More than three."""
 
-    def test_ten_nodes(self) -> None:
+    @sampled(10, small=2)
+    def test_ten_nodes(self, share) -> None:
         """Two of ten die and come back: an even division all along, and it moves back."""
-        world = self.cluster(larger(10, 100))
+        world = self.cluster(larger(10, 10 * share))
         world.start()
         world.run_until(
-            lambda: at_rest(world) and all(len(h) == 10 for h in holdings(world).values()), 20
+            lambda: at_rest(world) and all(len(h) == share for h in holdings(world).values()), 20
         )
         before = holdings(world)
         for id in ("n3", "n7"):
             world[id].reboot()
-        world.run_until(lambda: sum(map(len, holdings(world).values())) == 100, 20)
+        world.run_until(lambda: sum(map(len, holdings(world).values())) == 10 * share, 20)
         world.run(10)
         counts = [len(held) for id, held in holdings(world).items() if id not in ("n3", "n7")]
         assert_that(max(counts) - min(counts), less_than(2))

@@ -7,6 +7,7 @@ from hamcrest import assert_that, close_to, contains_string, empty, equal_to, ha
 from flip.monitoring.systemd_reporter import QUORUM_WAIT, STARTUP_LIMIT, SystemdReporter
 from flip.wire.messages import Status
 from tests.cluster.case import ALL_ACTIVE, SETTLING, ClusterTestCase, holdings, larger, system
+from tests.samples import sampled
 
 
 class RecordingLink:
@@ -45,9 +46,10 @@ class ReporterTests(ClusterTestCase):
     def await_ready(self, world, link, limit=SETTLING):
         return world.run_until(lambda: bool(link.values("READY")), limit)
 
-    def test_rolling_restart(self):
+    @sampled(range(5))
+    def test_rolling_restart(self, seeds):
         """At READY the failback is complete, and every peer knows that the node is active."""
-        for seed in range(5):
+        for seed in seeds:
             world = self.cluster(larger(3, 6), seed)
             world.start()
             world.run(SETTLING)

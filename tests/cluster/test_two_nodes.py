@@ -14,6 +14,7 @@ from hamcrest import assert_that, equal_to, greater_than, has_length, less_than
 
 from flip.simulation.world import World
 from tests.cluster.case import DETECTION, ONE, SETTLING, TWO, ClusterTestCase, at_rest, holdings
+from tests.samples import sampled
 
 PAGE = Path(__file__).parent.parent.parent / "docs" / "guides" / "two-nodes.md"
 GATEWAY = "10.0.0.254"
@@ -411,9 +412,10 @@ class LossTests(TwoNodes):
 
     settings: ClassVar[dict[str, Any]] = {"witness": {"ping": [GATEWAY]}}
 
-    def test_loss(self) -> None:
+    @sampled(range(3))
+    def test_loss(self, seeds) -> None:
         """At 10 % on every link, the witness's included, nothing moves in ten minutes."""
-        for seed in range(3):
+        for seed in seeds:
             world = self.two(seed)
             world.network.loss = 0.1
             ran = [len(machine.runs) for machine in world.machines.values()]

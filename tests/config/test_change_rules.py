@@ -8,12 +8,13 @@ from itertools import pairwise
 from typing import Any
 
 from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, has_length
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flip.config import Config
 from flip.config.change_rules import changes, counts_otherwise, obstacles
 from tests.config.case import ConfigurationCase
+from tests.samples import examples
 
 Change = Callable[[dict[str, Any]], Any]
 
@@ -109,6 +110,7 @@ class ObstacleTests(SuccessionCase):
         [refusal] = self.refused(lambda new: new.update(state_dir="/elsewhere"))
         assert_that(refusal, contains_string("cannot be changed without a restart"))
 
+    @settings(max_examples=examples(100))
     @given(before=st.integers(1, 9), first=st.integers(0, 9), after=st.integers(1, 9))
     def test_law(self, before: int, first: int, after: int) -> None:
         """Of what may follow no two quorums are without a common server."""

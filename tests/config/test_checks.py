@@ -17,7 +17,7 @@ from hamcrest import (
     none,
     starts_with,
 )
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flip.config import Check
@@ -25,6 +25,7 @@ from flip.config.checks import host_and_port
 from flip.errors import ConfigError
 from flip.programs.hooks import find_hooks
 from tests.config.case import ConfigurationCase
+from tests.samples import examples
 
 PLACE = "cluster.system.ip.check"
 
@@ -154,6 +155,7 @@ class CheckTests(ConfigurationCase):
         hint = "unknown setting; it belongs in cluster.system.NAME.check"
         assert_that(self.problems(), equal_to([f"cluster.system.ip.fall: {hint}"]))
 
+    @settings(max_examples=examples(100))
     @given(st.ip_addresses(v=6), st.integers(1, 65535))
     def test_addresses(self, address: Any, port: int) -> None:
         """Every IPv6 address can be written."""

@@ -7,12 +7,13 @@ import re
 from typing import Any
 
 from hamcrest import assert_that, equal_to
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.encoding import plain
 from tests.config.strategies import anything
+from tests.samples import examples
 
 BETWEEN = ("", " ", "\n", '// a "comment", [\n', "# it's\n", "/* {,} */", "/**/", "/* *\n/ ***/")
 TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[\[\]{},:]|[^\s\[\]{},:"]+')
@@ -34,12 +35,14 @@ def commented(draw: st.DrawFn) -> tuple[Any, str]:
 class PlainTests(SynchronousTestCase):
     """What is left of a file."""
 
+    @settings(max_examples=examples(100))
     @given(commented())
     def test_comments(self, written: tuple[Any, str]) -> None:
         """Without comments it is JSON of the same value."""
         value, text = written
         assert_that(json.dumps(json.loads(plain(text))), equal_to(json.dumps(value)))
 
+    @settings(max_examples=examples(100))
     @given(anything)
     def test_json(self, value: Any) -> None:
         """JSON is left as it is, whatever its texts look like."""

@@ -1,7 +1,7 @@
 """`flip.config.conformance` agrees with jsonschema."""
 
 from hamcrest import assert_that, equal_to
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -9,6 +9,7 @@ from flip.config.address_settings import CONFIG
 from flip.config.conformance import _KEYWORDS, conforms
 from flip.config.schema import _validator
 from flip.config.settings import schema
+from tests.samples import examples
 
 
 def subschemas(one):
@@ -53,6 +54,7 @@ class ConformanceTests(SynchronousTestCase):
             for value in (*EDGES, *(limit + step for limit in limits for step in (-1, 0, 1))):
                 self.assert_agrees(value, one)
 
+    @settings(max_examples=examples(100))
     @given(VALUES)
     def test_nested_values(self, value):
         for one in SCHEMAS:

@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.document import MAX_SIZE, UnparsableDocument, parse, read
 from tests.config.strategies import anything
+from tests.samples import examples
 
 
 def problem_in(content: bytes | str) -> str:
@@ -168,6 +169,7 @@ class InnerTests(SynchronousTestCase):
         """Whatever a file holds, there is a value, or a reason why there is none."""
         problem_in(content)
 
+    @settings(max_examples=examples(100))
     @given(anything)
     def test_json(self, value: Any) -> None:
         """What is JSON is read as json reads it."""

@@ -21,6 +21,7 @@ from flip.errors import ConfigError
 from tests.config.case import ENVIRON, ConfigurationCase
 from tests.config.strategies import anything, good, nearly_good
 from tests.matchers import is_not
+from tests.samples import examples
 
 EXAMPLE = Path(flip.__file__).parent.parent / "etc" / "flip.json"
 
@@ -314,7 +315,7 @@ class LawTests(SynchronousTestCase):
         self.path.write_text(json.dumps(description, **style))
         return load(self.path, environ=ENVIRON)
 
-    @settings(max_examples=150)
+    @settings(max_examples=examples(150))
     @given(nearly_good() | anything)
     def test_never_a_traceback(self, description: Any) -> None:
         """Whatever is in it, a file is good or has a report of at least one line."""
@@ -326,7 +327,7 @@ class LawTests(SynchronousTestCase):
             lines = str(error).split("\n")
             assert_that([line for line in lines if not line.isprintable()], empty())
 
-    @settings(max_examples=50)
+    @settings(max_examples=examples(50))
     @given(good())
     def test_round_trip(self, description: dict[str, Any]) -> None:
         """Every value of a good file is found again."""
@@ -354,7 +355,7 @@ class LawTests(SynchronousTestCase):
                 if setting in system:
                     assert_that(found_system[setting], equal_to(system[setting]))
 
-    @settings(max_examples=25)
+    @settings(max_examples=examples(25))
     @given(good(), st.randoms())
     def test_order_of_the_file(self, description: dict[str, Any], rng: random.Random) -> None:
         """How a file is sorted and laid out makes no difference."""

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config.canonical import equivalent
 from flip.config.change_rules import differences
 from flip.config.merge import merge
+from tests.samples import examples
 
 
 def file(data="ab", servers="xy", config=None, **top):
@@ -81,7 +82,7 @@ class MergeTests(SynchronousTestCase):
         assert_that(len(merge(base, ours, theirs).conflicts), equal_to(1))
         assert_that(differences(base, ours), equal_to(["cluster.system.s.config.data: changed"]))
 
-    @settings(derandomize=True, max_examples=200)
+    @settings(derandomize=True, max_examples=examples(200))
     @given(FILES, FILES, FILES)
     def test_laws(self, base, ours, theirs):
         """No edit changes nothing, no concurrent change gives the file, and twice is once."""

@@ -17,6 +17,7 @@ from flip.consensus.acceptor_store import AcceptorStore, read
 from flip.consensus.paxos import Decision, Members, Outcome, Paxos
 from flip.errors import SyncFailed
 from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
+from tests.samples import sampled
 
 PATIENCE = 1.0  # seconds until a question has failed
 
@@ -214,9 +215,10 @@ class CouncilTests(SynchronousTestCase):
             assert_that(tags.count(tag), equal_to(expected), f"{where}, change {tag}")
         assert_that(tags.count(tag) < 2, equal_to(True), f"{where}, change {tag} twice")
 
-    def test_laws(self) -> None:
+    @sampled(range(150))
+    def test_laws(self, seeds) -> None:
         """One revision for each number, each change once or never, and what is told is true."""
-        for seed in range(150):
+        for seed in seeds:
             self.play(seed)
 
 

@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterable
 
 from hamcrest import assert_that, close_to, empty, equal_to, greater_than, less_than, none
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,6 +14,7 @@ from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.claimant import FEWEST_TRIES, Claimant
 from flip.exclusive.lease import NOTICE, RENEWALS, LeaseTerms
 from flip.wire.messages import ClaimNumber
+from tests.samples import examples
 
 VOTERS = ("v1", "v2", "v3")
 TERMS = LeaseTerms(VOTERS, 5.0, 1.3)
@@ -266,6 +267,7 @@ class RenewalTests(ClaimantTestCase):
         self.answer("v1", first)
         assert_that(self.claimant.grants("a"), equal_to({"v1": 1001.0}))
 
+    @settings(max_examples=examples(100))
     @given(st.lists(st.tuples(st.sampled_from(VOTERS), st.floats(0, 2), st.booleans())))
     def test_law(self, steps: list[tuple[str, float, bool]]) -> None:
         """Whatever is asked and answered when: a quorum was asked less than the permit ago."""

@@ -16,6 +16,7 @@ from flip.guard.messages import Disarm, Ended, GuardPing, GuardPong, Kill, Run, 
 from flip.guard.running import LONGEST, SLACK, extended
 from flip.guard.takeover import EVICTION, OrphanedHook
 from tests.guard.post import TIMEOUT, A, B, Bed, call
+from tests.samples import examples
 
 
 class SentryTestCase(SynchronousTestCase):
@@ -574,7 +575,7 @@ class LawTests(SynchronousTestCase):
         max_size=30,
     )
 
-    @settings(max_examples=500, deadline=None)
+    @settings(max_examples=examples(500), deadline=None)
     @given(steps=STEPS)
     def test_one_hook_and_every_order_ends(self, steps: list[tuple[object, ...]]) -> None:
         """Hooks of a data point never overlap, each order ends once, and nothing stays live.

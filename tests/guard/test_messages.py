@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from hamcrest import assert_that, equal_to
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -27,6 +27,7 @@ from flip.guard.messages import (
     encode,
 )
 from flip.programs.call import Hook, HookCall
+from tests.samples import examples
 
 # Any text: a data point may hold newlines, a path bytes that are no UTF-8.
 TEXT = st.text(st.characters(exclude_categories=()), max_size=8)
@@ -63,6 +64,7 @@ REPORTS = st.one_of(
 class MessageTests(SynchronousTestCase):
     """Orders and reports."""
 
+    @settings(max_examples=examples(100))
     @given(ORDERS)
     def test_orders(self, order: Order) -> None:
         """Every order is one line, and comes out as it went in."""

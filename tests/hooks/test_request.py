@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 
 from hamcrest import assert_that, contains_string, equal_to
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.hooks.failure import REFUSED, HookError
 from flip.hooks.request import read_address, read_interface, read_request
+from tests.samples import examples
 
 
 class RequestTests(SynchronousTestCase):
@@ -67,6 +68,7 @@ class RequestTests(SynchronousTestCase):
         for arguments in ((), ("192.0.2.1",), ("192.0.2.1", "{}", "x")):
             assert_that(self.refusal(*arguments), contains_string("expected an address and a"))
 
+    @settings(max_examples=examples(100))
     @given(st.text(), st.text() | st.recursive(st.none() | st.text(), st.lists).map(json.dumps))
     def test_nonsense(self, datum: str, config: str) -> None:
         """Whatever the arguments are, the result is a request or a `HookError`."""

@@ -10,6 +10,7 @@ from hamcrest import assert_that, contains_string, greater_than, has_entries
 from tests.importer import fuzz
 from tests.importer.files import FileTestCase
 from tests.importer.fuzz_seeds import CLUSTERS, NODES, WITNESS
+from tests.samples import sampled
 
 
 class FuzzTests(FileTestCase):
@@ -25,8 +26,9 @@ class FuzzTests(FileTestCase):
             directory = Path(tempfile.mkdtemp(dir=self.directory))
             assert_that(fuzz.is_imported(fuzz.prepare(files, NODES + WITNESS, directory)), files)
 
-    def test_sample(self):
-        outcomes, output = self.run_cases(60)
+    @sampled(60, small=20)
+    def test_sample(self, cases):
+        outcomes, output = self.run_cases(cases)
         expected = has_entries(imported=greater_than(0), refused=greater_than(0), failed=0)
         assert_that(outcomes, expected, output)
 

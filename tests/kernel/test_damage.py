@@ -12,6 +12,7 @@ from flip.errors import AddressError
 from flip.kernel.exchange import ATTEMPTS
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress
 from tests.kernel.scripted import Bench, Entry
+from tests.samples import examples
 
 ADDRESSES = [Address("eth0", "10.0.0.1", 32), Address("eth0", "fd00::1", 128)]
 # Where a message is damaged, and what the byte there becomes; None: it is cut off.
@@ -36,7 +37,7 @@ def damaged(datagram: bytes, damage: list[tuple[int, int | None]]) -> bytes:
 class DamageTests(SynchronousTestCase):
     """Answers, listings and news with wrong bytes."""
 
-    @settings(max_examples=150, deadline=None, derandomize=True)
+    @settings(max_examples=examples(150), deadline=None, derandomize=True)
     @given(st.lists(damages, min_size=1, max_size=12), damages)
     def test_any_damage(
         self, answers: list[list[tuple[int, int | None]]], news: list[tuple[int, int | None]]

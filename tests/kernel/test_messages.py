@@ -19,6 +19,7 @@ from flip.kernel import rtnetlink
 from flip.kernel import rtnetlink as messages
 from flip.kernel.interface import Address, label_fits
 from flip.kernel.rtnetlink import Message, Request, RequestResult
+from tests.samples import examples
 
 LITTLE = sys.byteorder == "little"
 NOT_LITTLE = None if LITTLE else "the expected bytes are those of a little-endian machine"
@@ -175,7 +176,7 @@ class AnswerTests(SynchronousTestCase):
 class LawTests(SynchronousTestCase):
     """What holds for all addresses, and for all bytes."""
 
-    @settings(max_examples=300, deadline=None)
+    @settings(max_examples=examples(300), deadline=None)
     @given(
         places(),
         st.integers(1, 2**31 - 1),
@@ -196,14 +197,14 @@ class LawTests(SynchronousTestCase):
             equal_to((number, *address[1:], 0, valid, whole, True, 0, None)),
         )
 
-    @settings(max_examples=300, deadline=None)
+    @settings(max_examples=examples(300), deadline=None)
     @given(addresses6)
     def test_spelling(self, ip: str) -> None:
         """Addresses are spelled as `ipaddress` does."""
         packed = ipaddress.ip_address(ip).packed
         assert_that(rtnetlink.spelling(socket.AF_INET6, packed), equal_to(ip))
 
-    @settings(max_examples=300, deadline=None)
+    @settings(max_examples=examples(300), deadline=None)
     @given(st.lists(st.tuples(st.integers(0, 0xFFFF), st.integers(0, 0xFFFF), st.binary())))
     def test_framing(self, requests: list[tuple[int, int, bytes]]) -> None:
         """Any requests, one after another, come out again."""
@@ -214,7 +215,7 @@ class LawTests(SynchronousTestCase):
         asked = [(kind, flags | 1, payload) for kind, flags, payload in requests]
         assert_that(found, equal_to(asked))
 
-    @settings(max_examples=300, deadline=None)
+    @settings(max_examples=examples(300), deadline=None)
     @given(st.dictionaries(st.integers(0, 0x3FFF), st.binary(max_size=300)))
     def test_attributes(self, values: dict[int, bytes]) -> None:
         """Any attributes come out again, also as nested ones."""
@@ -222,13 +223,13 @@ class LawTests(SynchronousTestCase):
         found = messages.attributes(memoryview(data))
         assert_that({kind: bytes(value) for kind, value in found.items()}, equal_to(values))
 
-    @settings(max_examples=1000, deadline=None)
+    @settings(max_examples=examples(1000), deadline=None)
     @given(st.binary(max_size=200))
     def test_rubbish(self, data: bytes) -> None:
         """Any bytes are read, or refused with one kind of error."""
         self.read_all(data)
 
-    @settings(max_examples=1000, deadline=None)
+    @settings(max_examples=examples(1000), deadline=None)
     @given(places(), st.data())
     def test_damaged(self, address: Address, data: st.DataObject) -> None:
         """So is a message with some bytes changed, or cut off."""

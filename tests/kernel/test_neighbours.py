@@ -20,6 +20,7 @@ from flip.kernel.linux import PROBE_LIMIT
 from flip.kernel.sockets import ICMPV6_FILTER, SO_ATTACH_FILTER
 from tests.kernel.scripted import MACS, NO_ARP, RUNNING, UP, Bench, Interface
 from tests.matchers import contains_exactly, not_
+from tests.samples import examples
 from tests.sockets import FakeSocket
 
 ADDRESS = Address("eth0", "192.0.2.7", 32)
@@ -418,7 +419,7 @@ class ParseTests(SynchronousTestCase):
         for broken in (message[:-1], b"\x87" + message[1:], message[:25] + b"\0" + message[26:]):
             assert_that(probe.read_advertisement(broken), equal_to(None))
 
-    @settings(max_examples=500, deadline=None)
+    @settings(max_examples=examples(500), deadline=None)
     @given(st.binary(max_size=120))
     @example(advertisement(STRANGER, OWN6)[:24] + b"\2\0")
     def test_rubbish(self, data: bytes) -> None:

@@ -32,6 +32,7 @@ from tests.kernel.scripted import (
     message,
 )
 from tests.matchers import has_entries, has_item, has_items
+from tests.samples import examples
 
 PLACE: Place = (2, b"\x0a\0\0\x01", 32)
 ADDRESS = Address("eth0", "10.0.0.1", 32)
@@ -499,7 +500,7 @@ class HistoryTests(SynchronousTestCase):
         max_size=25,
     )
 
-    @settings(max_examples=150, deadline=None)
+    @settings(max_examples=examples(150), deadline=None)
     @given(STEPS)
     def test_told(self, steps: list[tuple[str, int, int]]) -> None:
         """In the end, what is known is what is there, and so is what was told."""

@@ -46,6 +46,7 @@ from flip.wire.seal import PROTOCOL_VERSION, Seal, Transport
 from tests.configuration import DIGEST, config, system
 from tests.matchers import all_of, has_item
 from tests.membership.stack import BIRTH, KEY, ME, PEER, Member, Node
+from tests.samples import examples
 from tests.wire.samples import nonsense
 
 SOMEWHERE = ("192.0.2.1", 4711)
@@ -345,7 +346,7 @@ class StrangerTests(NodeTestCase):
 class HostileMemberTests(NodeTestCase):
     """A member with the key may lie, but not crash a node or make it grow without bound."""
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(st.integers(0, 8), st.lists(nonsense, max_size=6))
     def test_nonsense(self, tag: int, fields: list[Any]) -> None:
         """Any value under any tag: taken or dropped, and the next ping is answered."""
@@ -518,7 +519,7 @@ class HostileMemberTests(NodeTestCase):
 class PacketSizeTests(SynchronousTestCase):
     """No packet exceeds `max_packet`, whoever is told of whom."""
 
-    @settings(max_examples=60)
+    @settings(max_examples=examples(60))
     @given(st.data())
     def test_any_roster(self, data: st.DataObject) -> None:
         """Whatever members, ids, claims, votes and systems there are, and every head is told."""

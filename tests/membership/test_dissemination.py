@@ -25,6 +25,7 @@ from flip.wire.claims import claims_hash
 from flip.wire.messages import Update, encode
 from tests.matchers import not_
 from tests.membership.samples import FIVE, record, roster, votes
+from tests.samples import examples
 
 ROOM = 1000
 
@@ -214,7 +215,7 @@ class SizeTests(SynchronousTestCase):
                     told |= set(update.voters)
         assert_that(told, equal_to(set(ids[2:200])))
 
-    @settings(max_examples=60)
+    @settings(max_examples=examples(60))
     @given(st.data())
     def test_never_too_much(self, data: st.DataObject) -> None:
         """Whatever there is to tell, it takes no more than the room there is."""

@@ -14,6 +14,7 @@ from flip.membership.roster import Change, Roster, State, supersedes
 from flip.wire.claims import Phase, claims_hash, data_digest, encode_claims
 from flip.wire.messages import Record, Status, Update
 from tests.membership.samples import FIVE, record, roster, votes, with_claims, witnessed
+from tests.samples import examples
 
 STRANGERS = ("x", "y")
 CLAIMS: tuple[Any, ...] = ({}, {"ip": {"one": Phase.HELD}}, {"ip": {"two": Phase.TAKING}})
@@ -81,7 +82,7 @@ class TieTests(SynchronousTestCase):
 class MergeLawTests(SynchronousTestCase):
     """Any order, grouping and repetition of any updates ends in the same state."""
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.lists(updates(), max_size=8), st.randoms(use_true_random=False))
     def test_join(self, told: list[Update], rng: Any) -> None:
         """Lost order, doubles and detours through another node change nothing."""
@@ -99,7 +100,7 @@ class MergeLawTests(SynchronousTestCase):
             assert_that(known(view), equal_to(known(plain)))
             assert_that(view.digest, equal_to(plain.digest))
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(
         st.lists(st.one_of(updates(), st.tuples(st.sampled_from("bc"), st.integers(0, 6)))),
         st.randoms(use_true_random=False),
@@ -116,7 +117,7 @@ class MergeLawTests(SynchronousTestCase):
             rng.shuffle(told)
         assert_that(known(shuffled), equal_to(known(plain)))
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(st.lists(updates(), max_size=4), st.lists(updates(), max_size=4))
     def test_digest(self, mine: list[Update], yours: list[Update]) -> None:
         """Digests are equal if and only if what has been told is."""
@@ -129,7 +130,7 @@ class MergeLawTests(SynchronousTestCase):
         )
         assert_that(one.digest == other.digest, is_(same))
 
-    @settings(max_examples=100)
+    @settings(max_examples=examples(100))
     @given(st.lists(updates(), max_size=8))
     def test_idempotent(self, told: list[Update]) -> None:
         """What is known already changes nothing, and nobody hears of it."""

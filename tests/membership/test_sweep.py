@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.triggered_probes import FIRST, Sweep
 from tests.matchers import is_not
+from tests.samples import examples
 
 
 class Field:
@@ -101,7 +102,7 @@ class SweepTests(SynchronousTestCase):
                 field.sweep.ended(member, missed=True)
         assert_that(field.rounds, has_length(1))
 
-    @settings(max_examples=100)
+    @settings(max_examples=examples(100))
     @given(st.integers(0, 300), st.randoms(use_true_random=False), st.floats(0, 1))
     def test_ends(self, count: int, rng: random.Random, dead_share: float) -> None:
         """However many are dead, a sweep probes nobody twice, and ends."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from hamcrest import assert_that, empty, equal_to
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler.hook_queue import SHARE, PassScheduler, UniqueQueue
+from tests.samples import examples
 
 
 class DueTests(SynchronousTestCase):
@@ -60,6 +61,7 @@ class DueTests(SynchronousTestCase):
         self.due.mark("b")
         assert_that([self.taken(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
+    @settings(max_examples=examples(100))
     @given(st.lists(st.lists(st.integers(0, 3 * SHARE).map(str), max_size=40), max_size=20))
     def test_nothing_lost(self, marks: list[list[str]]) -> None:
         """Everything that was marked is taken."""

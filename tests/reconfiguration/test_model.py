@@ -14,6 +14,7 @@ from flip.errors import EditConflict, FlipError
 from flip.simulation.world import World
 from tests.cluster.case import larger
 from tests.reconfiguration.case import Operator, data_of, with_data
+from tests.samples import sampled
 
 IDS = ("n0", "n1", "n2")
 VALUES = {
@@ -128,11 +129,12 @@ class Model(Operator, RuleBasedStateMachine):
 
 
 class ModelTests(SynchronousTestCase):
-    def test_model(self):
+    @sampled(20, small=6)
+    def test_model(self, runs):
         """No change is undone unless a request names it, and a reload commits all of its edits."""
         chosen = settings(
             derandomize=True,
-            max_examples=20,
+            max_examples=runs,
             stateful_step_count=20,
             database=None,
             phases=[Phase.generate],

@@ -1,11 +1,14 @@
 """Divides all tests into `tests.suites.quick` (`make test`) and `tests.suites.slow`.
 
-Both filter what trial discovers by one predicate, so every test is in exactly one of them.
+Both filter what trial discovers by one predicate, so every test is in one of them. A quick test
+with a sample (`tests.samples`) is in both, because `make test` runs only a part of the sample.
 """
 
 from unittest import TestSuite
 
 from twisted.trial.runner import TestLoader
+
+from tests.samples import has_sample
 
 # Packages, modules, classes or tests. Everything else is quick.
 SLOW = (
@@ -35,7 +38,9 @@ def select(*, slow):
     """Return one of the two suites. A module that cannot be imported is a failing test in it."""
     loader = TestLoader()
     tests = flatten(loader.loadByName("tests", recurse=True))
-    return loader.suiteFactory(test for test in tests if is_slow(test.id()) == slow)
+    return loader.suiteFactory(
+        test for test in tests if is_slow(test.id()) == slow or (slow and has_sample(test))
+    )
 
 
 def flatten(suite):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from hamcrest import assert_that, empty, equal_to, greater_than
 from flip.alarms import AlarmCode
 from tests.cluster.case import ClusterTestCase
 from tests.required import require
+from tests.samples import sampled
 from tests.web.test_metrics import figures
 
 FOLDER = Path(__file__).parent.parent.parent / "etc" / "prometheus"
@@ -44,9 +46,16 @@ class PrometheusTests(ClusterTestCase):
         ended = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
         assert_that(ended.returncode, equal_to(0), ended.stdout + ended.stderr)
 
-    def test_rules(self) -> None:
+    @sampled(True, small=False)
+    def test_rules(self, hours) -> None:
         """Prometheus understands them, and they do what flip.test.yml says."""
-        self.promtool(FOLDER / "flip.test.yml")
+        file = FOLDER / "flip.test.yml"
+        if not hours:  # promtool needs several seconds to evaluate a day
+            checks = re.split(r"(?m)^(?= {0,6}- )", file.read_text())
+            short = "".join(one for one in checks if not re.search(r"eval_time: \d+h", one))
+            file = Path(shutil.copytree(FOLDER, self.mktemp()), file.name)
+            file.write_text(short)
+        self.promtool(file)
 
     def test_dashboard_in_an_outage(self):
         """The top row adds up all clusters, with or without a quorum, and keeps no old value."""

@@ -35,6 +35,7 @@ from flip.wire.claims import (
     inflated,
     list_digests,
 )
+from tests.samples import examples
 from tests.wire.samples import nonsense
 
 pack = msgspec.msgpack.encode
@@ -59,6 +60,7 @@ def body(*, digest: bytes = data_digest(DATA["ip"]), bits: Any = None, names: An
 class StepTests(SynchronousTestCase):
     """Claims that follow one another are what they would be by themselves."""
 
+    @settings(max_examples=examples(100))
     @given(claimed, claimed)
     def test_read(self, first: Claims, second: Claims) -> None:
         """Whatever was read before; and what differs is found, each once."""
@@ -70,6 +72,7 @@ class StepTests(SynchronousTestCase):
         expected = sorted(one for one in {*old, *new} if old.get(one) != new.get(one))
         assert_that(sorted(differing(old, new)), equal_to(expected))
 
+    @settings(max_examples=examples(100))
     @given(st.lists(st.dictionaries(st.sampled_from([*DATA["ip"], "x"]), phases | st.none())))
     def test_amended(self, steps: list[dict[str, Phase | None]]) -> None:
         """Written and read step by step, as nodes do."""
@@ -98,12 +101,14 @@ class StepTests(SynchronousTestCase):
 class ClaimsTests(SynchronousTestCase):
     """Claims to bytes and back."""
 
+    @settings(max_examples=examples(100))
     @given(claimed)
     def test_round_trip(self, claims: Claims) -> None:
         """What a member claims is what the others read, of data configured or not."""
         read = decode_claims(encode_claims(claims, DATA), LISTS)
         assert_that(read, equal_to({system: of for system, of in claims.items() if of}))
 
+    @settings(max_examples=examples(100))
     @given(claimed, st.integers(0))
     def test_equal_claims_are_equal_bytes(self, claims: Claims, seed: int) -> None:
         """However they came about."""
@@ -117,6 +122,7 @@ class ClaimsTests(SynchronousTestCase):
         same = shuffled({system: shuffled(of) for system, of in claims.items()})
         assert_that(encode_claims(same, DATA), equal_to(encode_claims(claims, DATA)))
 
+    @settings(max_examples=examples(100))
     @given(claimed, claimed)
     def test_other_claims_are_other_bytes(self, one: Claims, other: Claims) -> None:
         """And equal bytes are equal claims."""
@@ -184,7 +190,7 @@ class NonsenseTests(SynchronousTestCase):
         """The body cannot be decoded."""
         assert_that(calling(decode_claims).with_args(encoded, LISTS), raises(MalformedPacket))
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(st.binary(max_size=40) | nonsense.map(pack))
     def test_random(self, encoded: bytes) -> None:
         """Random bytes and random values."""

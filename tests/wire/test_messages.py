@@ -37,6 +37,7 @@ from flip.wire.messages import (
     decode_sync,
     encode,
 )
+from tests.samples import examples
 from tests.wire.samples import datagrams, nonsense, sync_messages
 
 pack = msgspec.msgpack.encode
@@ -48,11 +49,13 @@ BARE_RECORD = ["a", 5, 6, 1, 4, 3, b"config"]
 class CodecTests(SynchronousTestCase):
     """Messages to bytes and back."""
 
+    @settings(max_examples=examples(100))
     @given(datagrams)
     def test_datagrams(self, message: Datagram) -> None:
         """Every message of UDP comes back as it was."""
         assert_that(decode_datagram(encode(message)), equal_to(message))
 
+    @settings(max_examples=examples(100))
     @given(sync_messages)
     def test_sync_messages(self, message: SyncMessage) -> None:
         """So does every message of TCP."""
@@ -97,11 +100,13 @@ class CodecTests(SynchronousTestCase):
 class RollingUpgradeTests(SynchronousTestCase):
     """Nodes of the version before and of the version after."""
 
+    @settings(max_examples=examples(100))
     @given(datagrams, st.lists(nonsense, min_size=1, max_size=3))
     def test_newer_datagrams(self, message: Datagram, more: list[Any]) -> None:
         """Fields that a newer node adds at the end of a message are ignored."""
         assert_that(decode_datagram(pack([*unpack(encode(message)), *more])), equal_to(message))
 
+    @settings(max_examples=examples(100))
     @given(sync_messages, st.lists(nonsense, min_size=1, max_size=3))
     def test_newer_sync_messages(self, message: SyncMessage, more: list[Any]) -> None:
         """On TCP too."""
@@ -179,13 +184,13 @@ class NonsenseTests(SynchronousTestCase):
         """Random bytes."""
         self.decode(payload)
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(st.integers(0, 12), st.lists(nonsense, max_size=9))
     def test_values(self, tag: int, fields: list[Any]) -> None:
         """Random values under every tag."""
         self.decode(pack([tag, *fields]))
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(datagrams | sync_messages, st.data())
     def test_mutations(self, message: Any, data: st.DataObject) -> None:
         """True messages with any byte changed, or cut off anywhere."""

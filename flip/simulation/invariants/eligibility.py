@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from itertools import product
 
 from flip.config import Config
 from flip.config.values import Check
@@ -242,11 +241,12 @@ class FailbackRespected(Invariant):
 
     def stepped(self, now: float) -> None:
         """Record when each node becomes active, and when its penalty falls."""
-        for name, machine in product(self._penalizing, self.world.machines.values()):
-            penalty = advertised_penalty(machine, name)
-            if penalty < self._penalties.get((machine.id, name), 0):
-                self._back[machine.id, name] = now
-            self._penalties[machine.id, name] = penalty
+        for name in self._penalizing:
+            for machine in self.world.machines.values():
+                penalty = advertised_penalty(machine, name)
+                if penalty < self._penalties.get((machine.id, name), 0):
+                    self._back[machine.id, name] = now
+                self._penalties[machine.id, name] = penalty
         if self._waits and len(self._acts) < len(self.world.machines):
             for machine in self.world.machines.values():
                 node = machine.node

@@ -1,0 +1,22 @@
+"""The saved schedules, each of which breaks an invariant if one safety rule is removed.
+
+`tests.simulation.test_schedules`, in the slow suite, shows that each schedule needs its rule.
+"""
+
+from pathlib import Path
+
+from hamcrest import assert_that, greater_than
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.simulation.schedules import Schedule, play
+
+FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
+
+
+class SavedScheduleTests(SynchronousTestCase):
+    def test_rules(self):
+        """Every schedule that names a rule keeps the invariants."""
+        schedules = [one for one in map(Schedule.load, FILES) if one.rule is not None]
+        for schedule in schedules:
+            play(schedule)
+        assert_that(len(schedules), greater_than(20))

@@ -1,0 +1,47 @@
+"""Removes work that the test tools do for every test, and that no test needs."""
+
+import argparse
+import gc
+import sys
+from pathlib import Path
+
+from hypothesis.configuration import set_hypothesis_home_dir
+from hypothesis.internal.conjecture import providers
+from twisted.logger import (
+    FilteringLogObserver,
+    LogLevel,
+    LogLevelFilterPredicate,
+    globalLogPublisher,
+)
+from twisted.trial import _synctest
+
+from tests.samples import SMALL
+
+GARBAGE = 100_000  # allocations between garbage collections; Python's default is 700
+
+
+def reduce_overhead():
+    """Tune this process for running tests."""
+    gc.set_threshold(GARBAGE)
+    # Each worker has a new working directory, in which it would compute the Unicode tables again.
+    set_hypothesis_home_dir(Path(__file__).parent.parent / ".hypothesis")
+    # trial resets every module's warning registry before each test. It also changes the warning
+    # filters, which has had the same effect since Python 3.4.
+    _synctest._setWarningRegistryToNone = lambda modules: None
+    argparse._ = lambda message: message  # it searches the disk for a translation of each one
+    if SMALL:
+        # Hypothesis parses all of flip to draw its constants, in 2.5 % of the values.
+        providers._get_local_constants = lambda: providers._local_constants
+    if Path(sys.argv[0]).name == "workertrial.py":
+        forward_only_errors()
+
+
+def forward_only_errors():
+    """Keep a worker from sending each log line to trial's main process, one request at a time.
+
+    The observers that tests add, and trial's check for logged errors, still see every event.
+    """
+    errors = LogLevelFilterPredicate(LogLevel.error)
+    for observer in list(globalLogPublisher._observers):
+        globalLogPublisher.removeObserver(observer)
+        globalLogPublisher.addObserver(FilteringLogObserver(observer, [errors]))
