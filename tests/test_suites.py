@@ -5,7 +5,8 @@ from twisted.trial.runner import TestLoader
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.samples import has_sample
-from tests.suites import REAL_FAILOVERS, flatten
+from tests.simulation.test_schedules import DIRECTED
+from tests.suites import REAL_FAILOVERS, RULE_TESTS, SLOW, WAITING, flatten, is_slow
 
 
 def load(name):
@@ -29,6 +30,17 @@ class SuiteTests(SynchronousTestCase):
         assert_that(both, has_item("tests.wire.test_messages.NonsenseTests.test_values"))
         assert_that(set(REAL_FAILOVERS) - set(quick), empty())
         assert_that(quick, has_item(self.id()))
+
+    def test_names(self):
+        """Every name in the lists selects a test."""
+        found = [test.id() for test in flatten(load("tests"))]
+        names = (*SLOW, *RULE_TESTS, *WAITING)
+        stale = [name for name in names if not any(one.startswith(name) for one in found)]
+        assert_that(stale, empty())
+
+    def test_rules(self):
+        """`make test` fails without any rule that the simulator's tests can switch off."""
+        assert_that([name for name in DIRECTED.values() if is_slow(name)], empty())
 
     def test_package_tests_apart(self):
         """The tests that need the Debian package run only through their own make targets."""

@@ -18,29 +18,61 @@ SLOW = (
     "tests.models",
     "tests.network",
     "tests.simulation",
+    # Tools and sizes, rather than rules of the daemon.
+    "tests.cli.test_init.KernelTests",
+    "tests.cli.test_main.ProcessTests.test_simulated_alarms",
+    "tests.cli.test_simulate.ApplyTests",
+    "tests.cli.test_simulate.OneRunTests.test_every_fault",
+    "tests.cli.test_simulate.RepeatTests",
+    "tests.cli.test_simulate.ScaleTests",
+    "tests.config.test_growth",
+    "tests.hooks.test_examples",
+    "tests.process.test_log_noise",
+    "tests.test_version.BuildTests",
 )
 # Exceptions: a few failovers of real processes and, as root, of real addresses.
 REAL_FAILOVERS = (
     "tests.end_to_end.test_daemon.StoryTests.test_killed_and_back",
     "tests.end_to_end.test_daemon.StoryTests.test_leaves_in_order",
-    "tests.network.test_cluster.MovingTests.test_killed_and_left",
     "tests.network.test_provider.LifeTests.test_life",
 )
+# Exceptions: the only tests that fail without certain safety rules.
+RULE_TESTS = (
+    "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",
+    "tests.simulation.test_guard.GuardTests.test_deadline_of_a_slow_guard",
+)
+# Quick tests that mostly wait for real processes.
+WAITING = (*REAL_FAILOVERS, "tests.guard.test_process", "tests.programs.test_runner.ProcessTests")
+
+
+def is_listed(test_id, names):
+    """Return whether `names` has this test, or its class, module or package."""
+    return f"{test_id}.".startswith(tuple(f"{name}." for name in names))
 
 
 def is_slow(test_id):
     """Return whether the test with this dotted name belongs to the slow suite."""
-    listed = any(f"{test_id}.".startswith(f"{name}.") for name in SLOW)
-    return listed and test_id not in REAL_FAILOVERS
+    return is_listed(test_id, SLOW) and test_id not in REAL_FAILOVERS + RULE_TESTS
 
 
 def select(*, slow):
     """Return one of the two suites. A module that cannot be imported is a failing test in it."""
     loader = TestLoader()
     tests = flatten(loader.loadByName("tests", recurse=True))
-    return loader.suiteFactory(
-        test for test in tests if is_slow(test.id()) == slow or (slow and has_sample(test))
-    )
+    if slow:
+        return loader.suiteFactory(test for test in tests if is_slow(test.id()) or has_sample(test))
+    return loader.suiteFactory(interleave(test for test in tests if not is_slow(test.id())))
+
+
+def interleave(tests):
+    """Spread the waiting tests over the first quarter, so that not all workers wait at once."""
+    ordered, waiting = [], []
+    for test in tests:
+        (waiting if is_listed(test.id(), WAITING) else ordered).append(test)
+    step = len(ordered) // 4 // max(1, len(waiting))
+    for number, test in enumerate(waiting):
+        ordered.insert(number * (step + 1), test)
+    return ordered
 
 
 def flatten(suite):
