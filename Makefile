@@ -5,6 +5,7 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
+CHECKERS := $(VENV)/.checkers
 LOWEST := $(VENV)/lowest
 # HTTP, and the other code that relies on details of a library.
 LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
@@ -69,14 +70,14 @@ quiet: $(STAMP)  ## no member is ever down under 20 % loss: a sample, or RUNS pe
 models: $(STAMP) ## the protocols in a model checker (apt install spin gcc)
 	PYTHONPATH=. $(BIN)/python -m models.check
 
-lint: $(STAMP)   ## style
+lint: $(CHECKERS)  ## style
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 
-types: $(STAMP)  ## type checks
+types: $(CHECKERS)  ## type checks
 	$(BIN)/mypy
 
-format: $(STAMP) ## rewrite the code in the project's format
+format: $(CHECKERS)  ## rewrite the code in the project's format
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
@@ -98,7 +99,12 @@ $(STAMP): setup.py pyproject.toml
 		echo '    apt install python3-venv'; \
 		exit 1; }
 	$(PYTHON) -m venv $(VENV)
-	$(BIN)/pip install --quiet --disable-pip-version-check -e '.[dev]'
+	$(BIN)/pip install --quiet --disable-pip-version-check -e '.[test]'
 	@$(BIN)/python -m compileall -q flip  # or every start compiles, if bytecode is not written
 	@$(BIN)/twistd --help > /dev/null  # lets Twisted cache where its plugins are
 	@touch $(STAMP)
+
+# Apart from the rest, so that a new user does not wait for them.
+$(CHECKERS): $(STAMP)
+	$(BIN)/pip install --quiet --disable-pip-version-check -e '.[dev]'
+	@touch $(CHECKERS)

@@ -19,6 +19,15 @@ EXAMPLES = [file.relative_to(ROOT) for file in (ROOT / "etc").rglob("*") if file
 # A temporary directory, because build/ in the checkout would keep modules that were since removed.
 BUILD = TemporaryDirectory(prefix="flip-build-")
 
+# Pinned, so that a new release of a checker cannot fail an unrelated change.
+TEST = [
+    "PyHamcrest==2.1.0",
+    "hypothesis==6.175.0",
+    "pyOpenSSL==26.5.1",
+    "setuptools>=64",  # tests run setup.py; not in a new venv since Python 3.12
+]
+CHECKERS = ["mypy==2.4.1", "mypy-zope==1.0.17", "ruff==0.17.7", "types-jsonschema==4.26.0.20261006"]
+
 setup(
     name="flip",
     version=find_version(ROOT),
@@ -56,17 +65,8 @@ setup(
     ],
     extras_require={
         "https": ["pyOpenSSL>=24"],
-        # Pinned, so that a new release of a checker cannot fail an unrelated change.
-        "dev": [
-            "PyHamcrest==2.1.0",
-            "hypothesis==6.175.0",
-            "mypy==2.4.1",
-            "mypy-zope==1.0.17",
-            "ruff==0.17.7",
-            "pyOpenSSL==26.5.1",
-            "setuptools>=64",  # tests run setup.py; not in a new venv since Python 3.12
-            "types-jsonschema==4.26.0.20261006",
-        ],
+        "test": TEST,
+        "dev": TEST + CHECKERS,
     },
     entry_points={"console_scripts": ["flip = flip.cli:main"]},
     zip_safe=False,

@@ -6,7 +6,8 @@ import re
 from collections.abc import Iterable, Iterator
 from importlib.metadata import requires
 
-# The part of the "dev" extra that tests import. The rest are tools, or pin another extra.
+DEVELOPMENT = {'extra == "dev"', 'extra == "test"'}
+# The part of those extras that tests import. The rest are tools, or pin another extra.
 TEST_LIBRARIES = {"pyhamcrest", "hypothesis"}
 
 
@@ -18,7 +19,7 @@ def lowest(requirements: Iterable[str]) -> Iterator[str]:
     for requirement in requirements:
         specifier, _, marker = requirement.partition(";")
         name = re.split(r"[\s<>=~!]", specifier)[0]
-        if marker.strip() == 'extra == "dev"' and name.lower() not in TEST_LIBRARIES:
+        if marker.strip() in DEVELOPMENT and name.lower() not in TEST_LIBRARIES:
             continue
         bound = re.search(r"[>=~]=\s*([\w.]+)", specifier)
         if bound is None:

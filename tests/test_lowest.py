@@ -15,6 +15,7 @@ class LowestTests(SynchronousTestCase):
             "Twisted<99,>=24.3",
             'pyOpenSSL>=24; extra == "https"',
             'pyOpenSSL==26.5.1; extra == "dev"',
+            'pyOpenSSL==26.5.1; extra == "test"',
             'PyHamcrest==2.1.0; extra == "dev"',
         ]
         pins = ["Twisted==24.3", "pyOpenSSL==24", "PyHamcrest==2.1.0"]

@@ -61,7 +61,7 @@ class CrowdTests(ClusterTestCase):
 
 
 class LaggingNodeTests(ClusterTestCase):
-    @sampled((10, 200), small=(3, 60))
+    @sampled((10, 200), small=(10, 100))
     def test_postponed_claims_are_no_reannouncement(self, size):
         """A node that publishes its acquisitions late reports one event per `alive` hook."""
         world = self.cluster(larger(*size))
