@@ -1,5 +1,7 @@
 """The division of the tests between `make test` and `make test-slow`."""
 
+from functools import cache
+
 from hamcrest import assert_that, empty, equal_to, has_item
 from twisted.trial.runner import TestLoader
 from twisted.trial.unittest import SynchronousTestCase
@@ -9,6 +11,7 @@ from tests.simulation.test_schedules import DIRECTED
 from tests.suites import REAL_FAILOVERS, RULE_TESTS, SLOW, WAITING, flatten, is_slow
 
 
+@cache
 def load(name):
     return TestLoader().loadByName(name, recurse=True)
 

@@ -61,10 +61,9 @@ class CrowdTests(ClusterTestCase):
 
 
 class LaggingNodeTests(ClusterTestCase):
-    @sampled((10, 200), small=(10, 100))
-    def test_postponed_claims_are_no_reannouncement(self, size):
+    def test_postponed_claims_are_no_reannouncement(self):
         """A node that publishes its acquisitions late reports one event per `alive` hook."""
-        world = self.cluster(larger(*size))
+        world = self.cluster(larger(10, 200))
         lagging = world["n0"]
         lagging.hook_time = Uniform(0.1, 0.2)
         world.start()

@@ -9,6 +9,7 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.observer import WorldObserver
 from tests.cluster.case import larger
 from tests.reconfiguration.case import ReconfigurationCase, renamed, with_data, with_system
+from tests.samples import sampled
 
 RESOURCES = ("d0", "d1", "d2")
 FILE = with_system(larger(3, 3), exclusive=True, lease=10_000)
@@ -76,12 +77,13 @@ class FenceTests(ReconfigurationCase):
         world.run(40)
         assert_that(self.owners.twice, empty())
 
-    def test_healthy_cluster(self):
+    @sampled([*CHANGES])
+    def test_healthy_cluster(self, names):
         """The fence is lifted once all have released, long before the lease would end."""
-        for name, steps in CHANGES.items():
+        for name in names:
             world = self.prepare()
             world["n2"].hook_time = Uniform(0.5, 0.6)
-            for step in steps:
+            for step in CHANGES[name]:
                 self.apply(step(self.file))
             assert_that(self.await_served(30), less_than(3), name)
             world.run(3)

@@ -129,7 +129,7 @@ class Model(Operator, RuleBasedStateMachine):
 
 
 class ModelTests(SynchronousTestCase):
-    @sampled(20, small=6)
+    @sampled(20, small=4)
     def test_model(self, runs):
         """No change is undone unless a request names it, and a reload commits all of its edits."""
         chosen = settings(

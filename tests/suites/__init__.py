@@ -23,17 +23,18 @@ SLOW = (
     "tests.cli.test_main.ProcessTests.test_simulated_alarms",
     "tests.cli.test_simulate.ApplyTests",
     "tests.cli.test_simulate.OneRunTests.test_every_fault",
+    "tests.cli.test_simulate.PictureTests",
     "tests.cli.test_simulate.RepeatTests",
     "tests.cli.test_simulate.ScaleTests",
+    "tests.cluster.test_crowd.LaggingNodeTests",
     "tests.config.test_growth",
     "tests.hooks.test_examples",
     "tests.process.test_log_noise",
     "tests.test_version.BuildTests",
 )
-# Exceptions: a few failovers of real processes and, as root, of real addresses.
+# Exceptions: failovers of real processes and, as root, of real addresses.
 REAL_FAILOVERS = (
     "tests.end_to_end.test_daemon.StoryTests.test_killed_and_back",
-    "tests.end_to_end.test_daemon.StoryTests.test_leaves_in_order",
     "tests.network.test_provider.LifeTests.test_life",
 )
 # Exceptions: the only tests that fail without certain safety rules.
