@@ -1,6 +1,7 @@
 """Removes work that the test tools do for every test, and that no test needs."""
 
 import argparse
+import atexit
 import gc
 import sys
 from pathlib import Path
@@ -23,6 +24,7 @@ GARBAGE = 100_000  # allocations between garbage collections; Python's default i
 def reduce_overhead():
     """Tune this process for running tests."""
     gc.set_threshold(GARBAGE)
+    atexit.register(gc.freeze)  # or the exit spends seconds on garbage
     # Each worker has a new working directory, in which it would compute the Unicode tables again.
     set_hypothesis_home_dir(Path(__file__).parent.parent / ".hypothesis")
     # trial resets every module's warning registry before each test. It also changes the warning
