@@ -1,12 +1,17 @@
 """The division of the tests between `make test` and `make test-slow`."""
 
+from functools import cache
+
 from hamcrest import assert_that, empty, equal_to, has_item
 from twisted.trial.runner import TestLoader
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.suites import REAL_FAILOVERS, flatten
+from tests.samples import has_sample
+from tests.simulation.test_schedules import DIRECTED
+from tests.suites import REAL_FAILOVERS, RULE_TESTS, SLOW, WAITING, flatten, is_slow
 
 
+@cache
 def load(name):
     return TestLoader().loadByName(name, recurse=True)
 
@@ -15,15 +20,30 @@ class SuiteTests(SynchronousTestCase):
     """The suites, loaded as trial loads them."""
 
     def test_division(self):
-        """Every test is in exactly one suite, and the quick one has its real failovers."""
+        """Every test is in a suite, and in both only if it is quick and has a sample."""
         quick, slow = (
             [test.id() for test in flatten(load(f"tests.suites.{name}"))]
             for name in ("quick", "slow")
         )
-        assert_that(len(quick) + len(slow), equal_to(load("tests").countTestCases()))
-        assert_that(set(quick) & set(slow), empty())
+        tests = list(flatten(load("tests")))
+        both = {test.id() for test in tests if has_sample(test)}.intersection(quick)
+        assert_that(len(quick) + len(slow) - len(both), equal_to(len(tests)))
+        assert_that(set(quick) & set(slow), equal_to(both))
+        assert_that(both, has_item("tests.cluster.test_story.StoryTests.test_killed"))
+        assert_that(both, has_item("tests.wire.test_messages.NonsenseTests.test_values"))
         assert_that(set(REAL_FAILOVERS) - set(quick), empty())
         assert_that(quick, has_item(self.id()))
+
+    def test_names(self):
+        """Every name in the lists selects a test."""
+        found = [test.id() for test in flatten(load("tests"))]
+        names = (*SLOW, *RULE_TESTS, *WAITING)
+        stale = [name for name in names if not any(one.startswith(name) for one in found)]
+        assert_that(stale, empty())
+
+    def test_rules(self):
+        """`make test` fails without any rule that the simulator's tests can switch off."""
+        assert_that([name for name in DIRECTED.values() if is_slow(name)], empty())
 
     def test_package_tests_apart(self):
         """The tests that need the Debian package run only through their own make targets."""
