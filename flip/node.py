@@ -120,7 +120,6 @@ class Node(OrderedService):
         self._ticket = ticket
         self.next_ticket: RestartTicket | None = None
         self._previous = config
-        self._impairments = ImpairmentReporter(lambda: self.parts)
 
     def startService(self) -> None:
         """Open the state database, build the parts from the stored state, and start them.
@@ -161,7 +160,7 @@ class Node(OrderedService):
         local_moves = LocalMoves(
             config.id, self.reactor, self.journal, parts.reconciler, parts.moves
         )
-        report = self._impairments.update
+        reporter = ImpairmentReporter(lambda: self.parts)
         ticket = self._ticket or RestartTicket(deadline=0.0)
         roles = self._ticket.roles if self._ticket else {}
         complete = bool(self._ticket and parts.adopted and not self._ticket.state_hooks_pending)
@@ -206,7 +205,7 @@ class Node(OrderedService):
                 stop=parts.reconciler.stop,
                 switch=self._switch_systems,
             ),
-            Component("impairments", start=report, stop=self._impairments.stop, switch=report),
+            Component("impairments", start=reporter.run, stop=reporter.stop, switch=reporter.run),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
             Component(
                 "moves",
@@ -437,7 +436,6 @@ class Node(OrderedService):
     def _maintain(self) -> None:
         self.journal.tend()  # retries failed writes
         self._alarms.publish()
-        self._impairments.update()
 
     def _duplicate_id(self, younger: bool) -> None:
         prefix = f"duplicate node ID {self.config.id}"

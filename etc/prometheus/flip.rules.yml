@@ -51,10 +51,19 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} node(s) down"
 
+      # Every upgrade and reboot is such a period, so only a long one is reported.
+      - alert: FlipAtRisk
+        expr: group by (job, code, subject) (flip_alarm{code=~"no-standby|quorum-at-risk|voters-at-risk"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} would not survive the loss of a host: {{ $labels.code }}"
+          description: "Run 'flip health' on any node to see what is missing."
+
       # The excluded codes are routine, or have their own rules. Older nodes report only a count.
       - alert: FlipAlarm
         expr: |
-          flip_alarm{code!~"starting|stopping|no-quorum|node-down|node-stopped|node-unreachable|node-slow|unserved|split-brain"}
+          flip_alarm{code!~"starting|stopping|no-quorum|node-down|node-stopped|node-unreachable|node-slow|unserved|split-brain|no-standby|quorum-at-risk|voters-at-risk"}
           or (flip_alarms > 0 unless on (job, instance) flip_alarm)
         for: 1m
         labels: {severity: '{{ or $labels.severity "warning" }}'}

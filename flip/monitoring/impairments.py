@@ -11,7 +11,8 @@ from flip.monitoring.parts import NodeParts
 from flip.wire.impairments import Impairments
 
 ROTATIONS = 4  # with only indirect acks from a peer, before packet loss is an unlikely explanation
-RECHECK = 0.25  # seconds between updates while impaired, so that peers soon learn of a recovery
+PERIOD = 3.0  # seconds between updates
+RECHECK = 0.25  # the same while impaired, so that peers soon learn of a recovery
 
 
 def impairments(node: NodeParts) -> Impairments:
@@ -42,14 +43,13 @@ class ImpairmentReporter:
         self._running = running
         self._timer: IDelayedCall | None = None
 
-    def update(self) -> None:
-        """Publish the current impairments; call this periodically."""
+    def run(self) -> None:
+        """Publish the current impairments, and schedule the next update."""
         self.stop()
         node = self._running()
         encoded = impairments(node).encode(node.config.servers)
         node.membership.own.amend(impairments=encoded)
-        if encoded:
-            self._timer = node.clock.callLater(RECHECK, self.update)
+        self._timer = node.clock.callLater(RECHECK if encoded else PERIOD, self.run)
 
     def stop(self) -> None:
         """Cancel the timer."""
