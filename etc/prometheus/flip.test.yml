@@ -153,3 +153,19 @@ tests:
             exp_annotations:
               summary: "flip on a has the alarm lease-expired for db/main"
               description: "Run 'flip status' on that node for details and the remedy."
+
+  # A standby is stopped for 10 minutes, and later for longer: only the second period is reported.
+  - interval: 1m
+    input_series:
+      - series: 'flip_alarm{job="flip", instance="a", code="no-standby", severity="warning", subject="ip"}'
+        values: "1x10 stale _x4 1x20"
+    alert_rule_test:
+      - {eval_time: 10m, alertname: FlipAlarm}
+      - {eval_time: 10m, alertname: FlipAtRisk}
+      - eval_time: 33m
+        alertname: FlipAtRisk
+        exp_alerts:
+          - exp_labels: {job: flip, code: no-standby, subject: ip, severity: warning}
+            exp_annotations:
+              summary: "flip would not survive the loss of a host: no-standby"
+              description: "Run 'flip health' on any node to see what is missing."

@@ -73,6 +73,6 @@ def _performance_data(status: Any) -> str:
     data = status.get("data", {}).values()
     points = sum(system["points"] for system in data)
     unserved = sum(len(system["unserved"]) for system in data)
-    configured = len(status["members"]) + len(status.get("lost", ()))
+    configured = len(status["members"]) + len(status.get("absent", ()))
     servers = f"servers={there(status)};;;0;{configured}"
     return f"{servers} unserved={unserved};;;0;{points}" if points else servers

@@ -9,54 +9,53 @@ from flip.config.build import Layout, layout
 from flip.membership.roster import Member, State
 from flip.monitoring.impairments import impairments
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.verdict import Host, Transitions, Verdict, verdict
+from flip.monitoring.verdict import Assessment, ServerView, Transitions, verdict
 from flip.wire.impairments import reported
 from flip.wire.messages import RestartState, Status
 
 
 class Availability(NamedTuple):
-    """The verdict, and the configured servers that a forced reconfiguration excluded."""
+    """The verdict, and the configured servers that are not members."""
 
-    verdict: Verdict
-    lost: list[str]
+    verdict: Assessment
+    absent: list[str]
 
 
 def availability(node: NodeParts) -> Availability:
     """Judge the cluster as this node sees it."""
-    config, lost = node.config, []
+    config, absent = node.config, []
     hosts = {member.id: _host(node, member) for member in node.membership.roster}
     configured = Layout(dict(config.servers), dict(config.systems))
     revision = None if node.consensus is None else node.consensus.revision
     if revision is not None and revision.number == config.revision:
-        outside = sorted(revision.wanted.keys() - hosts.keys())
-        lost = [id for id in outside if id in revision.lost]
-        hosts |= {id: Host("is down" if id in lost else "has not joined") for id in outside}
-        configured = layout(revision.file) if outside else configured
+        absent = sorted(revision.wanted.keys() - hosts.keys())
+        hosts |= dict.fromkeys(absent, ServerView("is absent"))
+        configured = layout(revision.file) if absent else configured
     transitions = {name: _transitions(node, system) for name, system in config.systems.items()}
-    return Availability(verdict(config, configured, hosts, transitions), lost)
+    return Availability(verdict(config, configured, hosts, transitions), absent)
 
 
-def _host(node: NodeParts, member: Member) -> Host:
+def _host(node: NodeParts, member: Member) -> ServerView:
     config, membership, record = node.config, node.membership, member.record
     if member.id == config.id:
         # The record lags until the reconciliation pass ends. A release counts only once it is
         # published, because that is when it becomes known as a handover.
         live, published = node.reconciler.claims(), membership.own.claims
         own = {name: {**published.get(name, {}), **live.get(name, {})} for name in config.systems}
-        return Host(_absence(member), record, own, impairments=impairments(node))
+        return ServerView(_absence(member), record, own, impairments=impairments(node))
     state = membership.roster.state(member.id)
     if not state.present:
         absence = "is stopped" if state is State.LEFT else "is down"
-        return Host(absence, confirmed=member.id in membership.roster.confirmed)
+        return ServerView(absence, confirmed=member.id in membership.roster.confirmed)
     claims = member.claims or {}
     if membership.quorum_tracker.reachable.get(member.id) is False:
         # Without quorum, nothing is known about it. With quorum, it is alive if no node suspects it
         # any more, although this node has yet to probe it again.
         known = claims if membership.in_touch else {}
-        return Host("is unreachable", record, known, responds=state is State.ALIVE)
+        return ServerView("is unreachable", record, known, responds=state is State.ALIVE)
     same = record is not None and record.config_digest == config.digest
     impaired = reported(record, config.servers if same else ())
-    return Host(_absence(member), record, claims, impairments=impaired)
+    return ServerView(_absence(member), record, claims, impairments=impaired)
 
 
 def _absence(member: Member) -> str | None:

@@ -21,7 +21,7 @@ QUEUED = 0.5  # seconds that each hook may delay those behind it
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Loss:
+class OwnerLoss:
     """An owner's loss, or ongoing release, of some data points.
 
     :ivar cause: None while nothing indicates that the owner must release them.
@@ -48,7 +48,7 @@ class Handovers:
     """
 
     def __init__(
-        self, config: Config, clock: IReactorTime, losses: Mapping[str, Mapping[str, Loss]]
+        self, config: Config, clock: IReactorTime, losses: Mapping[str, Mapping[str, OwnerLoss]]
     ) -> None:
         self._config = config
         self._clock = clock

@@ -22,7 +22,7 @@ from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
-from flip.monitoring.handovers import Handovers, Loss
+from flip.monitoring.handovers import Handovers, OwnerLoss
 from flip.monitoring.move_causes import DIVIDED, ISOLATED, REANNOUNCED, Cause, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.observers import call_each
@@ -77,8 +77,8 @@ class MoveTracker:
         self._causes = MoveCauses(config.id, clock.seconds, own)
         self._unclear: dict[str, Claims] = {}  # last known claims, while the current are unknown
         self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
-        # By system and data point. Data points that are lost together share one `Loss`.
-        self._losses: defaultdict[str, dict[str, Loss]] = defaultdict(dict)
+        # By system and data point. Data points that are lost together share one `OwnerLoss`.
+        self._losses: defaultdict[str, dict[str, OwnerLoss]] = defaultdict(dict)
         self.handovers = Handovers(config, clock, self._losses)
         self._moves: dict[_Key, _Move] = {}
         self._flush_call: IDelayedCall | None = None
@@ -87,7 +87,7 @@ class MoveTracker:
 
     def start(self) -> None:
         """Start tracking; call this after the node has restored the claims of its previous run."""
-        loss = Loss(self._me, Cause("restarted", f"{self._me} restarted"), since=None)
+        loss = OwnerLoss(self._me, Cause("restarted", f"{self._me} restarted"), since=None)
         claims = self._membership.own.claims
         for held in self._journal.held():
             adopted = claims.get(held.system, {}).get(held.datum) is Phase.HELD
@@ -177,7 +177,7 @@ class MoveTracker:
         change: Change,
         system: str,
         data: Sequence[str],
-        loss: Loss | None,
+        loss: OwnerLoss | None,
         old: Phase | None,
         new: Phase | None,
     ) -> None:
@@ -192,7 +192,7 @@ class MoveTracker:
         elif old is Phase.HELD and new is Phase.RELEASING:
             if loss is None:
                 why = self._causes.of_loss(change, system)
-                self._lose(system, data, Loss(member, why, began=self._clock.seconds()))
+                self._lose(system, data, OwnerLoss(member, why, began=self._clock.seconds()))
         elif old is Phase.HELD or (old is Phase.RELEASING and _leaves(member, loss)):
             self._lost(change, system, data, loss)
         elif old is Phase.TAKING and loss is not None and loss.cause is not None:
@@ -205,7 +205,7 @@ class MoveTracker:
         change: Change,
         system: str,
         data: Sequence[str],
-        loss: Loss | None,
+        loss: OwnerLoss | None,
         *,
         known: bool,
     ) -> None:
@@ -228,12 +228,14 @@ class MoveTracker:
                     # member that returns from a partition may have held them all along.
                     moves = change.state_before.present and known
                     cause = None if moves else _both(owner, member)
-                    self._lose(system, part, Loss(owner, cause, taken=(member, now)))
+                    self._lose(system, part, OwnerLoss(owner, cause, taken=(member, now)))
                 elif known:
                     first = self._causes.of_first()
                     self._note(TAKEN, system, part, None, member, first, None)
 
-    def _lost(self, change: Change, system: str, data: Sequence[str], loss: Loss | None) -> None:
+    def _lost(
+        self, change: Change, system: str, data: Sequence[str], loss: OwnerLoss | None
+    ) -> None:
         """Handle a member's loss of data points."""
         member, since = change.member, self._since(change)
         cause = loss.cause if loss is not None and loss.owner == member else None
@@ -256,11 +258,11 @@ class MoveTracker:
             if alone:
                 cause = ISOLATED
                 self._note(RELEASED, system, data, member, None, cause, None)
-            self._lose(system, data, Loss(member, cause, since, released=alone))
+            self._lose(system, data, OwnerLoss(member, cause, since, released=alone))
             if self._unserved_call is None:
                 self._unserved_call = self._clock.callLater(LATE, self._report_unserved)
 
-    def _lose(self, system: str, data: Sequence[str], loss: Loss) -> None:
+    def _lose(self, system: str, data: Sequence[str], loss: OwnerLoss) -> None:
         self._losses[system].update(dict.fromkeys(data, loss))
 
     def _forget(self, system: str, data: Sequence[str]) -> None:
@@ -413,7 +415,7 @@ def _parts(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequenc
         yield one, [datum for datum, mark in zip(data, marks, strict=True) if mark == one]
 
 
-def _leaves(member: str, loss: Loss | None) -> bool:
+def _leaves(member: str, loss: OwnerLoss | None) -> bool:
     """Return whether `loss` is a release that `member` has started but not finished."""
     return loss is not None and loss.since == math.inf and loss.owner == member
 

@@ -236,7 +236,7 @@ def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
     if not status["in_touch"]:
         return
     members, away = status["members"], _away(status)
-    down = [id for id in away if members[id]["state"] == "down"] + status.get("lost", [])
+    down = [id for id in away if members[id]["state"] == "down"]
     left = [id for id in away if members[id]["state"] == "left"]
     after = _after(len(members) - len(away), status.get("needed", status["quorum"]))
     if down:
@@ -247,6 +247,10 @@ def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
         text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{after}"
         cure = f"Start flip on {few(left, NAMED)}"
         yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=cure)
+    if absent := status.get("absent"):
+        text = f"configured but absent: {few(absent, NAMED)}"
+        cure = f"Start flip on {few(absent, NAMED)}, or update 'servers'"
+        yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(absent), action=cure)
     for id, seconds in unreached(status).items():
         text = f"{id} has not responded to this node {_since(seconds)}"
         yield Alarm(AlarmCode.NODE_UNREACHABLE, text, id)

@@ -36,7 +36,7 @@ def status(node: NodeParts) -> NodeStatus:
     record, quorum_tracker = membership.own.record, membership.quorum_tracker
     now = node.clock.seconds()
     members = {member.id: _member(node, member, now) for member in membership.roster}
-    verdict, lost = availability(node)
+    verdict, absent = availability(node)
     answer: NodeStatus = {
         "id": config.id,
         "incarnation": record.incarnation,
@@ -60,7 +60,7 @@ def status(node: NodeParts) -> NodeStatus:
         "uptime": round(now - node.started, 3),
         "witness": _witness(membership, now),
         "members": members,
-        "lost": lost,
+        "absent": absent,
         "data": verdict.data,
         "risks": [alarm.plain() for alarm in verdict.risks],
         "systems": {name: _system(node, held) for name, held in reconciler.systems.items()},

@@ -227,7 +227,7 @@ class NodeStatus(TypedDict):
     uptime: float
     witness: WitnessStatus | None  # None without a witness
     members: dict[str, MemberStatus]  # by ID, this node included
-    lost: NotRequired[list[str]]  # configured servers that a forced reconfiguration excluded
+    absent: NotRequired[list[str]]  # configured servers that have not joined, or were excluded
     data: NotRequired[dict[str, DataStatus]]  # all systems, by name
     risks: NotRequired[list[AlarmFields]]  # what would be missing after the loss of one host
     systems: dict[str, SystemStatus]  # this node's systems, by name

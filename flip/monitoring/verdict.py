@@ -30,7 +30,7 @@ NAMED = 5  # causes that a message lists
 ADD_VOTE = "Add an arbiter or a witness, or lower 'quorum'"
 
 
-class Host(NamedTuple):
+class ServerView(NamedTuple):
     """What is known about one configured server.
 
     :ivar absence: why it takes no part in a failover, such as "is down"; None if it does.
@@ -66,7 +66,7 @@ class Transitions(NamedTuple):
     reconfigured: bool = False
 
 
-class Verdict(NamedTuple):
+class Assessment(NamedTuple):
     """The answers: `data` has the first two by system, and `risks` is empty if the third is yes."""
 
     data: dict[str, DataStatus]
@@ -76,9 +76,9 @@ class Verdict(NamedTuple):
 def verdict(
     config: Config,
     configured: Layout,
-    hosts: Mapping[str, Host],
+    hosts: Mapping[str, ServerView],
     transitions: Mapping[str, Transitions],
-) -> Verdict:
+) -> Assessment:
     """Judge a cluster.
 
     :param config: the active configuration, which has only the members.
@@ -101,7 +101,7 @@ def verdict(
         for system in redundant:
             if (risk := after.obstacle(system)) is not None:
                 risks.setdefault((risk.code, risk.subject), risk)
-    return Verdict(data, list(risks.values()))
+    return Assessment(data, list(risks.values()))
 
 
 def _service(cluster: _Cluster, system: System, transitions: Transitions) -> DataStatus:
@@ -164,7 +164,7 @@ class _Cluster:
     :ivar running: the members that take part, in placement order.
     """
 
-    def __init__(self, config: Config, hosts: Mapping[str, Host], lost: str | None) -> None:
+    def __init__(self, config: Config, hosts: Mapping[str, ServerView], lost: str | None) -> None:
         self.hosts = hosts
         self.running = {
             id: hosts[id] for id in config.servers if hosts[id].absence is None and id != lost
@@ -276,7 +276,7 @@ class _Cluster:
 
     def _unable(self, system: System) -> Iterator[str]:
         for id, host in self.hosts.items():
-            outside = id not in self._config.servers
+            outside = id not in self._config.servers  # it may list the system
             if id == self._lost or not (outside or id in self._config.servers_of(system.name)):
                 continue
             if host.absence is not None:

@@ -278,6 +278,6 @@ class TroubleTests(HealthCase):
         assert_that(self.prober.begun, equal_to(2))
         assert_that(self.flushLoggedErrors(RuntimeError), has_length(1))
 
-    def fail_once(self, cause: str, system: str) -> None:
+    def fail_once(self, *exclusion) -> None:
         self.broken.restore()
         raise RuntimeError("a bug")

@@ -11,6 +11,8 @@ import traceback
 from collections import Counter
 from multiprocessing import Pool
 
+from twisted.logger import globalLogBeginner
+
 from flip.config.points import id_of
 from flip.monitoring.status import status
 from flip.simulation.faults import schedule_faults
@@ -36,22 +38,22 @@ def cluster(rng, *, sound):
         config["witness"] = {"ping": [WITNESS]}
     elif not sound and rng.random() < 0.2:
         config["quorum"] = rng.randint(count // 2 + 1, count)
-    systems = {}
+    systems, leases = {}, count > 2 and "witness" not in config
     for number, name in enumerate(["s", "t"][: rng.randint(1, 2)]):
         for id in rng.sample(ids, rng.choice([1, 2, 2, 2, count, count, count])):
             config["servers"][id]["systems"].append(name)
-        systems[name] = system(rng, number, ids, sound=sound)
+        systems[name] = system(rng, number, ids, leases=leases, sound=sound)
     return config | {"cluster": {"system": systems}}
 
 
-def system(rng, number, ids, *, sound):
-    data = [f"192.0.{number}.{n + 1}" for n in range(rng.randint(1, 4))]
+def system(rng, number, ids, *, leases, sound):
+    data = [f"198.18.{number}.{n + 1}" for n in range(rng.randint(1, 4))]
     found = {"type": rng.choice(["shard", "shard", "failover", "replicate"]), "data": data}
     if found["type"] != "replicate" and rng.random() < 0.4:
         found |= {"provider": "address", "config": {"interface": "eth0", "kernel_lease": 3000}}
     else:
         found |= {"alive": "ip_up", "down": "ip_down", "hook_timeout": 1000}
-    if found["type"] != "replicate" and len(ids) > 2 and rng.random() < 0.4:
+    if found["type"] != "replicate" and leases and rng.random() < 0.4:
         found.get("config", {}).pop("kernel_lease", None)
         voters = rng.sample(ids, rng.randint(3 if sound else 1, len(ids)))
         found |= {"exclusive": True, "lease": 5000, "voters": voters}
@@ -91,7 +93,7 @@ def changed(rng, config):
     config = copy.deepcopy(config)
     count, systems = len(config["servers"]), config["cluster"]["system"]
     if rng.random() < 0.5 or "quorum" in config or "witness" in config:
-        systems["s"]["data"].append("192.0.9.1")
+        systems["s"]["data"].append("198.18.9.1")
     else:
         config["servers"][f"n{count}"] = server(count, rng.choice([[], sorted(systems)]))
     return config
@@ -184,8 +186,6 @@ def judge(seed):
             broken = consequences(world, results, file_of(world[content[0]], schedule))
             wrong += [f"{content} report OK, but {text}" for text in broken]
         return "well" if well else "OK" if content else "not OK", wrong
-    except Exception:  # noqa: BLE001
-        return "error", [traceback.format_exc()]  # a pool cannot return every exception
     finally:
         world.close()
 
@@ -208,14 +208,23 @@ def consequences(world, results, file):
     return found
 
 
+def judge_or_report(seed):
+    """Return an exception as text, because a pool hangs on one that cannot be unpickled."""
+    try:
+        return judge(seed)
+    except Exception:  # noqa: BLE001
+        return "error", [traceback.format_exc()]
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--count", type=int, default=2000)
     options = parser.parse_args()
+    globalLogBeginner.beginLoggingTo([], redirectStandardIO=False)  # discard the nodes' logs
     seeds, outcomes, failed = range(options.first, options.first + options.count), Counter(), 0
     with Pool() as pool:
-        for seed, (outcome, wrong) in zip(seeds, pool.imap(judge, seeds), strict=True):
+        for seed, (outcome, wrong) in zip(seeds, pool.imap(judge_or_report, seeds), strict=True):
             outcomes[outcome] += 1
             if wrong:
                 failed += 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from hamcrest import assert_that, contains_string, empty, equal_to, starts_with
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, starts_with
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import Alarm, AlarmCode
@@ -46,7 +46,7 @@ class ClusterTroubleTests(ClusterTestCase):
                 contains_string("flip confirm-down flip1 flip2"),
             ),
         )
-        assert_that(status["data"]["ip"], equal_to({"points": 2, "unserved": [TWO], "twice": []}))
+        assert_that(status["data"]["ip"], has_entries(points=2, unserved=[TWO], twice=[]))
         assert_that(found[1].text, equal_to(f"ip: no reachable node serves {TWO}"))
         assert_that(28 < status["members"]["flip1"]["unreached"] < 32)
 
@@ -69,14 +69,15 @@ class ClusterTroubleTests(ClusterTestCase):
         world = self.story()
         world["flip1"].kill()
         world.run(10)
-        (found,) = troubles(ask(world, "flip"))
+        found, *risks = troubles(ask(world, "flip"))
+        assert_that([one.code for one in risks], equal_to(["no-standby", "quorum-at-risk"]))
         text = "flip1 is down. If one more node fails, its resources cannot fail over"
         cure = "Start flip on flip1"
         assert_that(found, equal_to(("down", Severity.WARNING, text, cure, "node-down", "flip1")))
         plain = {"kind": "down", "severity": "warning", "text": text, "cure": cure}
         assert_that(
-            ask(world, "flip")["troubles"],
-            equal_to([plain | {"code": "node-down", "subject": "flip1"}]),
+            ask(world, "flip")["troubles"][0],
+            equal_to(plain | {"code": "node-down", "subject": "flip1"}),
         )
 
     def test_served_by_nobody(self) -> None:
@@ -97,7 +98,7 @@ class ClusterTroubleTests(ClusterTestCase):
         world["flip1"].failing.add(("alive", TWO))
         world.start()
         world.run(15)
-        assert_that(troubles(ask(world, "flip2")), empty())
+        assert_that([one.code for one in troubles(ask(world, "flip2"))], equal_to(["no-standby"]))
         world["flip1"].failing.add(("alive", ONE))
         world["flip"].kill()
         world.run(10)

@@ -64,7 +64,8 @@ class MetricsTests(ClusterTestCase):
             'flip_members{state="down"}': 1,
             'flip_member_votes{member="flip1"}': 2,
             'flip_held{system="ip"}': 2,
-            'flip_troubles{severity="warning"}': 1,
+            'flip_troubles{severity="warning"}': 3,
+            'flip_alarm{code="no-standby",severity="warning",subject="ip"}': 1,
         }
         assert_that(found, has_entries(expected))
         for name in (

@@ -60,7 +60,7 @@ class OpenApiTests(ClusterTestCase):
         self.world.run(10)
         assert_that(self.check("/v1/health").code, equal_to(503))
         assert_that(len(self.check("/v1/events").json["events"]), greater_than(0))
-        assert_that(self.check("/v1/status").json["troubles"], has_length(1))
+        assert_that(self.check("/v1/status").json["troubles"], has_length(3))
         for path in ("/v1/events?after=x", "/v1/where"):
             assert_that(self.check(path).code, equal_to(400))
         self.world["flip2"].kill()

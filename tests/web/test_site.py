@@ -72,7 +72,7 @@ class SiteTests(ClusterTestCase):
         world.run(10)
         answer = get(site, "/v1/health")
         assert_that((answer.code, answer.json["well"]), equal_to((503, False)))
-        (trouble,) = answer.json["troubles"]
+        trouble = answer.json["troubles"][0]
         assert_that(trouble, has_entries(kind="down", severity="warning"))
         assert_that(trouble["cure"], contains_string("flip1"))
 

@@ -65,7 +65,7 @@ class CodecTests(SynchronousTestCase):
         """The arrays are those of docs/internals/protocol.md."""
         record = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", 2, b"hash", ("ip",), 1, b"\4")
         update = Update("a", record, b"claims", 5, ("b",))
-        raw_record = ["a", 5, 6, 1, 4, 3, b"config", 2, b"hash", ["ip"], 1, b"\4", 0, 0]
+        raw_record = ["a", 5, 6, 1, 4, 3, b"config", 2, b"hash", ["ip"], 1, b"\4", 0, 0, b""]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
         for message, expected in (

@@ -1,0 +1,256 @@
+"""The health verdict of every node, compared with what the simulated machines serve."""
+
+import copy
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
+
+from flip.monitoring.ownership import where
+from flip.monitoring.status import status
+from flip.simulation.distributions import Uniform
+from flip.simulation.faults import read, schedule_faults
+from flip.simulation.method import Method
+from flip.simulation.world import World
+from tests.cluster import stable_states
+from tests.cluster.case import ONE, TWO, ClusterTestCase, larger, system
+from tests.samples import sampled
+
+PAIR = larger(2, 2, witness={"ping": ["10.0.0.254"]})
+SLOW = Uniform(3.0, 3.0)
+
+
+def trio(count=3, **settings):
+    description = larger(count, 3)
+    description["cluster"]["system"]["ip"] |= settings
+    return description
+
+
+def troubles(world, id):
+    return status(world[id].running_node.parts)["troubles"]
+
+
+def codes(world, id, severity=None):
+    return {one["code"] for one in troubles(world, id) if severity in (None, one["severity"])}
+
+
+def text(world, id, code):
+    return next(one["text"] for one in troubles(world, id) if one["code"] == code)
+
+
+class VerdictCase(ClusterTestCase):
+    def healthy(self, description, **files):
+        """Return a cluster in which every node reports OK."""
+        world = World(description, 1, files)
+        self.addCleanup(world.close)
+        if files:
+            world.agree(description)
+        world.start()
+        for _ in range(120):
+            world.run(1)
+            if not any(codes(world, id) for id in world.machines):
+                return world
+        raise AssertionError({id: troubles(world, id) for id in world.machines})
+
+    def inject(self, world, *faults):
+        schedule_faults(world, [read(f"{fault}@{world.now + 0.01:.2f}") for fault in faults])
+
+    def watch(self, world, seconds, severity=None):
+        """Return every code that a running node reports during a period."""
+        seen = set()
+        for _ in range(int(seconds * 5)):
+            world.run(0.2)
+            for machine in world.machines.values():
+                seen |= codes(world, machine.id, severity) if machine.running else set()
+        return seen
+
+
+class PropertyTests(VerdictCase):
+    @sampled(range(100), range(8))
+    def test_ok_means_that_any_host_can_be_stopped(self, seeds):
+        """See `stable_states`; and if nothing is wrong, every node reports OK."""
+        for seed in seeds:
+            assert_that(stable_states.judge(seed)[1], empty(), f"seed {seed}")
+
+
+class LossTests(VerdictCase):
+    """Would everything still be served after the loss of a host?"""
+
+    def test_standby_stopped(self):
+        world = self.healthy(PAIR)
+        world["n1"].leave()
+        world.run(5)
+        assert_that(codes(world, "n0"), equal_to({"node-stopped", "no-standby"}))
+        assert_that(text(world, "n0", "no-standby"), contains_string("n1 is stopped"))
+
+    def test_spare_nodes(self):
+        """Five nodes tolerate a failure with one stopped, but not with two."""
+        world = self.healthy(trio(5))
+        world["n4"].leave()
+        world.run(5)
+        assert_that(codes(world, "n0"), empty())
+        world["n3"].leave()
+        world.run(5)
+        assert_that(codes(world, "n0"), equal_to({"node-stopped", "quorum-at-risk"}))
+
+    def test_pair_without_witness(self):
+        world = self.cluster(larger(2, 2, quorum=2))
+        world.start()
+        world.run(5)
+        assert_that(troubles(world, "n0")[0]["cure"], contains_string("Add an arbiter"))
+
+    def test_peer_without_witness(self):
+        world = self.healthy(PAIR)
+        self.inject(world, "no-witness n1")
+        world.run(10)
+        assert_that(text(world, "n0", "quorum-at-risk"), contains_string("n1 reaches no witness"))
+
+    def test_peers_cut_from_each_other(self):
+        """The node that bridges the two learns that it cannot be stopped, until that ends."""
+        world = self.healthy(trio())
+        world.cut(["n1"], ["n2"])
+        world.run(10)
+        assert_that(text(world, "n0", "quorum-at-risk"), contains_string("n1 cannot reach n2"))
+        world.heal()
+        world.run(4)
+        assert_that(codes(world, "n0"), empty())
+
+    def test_voter_in_hold_down(self):
+        world = self.healthy(trio(exclusive=True, lease=15000))
+        world["n2"].leave()
+        world.run(3)
+        world["n2"].lose_disk()
+        world.start("n2")
+        world.run(6)
+        assert_that(text(world, "n0", "voters-at-risk"), contains_string("n2 grants no leases"))
+
+    def test_forced_reconfiguration(self):
+        """A dead server is still missing when it is no longer a member."""
+        changed = copy.deepcopy(PAIR)
+        changed["cluster"]["system"]["ip"]["data"].append("new")
+        world = self.healthy(PAIR, changed=changed)
+        world.run(5)
+        self.inject(world, "reboot n1")
+        world.run(5)
+        self.inject(world, "confirm-down n1")
+        world.change(Method.APPLY, "changed")
+        world.run_until(lambda: "new" in world["n0"].held(), 60)
+        world.run(2)
+        assert_that(list(world["n0"].config.servers), equal_to(["n0"]))
+        assert_that(codes(world, "n0"), equal_to({"node-down", "no-standby"}))
+
+    def test_no_standby_configured(self):
+        description = system()
+        description["servers"]["flip1"]["systems"] = []
+        assert_that(self.healthy(description)["flip"].held(), equal_to({ONE, TWO}))
+
+
+class ServiceTests(VerdictCase):
+    """Is everything served, by the right number of nodes?"""
+
+    def test_waiting_for_lease(self):
+        world = self.healthy(trio(exclusive=True, lease=15000))
+        world["n0"].reboot()
+        world.run(8)
+        assert_that(codes(world, "n1", "critical"), equal_to({"unserved"}))
+
+    def test_alive_running_after_failure(self):
+        world = self.healthy(system())
+        world["flip"].hook_time = Uniform(8.0, 8.0)
+        world["flip1"].reboot()
+        world.run(5)
+        assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
+
+    def test_cleanup_is_no_service(self):
+        """A claim whose `alive` failed and whose `down` is stuck serves nothing."""
+        world = self.healthy(system())
+        world["flip"].failing |= {("alive", TWO), ("down", TWO)}
+        world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
+        world.run(30)
+        assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
+
+    def test_no_usable_interface(self):
+        description = system(provider="address", config={"interface": "eth0"})
+        for event in ("alive", "down"):
+            del description["cluster"]["system"]["ip"][event]
+        world = self.healthy(description)
+        self.inject(world, "link flip,flip1")
+        world.run(5)
+        assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
+
+    def test_replica_missing(self):
+        world = self.healthy(system(type="replicate"))
+        world["flip1"].reboot()
+        world["flip1"].failing.add(("alive", ONE))
+        world.start("flip1")
+        world.run(20)
+        assert_that(text(world, "flip2", "replica-missing"), contains_string("on flip1"))
+
+    def test_two_owners(self):
+        """A restarted node cannot release what its peer has acquired."""
+        world = self.healthy(system())
+        world["flip1"].kill()
+        world.run(5)
+        world["flip1"].failing.add(("down", TWO))
+        world.start("flip1")
+        world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
+        world.run(20)
+        assert_that(codes(world, "flip2", "critical"), equal_to({"split-brain"}))
+
+    def test_node_without_data_points(self):
+        node = self.healthy(system())["flip"].running_node.parts
+        assert_that(where(node, "flip2"), has_entries(points=[], known=True))
+        assert_that(where(node, "flip3"), has_entries(points=[], known=False))
+
+
+class HandoverTests(VerdictCase):
+    """Planned moves with slow hooks."""
+
+    def slow(self, description, **files):
+        world = self.healthy(description, **files)
+        for machine in world.machines.values():
+            machine.hook_time = SLOW
+        return world
+
+    def test_drain_and_undrain(self):
+        exclusive = {"exclusive": True, "hook_timeout": 4000}
+        for settings in ({}, {"type": "replicate"}, exclusive):
+            world = self.slow(system(**settings))
+            failback = world["flip1"].running_node.parts.reconciler.failback
+            for command, held in ((failback.drain, False), (failback.undrain, True)):
+                command(["ip"])
+                assert_that(self.watch(world, 8), empty(), str(settings))
+                assert_that(TWO in world["flip1"].held(), equal_to(held))
+
+    def test_stop_and_replace(self):
+        """The cleanup of a node with a new disk is no split brain."""
+        world = self.slow(system())
+        world["flip1"].leave()
+        assert_that(self.watch(world, 8, "critical"), empty())
+        world["flip1"].lose_disk()
+        world.start("flip1")
+        assert_that(self.watch(world, 14, "critical"), empty())
+        assert_that(world["flip1"].held(), equal_to({TWO}))
+
+    def test_added_data_point(self):
+        world = self.slow(system(), changed=system(data=[TWO, ONE, "new"]))
+        world.change(Method.APPLY, "changed")
+        assert_that(self.watch(world, 10, "critical"), empty())
+        assert_that("new" in world["flip"].held() | world["flip1"].held())
+
+    def test_overdue(self):
+        """A handover that the next owner never completes becomes an outage, on every node."""
+        world = self.healthy(trio(5, type="failover", hook_timeout=1000, alive_attempts=100))
+        world["n1"].failing.add(("alive", "d0"))
+        world["n0"].leave()
+        world.run(1)
+        assert_that(codes(world, "n1", "critical"), equal_to({"unserved"}))
+        world.run(5)
+        assert_that(codes(world, "n4", "critical"), equal_to({"unserved"}))
+
+    def test_restart_is_no_failure(self):
+        world = self.healthy(system(exclusive=True))
+        self.inject(world, "upgrade flip1")
+        world.await_served("flip", {ONE, TWO}, 5)
+        world.run(2)
+        events = world["flip"].running_node.parts.journal.events(50)
+        reasons = [one.about.reason for one in events if one.about.source == "flip1"]
+        assert_that(set(reasons) - {None}, equal_to({"restarting"}))
