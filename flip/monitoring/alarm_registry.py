@@ -67,6 +67,10 @@ class AlarmRegistry:
                 self._note(kind, message, alarm)
         self._schedule()
 
+    def has(self, *codes: AlarmCode) -> bool:
+        """Return whether a component has reported an alarm with one of these codes."""
+        return any(code in codes for code, _ in self._reported)
+
     def active(self) -> list[Alarm]:
         """Return the active alarms; more than `LISTED` with one code are summarized as a count."""
         by_code = defaultdict[AlarmCode, list[Alarm]](list)

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from flip.config import System
 from flip.config.build import Layout, layout
 from flip.membership.roster import Member, State
+from flip.monitoring import address_status
 from flip.monitoring.impairments import impairments
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.verdict import Assessment, ServerView, Transitions, verdict
@@ -42,7 +43,9 @@ def _host(node: NodeParts, member: Member) -> ServerView:
         # published, because that is when it becomes known as a handover.
         live, published = node.reconciler.claims(), membership.own.claims
         own = {name: {**published.get(name, {}), **live.get(name, {})} for name in config.systems}
-        return ServerView(_absence(member), record, own, impairments=impairments(node))
+        contested = {name: _contested(node, name) for name in config.me.systems}
+        impaired = impairments(node)
+        return ServerView(_absence(member), record, own, impairments=impaired, contested=contested)
     state = membership.roster.state(member.id)
     if not state.present:
         absence = "is stopped" if state is State.LEFT else "is down"
@@ -56,6 +59,11 @@ def _host(node: NodeParts, member: Member) -> ServerView:
     same = record is not None and record.config_digest == config.digest
     impaired = reported(record, config.servers if same else ())
     return ServerView(_absence(member), record, claims, impairments=impaired)
+
+
+def _contested(node: NodeParts, system: str) -> frozenset[str]:
+    kept = address_status.kept(node, system) or {}
+    return frozenset(datum for datum, one in kept.items() if one["conflict"])
 
 
 def _absence(member: Member) -> str | None:

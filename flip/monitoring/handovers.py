@@ -84,7 +84,7 @@ class Handovers:
         began = now - gossip - _allowance(system)
         added = self._added.get(system.name, {})
         moving: dict[str, str | None] = {one: None for one, at in added.items() if at > began}
-        releasing, overtaken = {}, set()
+        releasing, overtaken, overdue = {}, set(), set()
         for datum, loss in self._losses.get(system.name, {}).items():
             reason = loss.cause and loss.cause.reason
             moving.pop(datum, None)
@@ -94,6 +94,8 @@ class Handovers:
                 # If the release of a group is stuck, some of its members are already gone.
                 if loss.began > began or not _is_group(system, datum):
                     releasing[datum] = loss.owner
+                if -math.inf < loss.began <= began:
+                    overdue.add(datum)
             elif loss.since is not None and loss.since > began and reason in PLANNED:
                 moving[datum] = None if reason in REQUESTED else loss.owner
         return Transitions(
@@ -102,6 +104,7 @@ class Handovers:
             frozenset(overtaken),
             frozenset(id for id, at in self._turned.items() if at > began),
             self._reconfigured.get(system.name, -math.inf) > began,
+            frozenset(overdue),
         )
 
 

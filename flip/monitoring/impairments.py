@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from twisted.internet.interfaces import IDelayedCall
 
+from flip.alarms import AlarmCode
 from flip.membership.detector import rotation
 from flip.monitoring.parts import NodeParts
 from flip.wire.impairments import Impairments
@@ -22,8 +23,9 @@ def impairments(node: NodeParts) -> Impairments:
     silent = bool(node.silence.alarm or node.journal.trouble or node.journal.error)
     patience = ROTATIONS * rotation(config) + config.ping_timeout
     return Impairments(
-        no_witness=witness is not None and not witness.reached(),
+        no_witness=witness is not None and witness.missing,
         no_grants=bool(voter.systems) and (silent or voter.barred()),
+        failed_program=node.alarms.has(AlarmCode.STATE_HOOK_FAILED, AlarmCode.NOTIFY_SCRIPT_FAILED),
         indirect=frozenset(
             id
             for id, vouched in tracker.last_word.items()

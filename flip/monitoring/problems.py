@@ -237,7 +237,7 @@ def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
         return
     members, away = status["members"], _away(status)
     down = [id for id in away if members[id]["state"] == "down"]
-    left = [id for id in away if members[id]["state"] == "left"]
+    left = [id for id in away if members[id]["state"] == "left" and id != status["id"]]
     after = _after(len(members) - len(away), status.get("needed", status["quorum"]))
     if down:
         text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{after}"

@@ -37,6 +37,7 @@ class ServerView(NamedTuple):
     :ivar claims: by system and data point; none if it is down.
     :ivar responds: False if its claims may have outlived it.
     :ivar confirmed: whether an operator confirmed that it is down.
+    :ivar contested: by system, the VIPs for which it has seen a different host answer.
     """
 
     absence: str | None = None
@@ -45,10 +46,11 @@ class ServerView(NamedTuple):
     responds: bool = True
     confirmed: bool = False
     impairments: Impairments = Impairments()
+    contested: Mapping[str, frozenset[str]] = MappingProxyType({})
 
 
 class Transitions(NamedTuple):
-    """The planned changes in one system that are still on schedule.
+    """The changes under way in one system; all but `overdue` are on schedule.
 
     :ivar moving: the data points that were released or added. If the placement was the reason, the
         value is the previous owner, whose acquisition would be a repair instead.
@@ -57,6 +59,7 @@ class Transitions(NamedTuple):
     :ivar overtaken: the data points whose new owner's claim arrived before the release did.
     :ivar arriving: the nodes that have just become active or eligible.
     :ivar reconfigured: whether the system's configuration has just changed.
+    :ivar overdue: the data points whose release should have ended by now.
     """
 
     moving: Mapping[str, str | None] = MappingProxyType({})
@@ -64,6 +67,7 @@ class Transitions(NamedTuple):
     overtaken: frozenset[str] = frozenset()
     arriving: frozenset[str] = frozenset()
     reconfigured: bool = False
+    overdue: frozenset[str] = frozenset()
 
 
 class Assessment(NamedTuple):
@@ -96,12 +100,34 @@ def verdict(
         if system.data and sum(name in one.systems for one in configured.servers.values()) > 1
     ]
     risks: dict[tuple[AlarmCode, str], Alarm] = {}
-    for lost in now.running if redundant else ():
+    # Owners first: a message about the loss of an idle host would be less helpful.
+    order = sorted(now.running, key=lambda id: not any(hosts[id].claims.values()))
+    for lost in order if redundant else ():
         after = _Cluster(config, hosts, lost)
         for system in redundant:
             if (risk := after.obstacle(system)) is not None:
                 risks.setdefault((risk.code, risk.subject), risk)
-    return Assessment(data, list(risks.values()))
+    return Assessment(data, [*_peer_failures(config, hosts, transitions), *risks.values()])
+
+
+def _peer_failures(
+    config: Config, hosts: Mapping[str, ServerView], transitions: Mapping[str, Transitions]
+) -> Iterator[Alarm]:
+    """Yield the failed programs of peers, because of which a failover may not work."""
+    for id, host in hosts.items():
+        if id == config.id:
+            continue  # it has more detailed alarms of its own
+        action = f"See 'flip status' on {id}"
+        if host.impairments.failed_program:
+            text = f"a state hook or notify script has failed on {id}"
+            yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
+        for name, changes in transitions.items():
+            claims = host.claims.get(name, {})
+            if stuck := sorted(
+                one for one in changes.overdue if claims.get(one) is Phase.RELEASING
+            ):
+                text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
+                yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
 
 
 def _service(cluster: _Cluster, system: System, transitions: Transitions) -> DataStatus:
@@ -138,6 +164,10 @@ def _twice(cluster: _Cluster, system: System, transitions: Transitions) -> list[
         for datum, phase in host.claims.get(system.name, {}).items()
         if phase is Phase.HELD or (phase is Phase.RELEASING and id not in transitions.arriving)
     )
+    if any(host.absence for host in cluster.hosts.values()):
+        # The claims of an absent server are unknown, but its answers on the link are not.
+        for host in cluster.hosts.values():
+            holders.update(host.contested.get(system.name, ()))
     return [one for one in system.data if holders[one] > 1 and one not in transitions.overtaken]
 
 

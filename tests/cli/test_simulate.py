@@ -235,7 +235,7 @@ class OneRunTests(SimulateCase):
         """Links, leases and health checks are in the story; who is fit has the data."""
         self.description = self.addresses()
         options = "--kill", "flip1@10-30", "--link", "flip@50-60", "--fail-check", "flip@70-80"
-        assert_that(self.simulate(*options, "--seed", "2", config=self.write()), equal_to(0))
+        assert_that(self.simulate(*options, config=self.write()), equal_to(0))
         found = iter(self.out.getvalue().splitlines())
         story = [
             "FAULT kill flip1", "flip1 loses 192.168.0.2: kernel lease expired", "flip holds",

@@ -195,6 +195,31 @@ class ServiceTests(VerdictCase):
         world.run(20)
         assert_that(codes(world, "flip2", "critical"), equal_to({"split-brain"}))
 
+    def test_both_halves_of_a_pair(self):
+        """Each node has voted the other down, and hears it answer for the VIP."""
+        description = copy.deepcopy(PAIR)
+        description["cluster"]["system"]["ip"] = {
+            "type": "failover",
+            "provider": "address",
+            "config": {"interface": "eth0"},
+            "data": [ONE],
+        }
+        world = self.healthy(description)
+        self.inject(world, "cut n0/n1", f"conflict {ONE}")
+        world.run_until(lambda: ONE in world["n1"].held(), 10)
+        world.run(10)
+        assert_that(codes(world, "n1", "critical"), equal_to({"split-brain"}))
+
+    def test_failed_program_on_a_peer(self):
+        world = self.healthy(system(on_acquire="acquire"))
+        world["flip"].failing.add(("acquire", TWO))
+        world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
+        world.run(15)
+        assert_that(text(world, "flip2", "hook-failed"), contains_string("failed on flip"))
+        world["flip"].failing.clear()
+        world.run(40)
+        assert_that(codes(world, "flip2"), empty())
+
     def test_node_without_data_points(self):
         node = self.healthy(system())["flip"].running_node.parts
         assert_that(where(node, "flip2"), has_entries(points=[], known=True))
@@ -245,6 +270,15 @@ class HandoverTests(VerdictCase):
         assert_that(codes(world, "n1", "critical"), equal_to({"unserved"}))
         world.run(5)
         assert_that(codes(world, "n4", "critical"), equal_to({"unserved"}))
+
+    def test_stuck_release(self):
+        """Peers report it too. A group has already lost a member."""
+        for data, critical in (([TWO], set()), ([[TWO, ONE]], {"unserved"})):
+            world = self.healthy(system(data=data, hook_timeout=1000))
+            world["flip1"].failing.add(("down", TWO))
+            world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
+            world.run(8)
+            assert_that(codes(world, "flip2"), equal_to({"release-failed"} | critical))
 
     def test_restart_is_no_failure(self):
         world = self.healthy(system(exclusive=True))
