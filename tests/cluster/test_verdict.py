@@ -91,6 +91,12 @@ class LossTests(VerdictCase):
         world.run(5)
         assert_that(codes(world, "n0"), equal_to({"node-stopped", "quorum-at-risk"}))
 
+    def test_standby_not_ready(self):
+        world = self.healthy(PAIR)
+        world["n1"].running_node.parts.reconciler.readiness.suspend(True)
+        world.run(2)
+        assert_that(text(world, "n0", "no-standby"), contains_string("n1 is not ready"))
+
     def test_pair_without_witness(self):
         world = self.cluster(larger(2, 2, quorum=2))
         world.start()

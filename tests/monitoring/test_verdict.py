@@ -1,0 +1,78 @@
+"""Tests for `flip.monitoring.verdict`, in states that a running cluster passes only briefly."""
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.config.build import Layout
+from flip.monitoring.verdict import ServerView, Transitions, verdict
+from flip.simulation.host import validated
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState
+from flip.wire.impairments import Impairments
+from flip.wire.messages import Record, Status
+from tests.cluster.case import larger
+
+HOLDS = {"ip": {"d0": Phase.HELD}}
+OWNER, DOWN = ServerView(claims=HOLDS), ServerView("is down")
+WITNESS = {"ping": ["10.0.0.254"]}
+
+
+def judge(*views, transitions=Transitions(), system=None, **settings):  # noqa: B008
+    """Return the data status and the risk codes of a cluster with one data point on n0."""
+    description = larger(len(views), 1, **settings)
+    description["cluster"]["system"]["ip"] |= system or {}
+    config = validated(description)
+    hosts = {f"n{number}": view for number, view in enumerate(views)}
+    found = verdict(config, Layout(config.servers, config.systems), hosts, {"ip": transitions})
+    return found.data["ip"], [alarm.code for alarm in found.risks]
+
+
+def cut_from(*peers, **fields):
+    return ServerView(impairments=Impairments(indirect=frozenset(peers)), **fields)
+
+
+class VerdictTests(SynchronousTestCase):
+    def test_unhealthy_standby(self):
+        state = bytes([EligibilityState.UNFIT])
+        record = Record("n1", 1, 1, Status.ACTIVE, 1, 1, b"", ineligible=("ip",), standings=state)
+        risks = judge(OWNER, ServerView(record=record), witness=WITNESS)[1]
+        assert_that(risks, equal_to(["no-standby"]))
+
+    def test_confirmed_member_casts_no_vote(self):
+        """The survivor would have quorum, but could not vote the owner down."""
+        risks = judge(OWNER, ServerView(), DOWN._replace(confirmed=True))[1]
+        assert_that(risks, equal_to(["quorum-at-risk"]))
+
+    def test_next_owner_without_quorum(self):
+        """The others could vote the owner down, but its successor reaches only the owner."""
+        views = OWNER, cut_from("n2", "n3", "n4"), ServerView(), ServerView(), ServerView()
+        assert_that(judge(*views, system={"type": "failover"})[1], equal_to(["quorum-at-risk"]))
+
+    def test_halves_that_vote_each_other_down(self):
+        """With a low quorum, the loss of the only bridge leaves two owners."""
+        views = OWNER, cut_from("n3", "n4"), cut_from("n3", "n4"), ServerView(), ServerView()
+        assert_that(judge(*views, quorum=2)[1], equal_to(["quorum-at-risk"]))
+
+    def test_replicas_need_no_quorum(self):
+        for on_isolation, risks in (("hold", []), ("release", ["quorum-at-risk"])):
+            system = {"type": "replicate", "on_isolation": on_isolation}
+            assert_that(judge(OWNER, OWNER, quorum=2, system=system)[1], equal_to(risks))
+
+    def test_silent_owner(self):
+        silent = OWNER._replace(absence="is unreachable", responds=False)
+        assert_that(judge(silent, ServerView(), ServerView())[0]["unserved"], equal_to(["d0"]))
+
+    def test_handover_that_cannot_complete(self):
+        moving, idle = Transitions({"d0": None}), ServerView()
+        assert_that(judge(DOWN, idle, idle, transitions=moving)[0]["unserved"], empty())
+        assert_that(judge(DOWN, DOWN, idle, transitions=moving)[0]["unserved"], equal_to(["d0"]))
+
+    def test_repair_is_no_handover(self):
+        """A data point that its owner has lost, and should have, is unserved."""
+        data = judge(*[ServerView()] * 3, transitions=Transitions({"d0": "n0"}))[0]
+        assert_that(data["unserved"], equal_to(["d0"]))
+
+    def test_claim_that_overtook_the_release(self):
+        views, overtaken = (OWNER, OWNER, ServerView()), Transitions(overtaken=frozenset({"d0"}))
+        assert_that(judge(*views)[0]["twice"], equal_to(["d0"]))
+        assert_that(judge(*views, transitions=overtaken)[0]["twice"], empty())
