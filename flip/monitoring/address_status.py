@@ -8,7 +8,7 @@ from flip.monitoring.status_types import KeptStatus
 
 def kept(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:
     """Return the state of a system's addresses by data point, or None if it uses hooks."""
-    configured = node.config.systems[system]
+    configured = node.reconciler.systems[system].system  # `node.config` lacks a removed one
     if configured.provider != "address" or node.addresses is None:
         return None
     return {

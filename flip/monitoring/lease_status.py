@@ -23,7 +23,7 @@ def claimed(node: NodeParts, system: str) -> GrantsStatus | None:
         "lease": terms.lease,
         "points": {
             datum: point
-            for datum in node.config.systems[system].data
+            for datum in node.reconciler.systems[system].system.data
             if (point := _point(permit, datum, node.clock.seconds())) is not None
         },
     }

@@ -8,9 +8,11 @@ from hamcrest import assert_that, contains_inanyorder, equal_to, less_than
 
 from flip.allocation import plan
 from flip.config import Config
+from flip.monitoring.status import status
 from flip.simulation.world import World
 from tests.cluster.case import SETTLING, ClusterTestCase, holdings, larger
 from tests.cluster.test_changes import Dark
+from tests.matchers import has_item
 
 
 def planned(config: Config) -> dict[str, set[str]]:
@@ -175,6 +177,25 @@ class SystemTests(ReloadTestCase):
             assert_that([*machine.running_node.parts.reconciler.systems], equal_to(["ip"]))
             assert_that(machine.running_node.parts.config, equal_to(machine.config))
         self.expect(world, planned(world.base))
+
+    def assert_status_of_removed(self, **other: Any) -> None:
+        """Remove the system while its `down` hook fails, and check the owner's status."""
+        world = self.running(self.two(**other))
+        world.run_until(lambda: self.serving(world) == ["x", "y"], SETTLING)
+        world["n0"].failing.add(("down", "x"))
+        self.reload(world, larger(3, 3, config_version=2))
+        world.run(2)
+        answer = status(world["n0"].running_node.parts)
+        assert_that(list(answer["systems"]["job"]["failed"]), equal_to(["x"]))
+        assert_that([one["code"] for one in answer["troubles"]], has_item("release-failed"))
+
+    def test_status_of_removed(self) -> None:
+        """The status shows a removed system until its data points are released."""
+        self.assert_status_of_removed()
+
+    def test_status_of_removed_exclusive(self) -> None:
+        """The same applies to an exclusive system."""
+        self.assert_status_of_removed(exclusive=True)
 
     def test_exclusive(self) -> None:
         """It becomes exclusive, and ordinary again, without two owners at any time."""
