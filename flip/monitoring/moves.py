@@ -240,6 +240,11 @@ class MoveTracker:
         if cause is None or not change.state.present:
             cause = self._causes.of_loss(change, system)
         configured = self._points(system) if self._has_one_owner(system) else ()
+        former = self._former.systems.get(system)
+        if configured and former is not None and former.type not in ONE_OWNER:
+            # The release of a surplus replica leaves no gap, and no acquisition follows it.
+            owners = zip(data, self._owners(system, data, member), strict=True)
+            configured = {one for one, owner in owners if owner is None and one in configured}
         if not all(map(configured.__contains__, data)):
             gone = [datum for datum in data if datum not in configured]
             data = [datum for datum in data if datum in configured]

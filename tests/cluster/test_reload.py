@@ -178,6 +178,17 @@ class SystemTests(ReloadTestCase):
             assert_that(machine.running_node.parts.config, equal_to(machine.config))
         self.expect(world, planned(world.base))
 
+    def test_no_longer_replicated(self) -> None:
+        """The surplus replicas are reported as released, and nothing as unserved."""
+        world = self.running(self.two(type="replicate"))
+        self.reload(world, self.two() | {"config_version": 2})
+        world.run(15)
+        assert_that(self.serving(world), equal_to(["x", "y"]))
+        for machine in world.machines.values():
+            events = machine.running_node.parts.journal.events(100)
+            kinds = {event.kind for event in events if event.about.system == "job"}
+            assert_that(kinds & {"released", "unserved"}, equal_to({"released"}))
+
     def assert_status_of_removed(self, **other: Any) -> None:
         """Remove the system while its `down` hook fails, and check the owner's status."""
         world = self.running(self.two(**other))
