@@ -91,7 +91,7 @@ def troubles(status: NodeStatus) -> list[Trouble]:
     )
     alarms = (
         *map(Alarm.plain, observed),
-        *_active(status),
+        *(_escalated(status, alarm) for alarm in _active(status)),
         *_risks(status),
         *map(Alarm.plain, _slowness(status)),
     )
@@ -177,6 +177,14 @@ def _contact_troubles(status: NodeStatus) -> Iterator[Alarm]:
 def _is_outcast(status: NodeStatus) -> bool:
     """Return whether the peers ignore this node; a separate alarm already reports that."""
     return any(alarm["code"] in OUTCAST for alarm in _active(status))
+
+
+def _escalated(status: NodeStatus, alarm: AlarmFields) -> AlarmFields:
+    """Make a rejection critical if it stands for data points that may not be served at all."""
+    unserved = any(system["unserved"] for system in status.get("data", {}).values())
+    if alarm["code"] == AlarmCode.NODE_REJECTED and unserved:
+        return {**alarm, "severity": "critical"}
+    return alarm
 
 
 def _starts(status: NodeStatus) -> bool:

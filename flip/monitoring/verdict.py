@@ -158,11 +158,12 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
 
 def _twice(cluster: _Cluster, system: System, transitions: Transitions) -> list[str]:
     """Return the data points that several hosts hold, or have failed to clean up in time."""
+    cleaning = cluster.hosts if transitions.reconfigured else transitions.arriving
     holders = Counter(
         datum
         for id, host in cluster.hosts.items()
         for datum, phase in host.claims.get(system.name, {}).items()
-        if phase is Phase.HELD or (phase is Phase.RELEASING and id not in transitions.arriving)
+        if phase is Phase.HELD or (phase is Phase.RELEASING and id not in cleaning)
     )
     if any(host.absence for host in cluster.hosts.values()):
         # The claims of an absent server are unknown, but its answers on the link are not.

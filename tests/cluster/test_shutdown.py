@@ -94,6 +94,18 @@ class SlowHookTests(ShutdownTestCase):
         self.run_until_exit(6)
         assert_that(owner.state_calls["ip", TWO], equal_to("release"))
 
+    def test_programs_of_different_kinds(self):
+        """`notify_stop` does not wait for a slow `on_release`."""
+        scripts = [{"name": "VI_1", "notify_stop": "stopped"}]
+        settings = {"type": "failover", "on_release": "withdraw", "hook_timeout": 20000}
+        owner = self.begin(system(keepalived_notify=scripts, **settings))
+        self.world.run(5)
+        owner.hook_time = Uniform(5, 5)
+        owner.leave()
+        self.world.run(7)
+        assert_that(status(self.node.parts)["awaited"], has_item(contains_string("on_release")))
+        assert_that(list(self.world.history), has_item(contains_string("flip1: script stopped")))
+
     def test_reports(self):
         """systemd's limits are extended throughout, and it and the alarm name the hook."""
         owner, link = self.begin(system(hook_timeout=20000)), RecordingLink()

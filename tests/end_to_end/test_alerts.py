@@ -93,7 +93,7 @@ class AlertTests(DaemonTestCase):
         self.await_calm(prometheus)
         self.nodes.nodes["flip1"].send(SIGTERM)
         self.nodes.nodes["flip1"].wait(10)
-        self.await_calm(prometheus, "FlipGone")
+        self.await_calm(prometheus, "FlipGone", "FlipAtRisk")
         self.start("flip1")
         self.nodes.wait(lambda: self.nodes.status("flip1"), 10, "flip1 answers")
         self.command("undrain")

@@ -122,6 +122,14 @@ class AnswerTroubleTests(SynchronousTestCase):
         self.status: dict[str, Any] = copy.deepcopy(STATUS)
         self.status["members"]["flip2"] = dict(MEMBER)
 
+    def test_rejected_and_unserved(self):
+        """A rejected node that sees no owner is critical, and names the rejection."""
+        self.status["active_alarms"] = [Alarm(AlarmCode.NODE_REJECTED, "refused").plain()]
+        for unserved, expected in (([], Severity.WARNING), ([ONE], Severity.CRITICAL)):
+            self.status["data"] = {"ip": {"points": 1, "unserved": unserved, "twice": []}}
+            first = troubles(self.status)[0]
+            assert_that((first.code, first.severity), equal_to(("node-rejected", expected)))
+
     def told(self) -> list[str]:
         return [str(one) for one in troubles(self.status)]
 

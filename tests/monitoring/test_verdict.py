@@ -72,6 +72,12 @@ class VerdictTests(SynchronousTestCase):
         data = judge(*[ServerView()] * 3, transitions=Transitions({"d0": "n0"}))[0]
         assert_that(data["unserved"], equal_to(["d0"]))
 
+    def test_surplus_replica(self):
+        """A system has just changed from replicated to a single owner."""
+        views = OWNER, ServerView(claims={"ip": {"d0": Phase.RELEASING}}), ServerView()
+        assert_that(judge(*views)[0]["twice"], equal_to(["d0"]))
+        assert_that(judge(*views, transitions=Transitions(reconfigured=True))[0]["twice"], empty())
+
     def test_claim_that_overtook_the_release(self):
         views, overtaken = (OWNER, OWNER, ServerView()), Transitions(overtaken=frozenset({"d0"}))
         assert_that(judge(*views)[0]["twice"], equal_to(["d0"]))
