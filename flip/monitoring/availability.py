@@ -8,9 +8,10 @@ from flip.config import System
 from flip.config.build import Layout, layout
 from flip.membership.roster import Member, State
 from flip.monitoring import address_status
-from flip.monitoring.impairments import impairments
+from flip.monitoring.impairments import impairments, missing
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.verdict import Assessment, ServerView, Transitions, verdict
+from flip.wire.claims import Phase
 from flip.wire.impairments import reported
 from flip.wire.messages import RestartState, Status
 
@@ -43,6 +44,8 @@ def _host(node: NodeParts, member: Member) -> ServerView:
         # published, because that is when it becomes known as a handover.
         live, published = node.reconciler.claims(), membership.own.claims
         own = {name: {**published.get(name, {}), **live.get(name, {})} for name in config.systems}
+        for name in node.reconciler.systems.keys() & own.keys():
+            own[name] |= dict.fromkeys(missing(node, name), Phase.UNSURE)
         contested = {name: _contested(node, name) for name in config.me.systems}
         impaired = impairments(node)
         return ServerView(_absence(member), record, own, impairments=impaired, contested=contested)

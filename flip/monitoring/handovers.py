@@ -12,7 +12,7 @@ from flip.config import Config, System
 from flip.membership.roster import Change
 from flip.monitoring.move_causes import Cause
 from flip.monitoring.verdict import Transitions
-from flip.wire.messages import Record
+from flip.wire.messages import Record, Status
 
 # The reasons of planned moves. After a request, the previous owner may also be the next one.
 REQUESTED = frozenset({"configuration", "drained", "restarting", "stopped"})
@@ -56,12 +56,16 @@ class Handovers:
         self._added: dict[str, dict[str, float]] = {}  # when, by system and data point
         self._reconfigured: dict[str, float] = {}  # by system
         self._turned: dict[str, float] = {}  # by member: when its status or eligibility changed
+        self._started = {config.id: clock.seconds()}  # by member: when its run began or joined
 
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
         returned = change.state.present and not change.state_before.present
         if returned or _role(change.record) != _role(change.record_before):
             self._turned[change.member] = self._clock.seconds()
+        before, after = change.record_before, change.record
+        if after is not None and _starts(before, after):
+            self._started[change.member] = self._clock.seconds()
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
@@ -105,6 +109,7 @@ class Handovers:
             frozenset(id for id, at in self._turned.items() if at > began),
             self._reconfigured.get(system.name, -math.inf) > began,
             frozenset(overdue),
+            frozenset(id for id, at in self._started.items() if at > began),
         )
 
 
@@ -117,6 +122,11 @@ def _allowance(system: System) -> float:
     members = max((len(point.members) for point in system.special.values()), default=1)
     queued = 0 if system.provider else len(system.data) // system.hook_concurrency
     return system.delay + members * (system.hook_timeout + queued * QUEUED)
+
+
+def _starts(before: Record | None, after: Record) -> bool:
+    """Return whether a record is the first of a new run, as far as this node can tell."""
+    return after.status == Status.JOINING if before is None else before.boot != after.boot
 
 
 def _role(record: Record | None) -> object:

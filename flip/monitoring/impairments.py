@@ -9,9 +9,11 @@ from twisted.internet.interfaces import IDelayedCall
 from flip.alarms import AlarmCode
 from flip.membership.detector import rotation
 from flip.monitoring.parts import NodeParts
+from flip.wire.claims import Phase
 from flip.wire.impairments import Impairments
 
 ROTATIONS = 4  # with only indirect acks from a peer, before packet loss is an unlikely explanation
+PROGRAM_ALARMS = (AlarmCode.STATE_HOOK_FAILED, AlarmCode.NOTIFY_SCRIPT_FAILED)
 PERIOD = 3.0  # seconds between updates
 RECHECK = 0.25  # the same while impaired, so that peers soon learn of a recovery
 
@@ -21,11 +23,14 @@ def impairments(node: NodeParts) -> Impairments:
     config, membership = node.config, node.membership
     witness, tracker, voter = membership.witness, membership.quorum_tracker, node.lease_server.voter
     silent = bool(node.silence.alarm or node.journal.trouble or node.journal.error)
+    systems = node.reconciler.systems
+    holdings = (one for system in systems.values() for one in system.holdings.values())
     patience = ROTATIONS * rotation(config) + config.ping_timeout
     return Impairments(
         no_witness=witness is not None and witness.missing,
         no_grants=bool(voter.systems) and (silent or voter.barred()),
-        failed_program=node.alarms.has(AlarmCode.STATE_HOOK_FAILED, AlarmCode.NOTIFY_SCRIPT_FAILED),
+        failed_program=node.alarms.has(*PROGRAM_ALARMS) or any(one.error for one in holdings),
+        missing=any(missing(node, name) for name in systems),
         indirect=frozenset(
             id
             for id, vouched in tracker.last_word.items()
@@ -33,6 +38,20 @@ def impairments(node: NodeParts) -> Impairments:
             and tracker.reachable.get(id)
         ),
     )
+
+
+def missing(node: NodeParts, system: str) -> set[str]:
+    """Return the data points that this node claims to hold, although their resources are gone."""
+
+    def lacks_address(datum: str) -> bool:
+        found = None if node.addresses is None else node.addresses.status(system, datum)
+        return found is not None and bool(found["missing"])
+
+    return {
+        datum
+        for datum, one in node.reconciler.systems[system].holdings.items()
+        if (one.missing or (one.error and lacks_address(datum))) and one.phase is Phase.HELD
+    }
 
 
 class ImpairmentReporter:

@@ -60,6 +60,7 @@ class Transitions(NamedTuple):
     :ivar arriving: the nodes that have just become active or eligible.
     :ivar reconfigured: whether the system's configuration has just changed.
     :ivar overdue: the data points whose release should have ended by now.
+    :ivar starting: the nodes that have just started, and may still clean up.
     """
 
     moving: Mapping[str, str | None] = MappingProxyType({})
@@ -68,6 +69,7 @@ class Transitions(NamedTuple):
     arriving: frozenset[str] = frozenset()
     reconfigured: bool = False
     overdue: frozenset[str] = frozenset()
+    starting: frozenset[str] = frozenset()
 
 
 class Assessment(NamedTuple):
@@ -113,13 +115,16 @@ def verdict(
 def _peer_failures(
     config: Config, hosts: Mapping[str, ServerView], transitions: Mapping[str, Transitions]
 ) -> Iterator[Alarm]:
-    """Yield the failed programs of peers, because of which a failover may not work."""
+    """Yield the failures of peers that their claims do not show."""
     for id, host in hosts.items():
         if id == config.id:
             continue  # it has more detailed alarms of its own
         action = f"See 'flip status' on {id}"
+        if host.impairments.missing:
+            text = f"a resource that {id} holds is missing there"
+            yield Alarm(AlarmCode.UNSERVED, text, id, action=action)
         if host.impairments.failed_program:
-            text = f"a state hook or notify script has failed on {id}"
+            text = f"a hook or notify script has failed on {id}"
             yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
         for name, changes in transitions.items():
             claims = host.claims.get(name, {})
@@ -158,7 +163,7 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
 
 def _twice(cluster: _Cluster, system: System, transitions: Transitions) -> list[str]:
     """Return the data points that several hosts hold, or have failed to clean up in time."""
-    cleaning = cluster.hosts if transitions.reconfigured else transitions.arriving
+    cleaning = cluster.hosts if transitions.reconfigured else transitions.starting
     holders = Counter(
         datum
         for id, host in cluster.hosts.items()

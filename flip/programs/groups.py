@@ -8,6 +8,7 @@ from __future__ import annotations
 from flip.programs.call import HookCall
 
 DOWN = "down"
+RESERVE = 5.0  # the most seconds that a `down` leaves for each later member
 
 
 class GroupCall:
@@ -18,7 +19,8 @@ class GroupCall:
     the failed member, which may be partly set up, and then for the earlier ones in reverse order.
 
     Each program gets an equal share of the remaining time, so that one that hangs leaves time for
-    the others. The rollback gets the full timeout again.
+    the others. A `down` gets more if the shares exceed `RESERVE`, because killing a slow service
+    would release what it depends on. The rollback gets the full timeout again.
 
     :param least: the minimum timeout of each program, in seconds.
     """
@@ -47,7 +49,10 @@ class GroupCall:
         call = self._call
         if self._end is None:
             self._end = now + call.timeout
-        timeout = max((self._end - now) / len(self._left), self._least)
+        remaining = self._end - now
+        timeout = max(remaining / len(self._left), self._least)
+        if self._event == DOWN:
+            timeout = max(timeout, remaining - RESERVE * (len(self._left) - 1))
         member = self._left.pop()
         self._done.append(member)
         return call._replace(

@@ -200,7 +200,7 @@ class Attempts:
         self.durations[call.event, succeeded].add(seconds)
         due = self._hook_queue.outstanding
         if isinstance(ended, HookResult):
-            holding.failures, holding.error = 0, None
+            holding.failures, holding.error, holding.missing = 0, None, False
             self.hook_log.done(call.event, call.datum, ended.duration, due)
             return None
         holding.failures += 1

@@ -312,6 +312,7 @@ class Holding:
     :ivar began: when the running or last hook started.
     :ivar took: the seconds that the last failed hook ran.
     :ivar failing_since: when the first of the consecutively failed hooks started.
+    :ivar missing: `verify` found the resource gone, and no hook has succeeded since.
     :ivar overtaken: the situation may have changed since that hook started.
     :ivar failures: the number of consecutive `alive` or `down` failures.
     :ivar error: the error of the last hook under this claim, or None if it succeeded.
@@ -339,6 +340,7 @@ class Holding:
     began: float = -math.inf
     took: float = 0.0
     failing_since: float = -math.inf
+    missing: bool = False
 
     def reset_backoff(self) -> bool:
         """Clear the failure count, so that a retry is due now; return whether a hook had failed."""

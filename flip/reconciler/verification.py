@@ -146,7 +146,7 @@ class Verification:
     async def _check(self, datum: str, holding: Holding) -> None:
         """Verify a held data point, and schedule `alive` if it is missing."""
         if await self._verify(datum, holding) is False:
-            holding.again = True
+            holding.again = holding.missing = True
             self._quarantine.lost(datum)
 
     async def _verify(self, datum: str, holding: Holding) -> bool | None:

@@ -216,6 +216,39 @@ class ServiceTests(VerdictCase):
         world.run(10)
         assert_that(codes(world, "n1", "critical"), equal_to({"split-brain"}))
 
+    def test_held_but_missing(self):
+        """A claim stays held while `alive` restores what `verify` has found missing."""
+        world = self.healthy(system(verify="verify", check_interval=1000))
+        world["flip"].hook_time = Uniform(6.0, 6.0)
+        world["flip"].take_away(("ip", ONE))
+        world.run_until(lambda: ONE in world["flip"].held(), 20)  # `alive` has started
+        world.run(4)
+        for id in ("flip", "flip2"):
+            assert_that(codes(world, id, "critical"), equal_to({"unserved"}), id)
+        world.run(4)
+        assert_that(codes(world, "flip2"), empty())
+
+    def test_address_that_cannot_be_restored(self):
+        description = copy.deepcopy(PAIR)
+        description["servers"]["n1"]["systems"] = []
+        address = {"provider": "address", "config": {"interface": "eth0", "kernel_lease": 3000}}
+        description["cluster"]["system"]["ip"] = {"type": "shard", "data": [ONE], **address}
+        world = self.healthy(description)
+        self.inject(world, "fail-hook n0/alive")
+        world.run(20)
+        assert_that(world["n0"].held(), empty())
+        assert_that(codes(world, "n1", "critical"), equal_to({"unserved"}))
+
+    def test_two_owners_after_a_partition(self):
+        """Only a node that has just started is given time to clean up."""
+        world = self.healthy(system(failback="manual"))
+        world.cut(["flip1"], ["flip", "flip2"])
+        world.run(8)
+        world["flip1"].failing.add(("down", TWO))
+        world.heal()
+        world.run(6)
+        assert_that(codes(world, "flip2", "critical"), equal_to({"split-brain"}))
+
     def test_failed_program_on_a_peer(self):
         world = self.healthy(system(on_acquire="acquire"))
         world["flip"].failing.add(("acquire", TWO))
@@ -284,7 +317,9 @@ class HandoverTests(VerdictCase):
             world["flip1"].failing.add(("down", TWO))
             world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
             world.run(8)
-            assert_that(codes(world, "flip2"), equal_to({"release-failed"} | critical))
+            assert_that(
+                codes(world, "flip2"), equal_to({"release-failed", "hook-failed"} | critical)
+            )
 
     def test_restart_is_no_failure(self):
         world = self.healthy(system(exclusive=True))

@@ -113,6 +113,15 @@ class DownTests(SynchronousTestCase):
 class TimeTests(SynchronousTestCase):
     """The timeout is the whole group's."""
 
+    def test_slow_service(self):
+        """A slow `down` may use a long timeout, except for a reserve for each later member."""
+        for event, expected in (("down", [50.0, 5.0, 5.0]), ("check", [20.0, 20.0, 20.0])):
+            group = GroupCall(call(event, "a", "b", "c")._replace(timeout=60.0), 0.1)
+            timeouts = []
+            while (step := group.next(sum(timeouts))) is not None:
+                timeouts.append(step.timeout)
+            assert_that(timeouts, equal_to(expected))
+
     def test_parts(self) -> None:
         """Each may take an equal part of what is left."""
         group_call = GroupCall(call("down", "a", "b", "c", "d"), 0.1)

@@ -19,7 +19,7 @@ class ImpairmentTests(SynchronousTestCase):
     @given(st.booleans(), st.booleans(), st.frozensets(st.sampled_from(SERVERS)), st.booleans())
     def test_round_trip(self, no_witness, no_grants, indirect, failed):
         """The order in which a node lists its servers does not matter."""
-        given = Impairments(no_witness, no_grants, indirect, failed)
+        given = Impairments(no_witness, no_grants, indirect, failed, not failed)
         assert_that(reported(record(given.encode(SERVERS)), SERVERS[::-1]), equal_to(given))
 
     def test_as_documented(self):
@@ -27,4 +27,4 @@ class ImpairmentTests(SynchronousTestCase):
         assert_that(Impairments(False, True, frozenset("b")).encode("cba"), equal_to(b"\x02\x02"))
 
     def test_unknown_bits_are_ignored(self):
-        assert_that(reported(record(b"\xf8\xf0"), "abc"), equal_to(Impairments()))
+        assert_that(reported(record(b"\xf0\xf0"), "abc"), equal_to(Impairments()))
