@@ -3,6 +3,7 @@
 import argparse
 import atexit
 import gc
+import os
 import sys
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from twisted.logger import (
     FilteringLogObserver,
     LogLevel,
     LogLevelFilterPredicate,
+    PredicateResult,
     globalLogPublisher,
 )
 from twisted.trial import _synctest
@@ -41,9 +43,15 @@ def reduce_overhead():
 def forward_only_errors():
     """Keep a worker from sending each log line to trial's main process, one request at a time.
 
-    The observers that tests add, and trial's check for logged errors, still see every event.
+    The observers that tests add, and trial's check for logged errors, still see every event. A
+    forked child sends nothing, because the worker would get the answer and terminate.
     """
+    worker = os.getpid()
+
+    def own(event):
+        return PredicateResult.maybe if os.getpid() == worker else PredicateResult.no
+
     errors = LogLevelFilterPredicate(LogLevel.error)
     for observer in list(globalLogPublisher._observers):
         globalLogPublisher.removeObserver(observer)
-        globalLogPublisher.addObserver(FilteringLogObserver(observer, [errors]))
+        globalLogPublisher.addObserver(FilteringLogObserver(observer, [own, errors]))
