@@ -229,9 +229,11 @@ class ServiceTests(VerdictCase):
         assert_that(codes(world, "flip2"), empty())
 
     def test_address_that_cannot_be_restored(self):
-        description = copy.deepcopy(PAIR)
-        description["servers"]["n1"]["systems"] = []
-        address = {"provider": "address", "config": {"interface": "eth0", "kernel_lease": 3000}}
+        """The only server of an exclusive system keeps its claim and its lease."""
+        description = trio()
+        for id in ("n1", "n2"):
+            description["servers"][id]["systems"] = []
+        address = {"provider": "address", "config": {"interface": "eth0"}, "exclusive": True}
         description["cluster"]["system"]["ip"] = {"type": "shard", "data": [ONE], **address}
         world = self.healthy(description)
         self.inject(world, "fail-hook n0/alive")
