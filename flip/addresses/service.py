@@ -298,6 +298,11 @@ class AddressService:
                 loop.stop()
         self._kernel.stop()
 
+    def lacking(self, system: str) -> set[str]:
+        """Return a system's held data points that have an address missing."""
+        kept = self._managed.by_point.items()
+        return {datum for (name, datum), one in kept if one.missing and name == system}
+
     def status(self, system: str, datum: str) -> dict[str, Any] | None:
         """Return a data point's address status, or None if it is neither held nor in conflict."""
         point = system, datum

@@ -42,15 +42,11 @@ def impairments(node: NodeParts) -> Impairments:
 
 def missing(node: NodeParts, system: str) -> set[str]:
     """Return the data points that this node claims to hold, although their resources are gone."""
-
-    def lacks_address(datum: str) -> bool:
-        found = None if node.addresses is None else node.addresses.status(system, datum)
-        return found is not None and bool(found["missing"])
-
+    lacking = () if node.addresses is None else node.addresses.lacking(system)
     return {
         datum
         for datum, one in node.reconciler.systems[system].holdings.items()
-        if (one.missing or (one.error and lacks_address(datum))) and one.phase is Phase.HELD
+        if (one.missing or datum in lacking) and one.phase is Phase.HELD
     }
 
 
