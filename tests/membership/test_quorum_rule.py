@@ -70,7 +70,7 @@ class QuorumRuleTests(SynchronousTestCase):
                 assert_that(predicted, equal_to(found), case)
 
     def test_verdict(self):
-        """The witness's vote completes only that of half of the servers, whoever cast it."""
+        """A witness vote from any node counts only together with half of the servers."""
         for servers, quorum in CLUSTERS:
             for count in range(1, servers):
                 case, voters = f"{count} of {servers}, {quorum}", ids(count)
