@@ -249,15 +249,19 @@ class Voter:
     def release(
         self, sender: str, system: str, points: Iterable[Numbered], now: float
     ) -> list[PendingGrant]:
-        """Release the sender's claims up to these numbers; return grants for waiting claimants."""
+        """Release the sender's claims up to these numbers; return grants for waiting claimants.
+
+        A holder can end its grant even if a change has since taken the system from it, or has
+        fenced the data point. Otherwise the next owner would wait for the lease to expire.
+        """
         freed = []
         for datum, number in points:
-            if datum not in self._data.get(system, ()) or sender not in self._claimants[system]:
-                continue
             point = system, datum
+            grant = self._store.grants().get(point)
+            if grant is None and datum not in self._data.get(system, ()):
+                continue
             history = self._heard(point, sender, number)
             history.over = max(history.over, number)
-            grant = self._store.grants().get(point)
             if grant is not None and grant.node == sender and grant.number <= number:
                 freed.append(point)
                 self._awarded.pop(point, None)
@@ -307,7 +311,8 @@ class Voter:
                 del waiting[node]
             grant = self._store.grants().get(point)
             free = grant is None or self._is_over(point, grant, now)
-            if free and point in self._store.doubtful:
+            grantable = point[1] in self._data.get(point[0], ())
+            if not grantable or (free and point in self._store.doubtful):
                 waiting.clear()
             elif free:
                 for node, one in list(waiting.items()):

@@ -381,6 +381,23 @@ class ScopeTests(VoterTestCase):
         """Of data points that are not in its file it says neither yes nor no."""
         assert_that(self.request("flip1", ONE, "ax"), equal_to(Reply([("a", ONE)], [], {})))
 
+    def test_release_by_former_claimant(self) -> None:
+        """A node from which the system was taken can still end its own grant, and no other."""
+        held = {("ip", "a"): Grant("flip3", ONE, 5000), ("ip", "b"): Grant("flip1", ONE, 5000)}
+        self.start(Disk(held))
+        self.release("flip3", ONE, "ab")
+        assert_that(list(self.disk.kept), equal_to([("ip", "b")]))
+
+    def test_release_of_fenced_data_point(self) -> None:
+        """The grant ends, but does not pass to a claimant that was waiting before the fence."""
+        self.ask("flip1", ONE)
+        self.ask("flip2", ONE)
+        ip = system(data="abc", exclusive=True, lease=LEASE, voters=VOTERS, fenced=frozenset("a"))
+        servers = {"me": [], "flip1": ["ip"], "flip2": ["ip"]}
+        self.voter.switch(config(ip, servers=servers), PATIENCE, self.now)
+        assert_that(self.release("flip1", ONE), empty())
+        assert_that(self.holder(), none())
+
     def test_release_of_unknown(self) -> None:
         """Nor do releases of anything else do anything."""
         assert_that(self.release("flip1", ONE, "x"), empty())
