@@ -22,11 +22,12 @@ from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
-from flip.monitoring.handovers import Handovers, OwnerLoss
+from flip.monitoring.handovers import REQUESTED, Handovers, OwnerLoss
 from flip.monitoring.move_causes import DIVIDED, ISOLATED, REANNOUNCED, Cause, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.observers import call_each
 from flip.wire.claims import Phase, differing
+from flip.wire.messages import Status
 
 GATHER, PAUSE = 1.0, 0.1  # seconds to wait for similar moves: in total, and between checks
 LATE = 5.0  # seconds without an owner before an `unserved` event
@@ -158,6 +159,8 @@ class MoveTracker:
             after = before
             if before is not None:
                 self._unclear[member] = before
+        if before is None and after is not None and change.state.present:
+            self._first_seen(change, after)
         if before is after and change.state.present is change.state_before.present:
             return
         has = after if after is not None and change.state.present else NO_CLAIMS
@@ -171,6 +174,18 @@ class MoveTracker:
                     self._turned(change, system, data, loss, old, new)
         if self._moves and self._flush_call is None:
             self._flush_soon()
+
+    def _first_seen(self, change: Change, claims: Claims) -> None:
+        """Handle the requested releases that a member began before this node started."""
+        member, now = change.member, self._clock.seconds()
+        if change.record is None or change.record.status == Status.JOINING:
+            return  # it is cleaning up after its previous run
+        for system, phases in claims.items():
+            data = [one for one, phase in phases.items() if phase is Phase.RELEASING]
+            if data and (cause := self._causes.of_loss(change, system)).reason in REQUESTED:
+                owners = zip(data, self._owners(system, data, member), strict=True)
+                data = [one for one, owner in owners if owner is None]
+                self._lose(system, data, OwnerLoss(member, cause, began=now))
 
     def _turned(
         self,

@@ -296,6 +296,18 @@ class HandoverTests(VerdictCase):
         assert_that(self.watch(world, 14, "critical"), empty())
         assert_that(world["flip1"].held(), equal_to({TWO}))
 
+    def test_node_started_during_a_release(self):
+        """It has not seen the handover begin, but the owner's record shows that it is planned."""
+        world = self.healthy(trio(5, type="failover", hook_timeout=20000))
+        world["n0"].hook_time = Uniform(15.0, 15.0)
+        world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
+        world["n4"].kill()
+        world.run(1)
+        world.start("n4")
+        world.await_touch("n4", 5)
+        world.run(2)
+        assert_that(self.watch(world, 14, "critical"), empty())
+
     def test_added_data_point(self):
         world = self.slow(system(), changed=system(data=[TWO, ONE, "new"]))
         world.change(Method.APPLY, "changed")
