@@ -31,6 +31,22 @@ def slots(system: System) -> Iterator[ResourceSlot]:
             yield ResourceSlot(resource_of(member), system.name, datum)
 
 
+def changed_slots(
+    before: Mapping[str, System], after: Mapping[str, System]
+) -> tuple[set[ResourceSlot], set[ResourceSlot]]:
+    """Return the slots that a change removes, and those that it adds."""
+    old, new = (
+        {
+            one
+            for name, system in these.items()
+            if system != those.get(name)
+            for one in slots(system)
+        }
+        for these, those in ((before, after), (after, before))
+    )
+    return old - new, new - old
+
+
 def exclusive_slots(systems: Mapping[str, System]) -> set[ResourceSlot]:
     """Return every resource of the exclusive systems."""
     return {one for system in systems.values() if system.exclusive for one in slots(system)}

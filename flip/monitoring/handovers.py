@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config, System
+from flip.config.resources import changed_slots
 from flip.membership.roster import Change
 from flip.monitoring.move_causes import Cause
 from flip.monitoring.verdict import Transitions
@@ -71,10 +72,17 @@ class Handovers:
         """Apply a new configuration."""
         before, self._config, now = self._config, config, self._clock.seconds()
         added, self._added = self._added, {}
+        lost, gained = changed_slots(before.systems, config.systems)
+        # A resource that comes from a different data point must be released there first.
+        allowances = {name: _allowance(system) for name, system in before.systems.items()}
+        release = {one.resource: allowances[one.system] for one in sorted(lost)}
+        waits = {
+            one[1:]: release[one.resource] for one in sorted(gained) if one.resource in release
+        }
         for name, system in config.systems.items():
             old, known = before.systems.get(name), added.get(name, {})
             self._added[name] = {
-                datum: known.get(datum, now)
+                datum: known.get(datum, now + waits.get((name, datum), 0.0))
                 for datum in system.data
                 if datum in known or old is None or datum not in old.points
             }

@@ -25,11 +25,12 @@ def impairments(node: NodeParts) -> Impairments:
     silent = bool(node.silence.alarm or node.journal.trouble or node.journal.error)
     systems = node.reconciler.systems
     holdings = (one for system in systems.values() for one in system.holdings.values())
+    failed = bool(node.reconciler.orphaned.errors) or any(one.error for one in holdings)
     patience = ROTATIONS * rotation(config) + config.ping_timeout
     return Impairments(
         no_witness=witness is not None and witness.missing,
         no_grants=bool(voter.systems) and (silent or voter.barred()),
-        failed_program=node.alarms.has(*PROGRAM_ALARMS) or any(one.error for one in holdings),
+        failed_program=failed or node.alarms.has(*PROGRAM_ALARMS),
         missing=any(missing(node, name) for name in systems),
         indirect=frozenset(
             id

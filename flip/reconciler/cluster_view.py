@@ -266,12 +266,16 @@ class ClusterView:
         """Return the claims of all peers on a data point, including peers that are absent."""
         return self._claimants[system].get(datum, {})
 
+    def present_claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
+        """Like `claimants`, but without peers that are absent."""
+        claimants, absent = self._claimants[system].get(datum, {}), self._roster.absent
+        if claimants.keys().isdisjoint(absent):
+            return claimants
+        return {id: phase for id, phase in claimants.items() if id not in absent}
+
     def claims(self, system: str, datum: str) -> dict[str, Phase | None]:
         """Return present peers' claims on a data point; None marks a peer with unknown claims."""
-        claimants, absent = self._claimants[system].get(datum, {}), self._roster.absent
-        found: dict[str, Phase | None] = dict(claimants)
-        if not claimants.keys().isdisjoint(absent):
-            found = {id: phase for id, phase in claimants.items() if id not in absent}
+        found: dict[str, Phase | None] = dict(self.present_claimants(system, datum))
         for member in self._members.get((system, datum), ()):
             for id, phase in self.claimants(system, member).items():
                 if self._roster.present(id):

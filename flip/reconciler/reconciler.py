@@ -37,6 +37,7 @@ from flip.reconciler.readiness import Readiness
 from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.restart_ticket import RestartTicket
+from flip.reconciler.succession import Succession
 from flip.reconciler.system import SystemReconciler
 from flip.reconciler.timing import pass_pause, propagation_time, readiness_timing
 from flip.reconciler.transition import Hooks, interim, outlives
@@ -103,6 +104,7 @@ class Reconciler:
         self._overlap = Overlap(self.systems, self.orphaned, hooks)
         self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
+        self._succession = Succession(config, self.systems, self.cluster_view)
         self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         answered, monitored = membership.quorum_tracker.last_ack, membership.detector.monitors
@@ -175,6 +177,7 @@ class Reconciler:
             self.systems[name] = self.systems.pop(name)
         self.failback.switch(config, hooks)
         self._overlap.switch(hooks)
+        self._succession.switch(config)
         self._reannouncer.switch(config)
         for name, datum in left:
             if name in self.systems and self.systems[name].single_owner:
@@ -415,6 +418,8 @@ class Reconciler:
             system.look(self.readiness, self.eligibility.standing(name))
         self._reannouncer.speak()
         self._overlap.mark()
+        if self.readiness.open:
+            self._succession.mark()
 
     def _publish(self) -> None:
         """Publish claims, to waiting next owners first; then request leases and check conflicts."""

@@ -1,0 +1,67 @@
+"""Keeps a resource on one node while a change moves it to a different data point (R2).
+
+Claims name a system and a data point. After a rename, a move or a regrouping, the next owner's
+claim therefore does not conflict with that of the node which is still releasing the resource.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from flip.config import Config
+from flip.config.resources import ResourceSlot, changed_slots
+from flip.reconciler.cluster_view import ClusterView, Point
+from flip.reconciler.system import SystemReconciler
+from flip.wire.claims import Phase
+
+
+class Succession:
+    """Blocks a data point while a peer claims one that formerly had the same resource."""
+
+    def __init__(
+        self, config: Config, systems: Mapping[str, SystemReconciler], cluster_view: ClusterView
+    ) -> None:
+        self._config = config
+        self._systems = systems
+        self._cluster_view = cluster_view
+        self._lost: set[ResourceSlot] = set()  # until no peer can be releasing them
+        self._blocked: dict[Point, list[ResourceSlot]] = {}
+        cluster_view.hinder(self._obstacle, self._concerns)
+
+    def switch(self, config: Config) -> None:
+        """Apply a new configuration. A release can outlast several of them."""
+        before, self._config = self._config, config
+        lost, gained = changed_slots(before.systems, config.systems)
+        self._lost = (self._lost | lost) - gained
+        former: dict[str, list[ResourceSlot]] = {}
+        for one in sorted(self._lost):
+            former.setdefault(one.resource, []).append(one)
+        for one in sorted(gained):
+            if one.resource in former:
+                self._blocked.setdefault(one[1:], []).extend(former[one.resource])
+
+    def mark(self) -> None:
+        """Queue the data points that are no longer blocked; all peers' claims must be known."""
+        self._lost = {one for one in self._lost if any(self._holders(one))}
+        for system, datum in [one for one in self._blocked if self._obstacle(*one) is None]:
+            del self._blocked[system, datum]
+            if system in self._systems:
+                self._systems[system].mark((datum,))
+
+    def _concerns(self, system: str) -> bool:
+        return any(name == system for name, _ in self._blocked)
+
+    def _obstacle(self, system: str, datum: str) -> str | None:
+        for former in self._blocked.get((system, datum), ()):
+            for id in self._holders(former) if former in self._lost else ():
+                return f"{id} must first release {former.datum} of {former.system}"
+        return None
+
+    def _holders(self, former: ResourceSlot) -> Iterator[str]:
+        """Yield the present peers that may still have a resource in its former data point."""
+        view, system = self._cluster_view, self._config.systems.get(former.system)
+        # A data point that has only lost a member is released, and then claimed again.
+        remains = system is not None and former.datum in system.points
+        for id, phase in view.present_claimants(former.system, former.datum).items():
+            if not remains or phase is Phase.RELEASING or id in view.differing():
+                yield id

@@ -1,0 +1,120 @@
+"""Live changes that move a resource whose release is slow."""
+
+import itertools
+
+from hamcrest import assert_that, contains_string, empty, equal_to, less_than
+
+from flip.monitoring.status import status
+from flip.simulation.distributions import Uniform
+from flip.simulation.method import Method
+from tests.cluster.case import larger
+from tests.cluster.test_verdict import VerdictCase, codes
+from tests.samples import sampled
+
+HOOK = 2.0  # seconds; within `hook_timeout` also for a group of two
+STEP = 0.1
+
+
+def cluster(data, systems=("ip",), **settings):
+    """Return four servers, of which n0 owns everything; `data` is that of each system."""
+    description = larger(4, 0)
+    template = description["cluster"]["system"].pop("ip") | {"type": "failover", **settings}
+    for name, points in zip(systems, data, strict=True):
+        description["cluster"]["system"][name] = template | {"data": points, "hook_timeout": 6000}
+    for priority, server in enumerate(description["servers"].values()):
+        server |= {"priority": priority, "systems": list(systems)}
+    return description
+
+
+def demoted(description):
+    description["servers"]["n0"]["priority"] = 9
+    return description
+
+
+def unlisted(description):
+    description["servers"]["n0"]["systems"] = []
+    return description
+
+
+def removed(description):
+    del description["servers"]["n0"]
+    return description
+
+
+# The data and the systems, before and after a change. The resource of interest is "x".
+SAME = ([["x"]],), ([["x"]],)
+RENAMED = ([["x"]],), ([["x"]], ["web"])
+MOVED = ([["x", "y"], ["z"]], ["ip", "web"]), ([["y"], ["z", "x"]], ["ip", "web"])
+GROUPED = ([["x"]],), ([[["y", "x"]]],)
+UNGROUPED = ([[["y", "x"]]],), ([["y", "x"]],)
+REORDERED = ([[["x", "y"]]],), ([[["y", "x"]]],)
+CHANGES = SAME, RENAMED, MOVED, GROUPED, UNGROUPED, REORDERED
+CASES = list(itertools.product(CHANGES, (demoted, unlisted, removed), (False, True)))
+FEW = [(SAME, unlisted, True), (RENAMED, demoted, False), (UNGROUPED, demoted, False)]
+
+
+def hosts(world):
+    """Return the machines on which the resource runs."""
+    return [
+        machine.id
+        for machine in world.machines.values()
+        if any(machine.has(point, "x") for point in machine.served)
+    ]
+
+
+class SuccessionTests(VerdictCase):
+    def slow(self, description, hook=HOOK, **files):
+        world = self.healthy(description, **files)
+        for machine in world.machines.values():
+            machine.hook_time = Uniform(hook, hook)
+        return world
+
+    @sampled(CASES, FEW)
+    def test_one_host_and_no_lease_wait(self, cases):
+        """The next owner waits for the release, but no longer, and no node reports an outage."""
+        for (before, after), displace, exclusive in cases:
+            case = f"{before} to {after}, n0 {displace.__name__}, exclusive: {exclusive}"
+            changed = displace(cluster(*after, exclusive=exclusive))
+            world = self.slow(cluster(*before, exclusive=exclusive), changed=changed)
+            world.change(Method.APPLY, "changed")
+            gap = 0.0
+            for _ in range(int(8 * HOOK / STEP)):
+                world.run(STEP)
+                assert_that(len(hosts(world)), less_than(2), case)
+                assert_that(codes(world, "n2", "critical"), empty(), case)
+                gap += 0 if hosts(world) else STEP
+            assert_that(hosts(world), equal_to(["n1"]), case)
+            assert_that(gap, less_than(3 * HOOK + 1), case)
+
+    def test_release_and_acquisition_each_have_their_time(self):
+        world = self.slow(cluster([["x"]]), 5.5, renamed=demoted(cluster([["x"]], ["web"])))
+        world.change(Method.APPLY, "renamed")
+        assert_that(self.watch(world, 13, "critical"), empty())
+        assert_that(world["n1"].held("web"), equal_to({"x"}))
+
+    def test_release_outlasts_several_changes(self):
+        """The status names the node that the next owner waits for, until that node fails."""
+        both, without = cluster([["x"], ["y"]], ["ip", "db"]), cluster([["y"]], ["db"])
+        again = demoted(cluster([["x"], ["y"]], ["web", "db"]))
+        world = self.healthy(both, without=without, again=again)
+        world["n0"].failing.add(("down", "x"))
+        for file in ("without", "again"):
+            world.change(Method.APPLY, file)
+            world.run(3)
+        assert_that(hosts(world), equal_to(["n0"]))
+        shown = str(status(world["n1"].running_node.parts)["systems"]["web"])
+        assert_that(shown, contains_string("n0 must first release x of ip"))
+        world["n0"].reboot()
+        world.run_until(lambda: hosts(world) == ["n1"], 10)
+
+    def test_same_name_in_an_unchanged_system(self):
+        """It is a different resource, so a failing release does not block its failover."""
+        both, without = cluster([["x"], ["x"]], ["ip", "db"]), cluster([["x"]], ["db"])
+        for description in (both, without):
+            description["servers"]["n0"]["systems"].remove("db")
+        world = self.healthy(both, without=without)
+        world["n0"].failing.add(("down", "x"))
+        world.change(Method.APPLY, "without")
+        world.run(3)
+        world["n1"].leave()
+        world.run_until(lambda: world["n2"].held("db") == {"x"}, 5)
