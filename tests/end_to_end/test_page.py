@@ -30,6 +30,7 @@ CLICK = f"""
     ?.dispatchEvent(new MouseEvent("click", {{bubbles: true}}))
 """
 BARS = 'document.querySelectorAll("#picture .point").length'
+PICTURE = 'document.getElementById("picture").textContent'
 LOADING = '!document.getElementById("loading").hidden'
 NOTHING = {"headline": "", "troubles": "", "members": {}}  # before it is loaded
 
@@ -80,6 +81,19 @@ class BrowserTests(DaemonTestCase):
         self.assertIn("node-down", self.browser.value(SHOWN)["troubles"])
         self.nodes.wait(lambda: "held by flip since" in self.explained(), 30, self.explained)
         assert_that(self.browser.value('document.querySelectorAll("u").length'), equal_to(0))
+
+    def test_confirmation(self):
+        """The timeline marks the nodes that an operator confirmed down, and nothing else."""
+        self.nodes.wait(lambda: self.nodes.status("flip")["settled"], 30, "flip is ready")
+        self.nodes.kill("flip1")
+        self.nodes.kill("flip2")
+        words = "confirm-down", "-c", str(self.nodes.write()), "--id", "flip", "--force"
+        self.nodes.wait(
+            lambda: self.nodes.flip(*words, "flip1", "flip2").returncode == 0, 30, "confirmed"
+        )
+        self.await_page("problem", "confirmed", flip=[*DATA, MARKUP], flip1=[], flip2=[])
+        self.nodes.wait(lambda: "flip2 is down" in self.browser.value(PICTURE), 30, "the marks")
+        self.assertNotIn("undefined", self.browser.value(PICTURE))
 
     def test_no_history_without_events(self):
         """The timeline stays empty, and says why, until the events have loaded."""

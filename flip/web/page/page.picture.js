@@ -82,7 +82,7 @@ function caption(plot, id, y) {
 // Mark node failures and shutdowns, as far as there is room for their labels.
 function drawMarks(plot, events) {
   const ends = [];
-  for (const event of events.filter((one) => one.kind in AWAY)) {
+  for (const event of events.filter((one) => one.kind in AWAY && one.from)) {
     const text = `${event.from} ${event.kind === "left" ? "left" : "is down"}`;
     const x = plot.x(event.time);
     const size = text.length * 6.5 + 20; // including the space before the next mark
