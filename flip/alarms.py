@@ -74,7 +74,7 @@ class AlarmCode(enum.StrEnum):
 
     # Data points
     UNSERVED = "unserved", CRITICAL, "See FAILED and WAITING in 'flip status' on each node"
-    SPLIT_BRAIN = "split-brain", CRITICAL, "Restore the network between the owners"
+    SPLIT_BRAIN = "split-brain", CRITICAL, "Restore the network, or remove the extra copy"
     REPLICA_MISSING = "replica-missing", CRITICAL, "See FAILED in 'flip status' on that node"
     CHECK_FAILED = "check-failed", WARNING, "Fix the checked service"
     NOT_ELIGIBLE = "not-eligible", WARNING, "Fix the cause on this host"

@@ -43,6 +43,7 @@ from flip.membership.repeat import repeating
 from flip.membership.roster import Roster
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.eligibility import ExclusionCause
+from flip.wire.impairments import Defects
 
 RETRY = 5.0  # seconds between attempts to reach the kernel
 
@@ -298,10 +299,13 @@ class AddressService:
                 loop.stop()
         self._kernel.stop()
 
-    def lacking(self, system: str) -> set[str]:
-        """Return a system's held data points that have an address missing."""
-        kept = self._managed.by_point.items()
-        return {datum for (name, datum), one in kept if one.missing and name == system}
+    def defects(self) -> Defects:
+        """Return the data points whose addresses are missing, contested or unmanaged."""
+        kept = self._managed.by_point
+        answered = () if self._cluster is None else self._cluster.conflicts.answered
+        missing = frozenset(point for point, one in kept.items() if one.missing)
+        contested = frozenset(point for point in answered if point in kept)
+        return Defects(missing=missing, contested=contested, stray=self._unmanaged.points)
 
     def status(self, system: str, datum: str) -> dict[str, Any] | None:
         """Return a data point's address status, or None if it is neither held nor in conflict."""

@@ -36,6 +36,7 @@ class UnmanagedAddressCheck:
 
     :param systems: the systems that use this provider, by name.
     :param trouble: called with a warning about unmanaged addresses, or None when there are none.
+    :ivar points: the systems and data points to which those addresses belong.
     """
 
     def __init__(
@@ -46,6 +47,7 @@ class UnmanagedAddressCheck:
         keeping: ManagedAddresses,
         trouble: Callable[[str | None], None],
     ) -> None:
+        self.points: frozenset[tuple[str, str]] = frozenset()
         self._clock = clock
         self._kernel = kernel
         self._managed = keeping
@@ -98,6 +100,8 @@ class UnmanagedAddressCheck:
             if self._managed.owner(address) is None
             and _is_unmanaged(address, there[address], place_of(self._data[address.ip]))
         ]
+        named = (self._data[one.ip] for one in unmanaged)
+        self.points = frozenset((system.name, datum) for system, datum, _ in named)
         identical = {one for one in unmanaged if is_identical(one, self._data[one.ip])}
         self._trouble(complaint(unmanaged, identical=identical) if unmanaged else None)
 

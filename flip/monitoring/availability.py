@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from flip.config import System
 from flip.config.build import Layout, layout
 from flip.membership.roster import Member, State
-from flip.monitoring import address_status
-from flip.monitoring.impairments import impairments, missing
+from flip.monitoring.impairments import impairments
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.verdict import Assessment, ServerView, Transitions, verdict
-from flip.wire.claims import Phase
+from flip.monitoring.verdict import Assessment, ServerView, verdict
 from flip.wire.impairments import reported
 from flip.wire.messages import RestartState, Status
 
@@ -33,7 +30,7 @@ def availability(node: NodeParts) -> Availability:
         absent = sorted(revision.wanted.keys() - hosts.keys())
         hosts |= dict.fromkeys(absent, ServerView("is absent"))
         configured = layout(revision.file) if absent else configured
-    transitions = {name: _transitions(node, system) for name, system in config.systems.items()}
+    transitions = {name: node.moves.handovers.of(one) for name, one in config.systems.items()}
     return Availability(verdict(config, configured, hosts, transitions), absent)
 
 
@@ -44,11 +41,7 @@ def _host(node: NodeParts, member: Member) -> ServerView:
         # published, because that is when it becomes known as a handover.
         live, published = node.reconciler.claims(), membership.own.claims
         own = {name: {**published.get(name, {}), **live.get(name, {})} for name in config.systems}
-        for name in node.reconciler.systems.keys() & own.keys():
-            own[name] |= dict.fromkeys(missing(node, name), Phase.UNSURE)
-        contested = {name: _contested(node, name) for name in config.me.systems}
-        impaired = impairments(node)
-        return ServerView(_absence(member), record, own, impairments=impaired, contested=contested)
+        return ServerView(_absence(member), record, own, impairments=impairments(node))
     state = membership.roster.state(member.id)
     if not state.present:
         absence = "is stopped" if state is State.LEFT else "is down"
@@ -59,14 +52,10 @@ def _host(node: NodeParts, member: Member) -> ServerView:
         # any more, although this node has yet to probe it again.
         known = claims if membership.in_touch else {}
         return ServerView("is unreachable", record, known, responds=state is State.ALIVE)
+    points = ((name, datum) for name, system in config.systems.items() for datum in system.data)
     same = record is not None and record.config_digest == config.digest
-    impaired = reported(record, config.servers if same else ())
+    impaired = reported(record, config.servers if same else (), points)
     return ServerView(_absence(member), record, claims, impairments=impaired)
-
-
-def _contested(node: NodeParts, system: str) -> frozenset[str]:
-    kept = address_status.kept(node, system) or {}
-    return frozenset(datum for datum, one in kept.items() if one["conflict"])
 
 
 def _absence(member: Member) -> str | None:
@@ -79,15 +68,3 @@ def _absence(member: Member) -> str | None:
     if record.status == Status.JOINING:
         return "is not ready"
     return None if record.status == Status.ACTIVE else "is shutting down"
-
-
-def _transitions(node: NodeParts, system: System) -> Transitions:
-    """Return a system's planned changes, except those whose hooks have failed on this node."""
-    found = node.moves.handovers.of(system)
-    reconciler = node.reconciler.systems.get(system.name)
-    failed = {} if reconciler is None else reconciler.failures()
-    if not failed:
-        return found
-    moving = {datum: owner for datum, owner in found.moving.items() if datum not in failed}
-    arriving = found.arriving - {node.config.id}
-    return found._replace(moving=moving, arriving=arriving, reconfigured=False)

@@ -10,7 +10,7 @@ from flip.alarms import AlarmCode
 from flip.membership.detector import rotation
 from flip.monitoring.parts import NodeParts
 from flip.wire.claims import Phase
-from flip.wire.impairments import Impairments
+from flip.wire.impairments import Defects, Impairments, Point
 
 ROTATIONS = 4  # with only indirect acks from a peer, before packet loss is an unlikely explanation
 PROGRAM_ALARMS = (AlarmCode.STATE_HOOK_FAILED, AlarmCode.NOTIFY_SCRIPT_FAILED)
@@ -23,15 +23,14 @@ def impairments(node: NodeParts) -> Impairments:
     config, membership = node.config, node.membership
     witness, tracker, voter = membership.witness, membership.quorum_tracker, node.lease_server.voter
     silent = bool(node.silence.alarm or node.journal.trouble or node.journal.error)
-    systems = node.reconciler.systems
-    holdings = (one for system in systems.values() for one in system.holdings.values())
-    failed = bool(node.reconciler.orphaned.errors) or any(one.error for one in holdings)
+    defects = _defects(node)
+    failed = bool(defects.failing or node.reconciler.orphaned.errors)
     patience = ROTATIONS * rotation(config) + config.ping_timeout
     return Impairments(
         no_witness=witness is not None and witness.missing,
         no_grants=bool(voter.systems) and (silent or voter.barred()),
         failed_program=failed or node.alarms.has(*PROGRAM_ALARMS),
-        missing=any(missing(node, name) for name in systems),
+        defects=defects,
         indirect=frozenset(
             id
             for id, vouched in tracker.last_word.items()
@@ -41,14 +40,17 @@ def impairments(node: NodeParts) -> Impairments:
     )
 
 
-def missing(node: NodeParts, system: str) -> set[str]:
-    """Return the data points that this node claims to hold, although their resources are gone."""
-    lacking = () if node.addresses is None else node.addresses.lacking(system)
-    return {
-        datum
-        for datum, one in node.reconciler.systems[system].holdings.items()
-        if (one.missing or datum in lacking) and one.phase is Phase.HELD
-    }
+def _defects(node: NodeParts) -> Defects:
+    addresses = Defects() if node.addresses is None else node.addresses.defects()
+    missing: set[Point] = set()
+    failing: set[Point] = set()
+    for name, system in node.reconciler.systems.items():
+        for datum, one in system.holdings.items():
+            if one.error is not None:
+                failing.add((name, datum))
+            if one.phase is Phase.HELD and (one.missing or (name, datum) in addresses.missing):
+                missing.add((name, datum))
+    return addresses._replace(missing=frozenset(missing), failing=frozenset(failing))
 
 
 class ImpairmentReporter:

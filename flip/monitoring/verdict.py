@@ -7,7 +7,7 @@ served after the loss of any one host? The placement and the quorum rules are th
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -23,7 +23,7 @@ from flip.monitoring.status_types import DataStatus
 from flip.reconciler.candidates import Candidates, candidates, replicates
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause, ailment, penalties, standing
-from flip.wire.impairments import Impairments
+from flip.wire.impairments import Impairments, Point
 from flip.wire.messages import Record
 
 NAMED = 5  # causes that a message lists
@@ -37,7 +37,6 @@ class ServerView(NamedTuple):
     :ivar claims: by system and data point; none if it is down.
     :ivar responds: False if its claims may have outlived it.
     :ivar confirmed: whether an operator confirmed that it is down.
-    :ivar contested: by system, the VIPs for which it has seen a different host answer.
     """
 
     absence: str | None = None
@@ -46,7 +45,6 @@ class ServerView(NamedTuple):
     responds: bool = True
     confirmed: bool = False
     impairments: Impairments = Impairments()
-    contested: Mapping[str, frozenset[str]] = MappingProxyType({})
 
 
 class Transitions(NamedTuple):
@@ -120,9 +118,12 @@ def _peer_failures(
         if id == config.id:
             continue  # it has more detailed alarms of its own
         action = f"See 'flip status' on {id}"
-        if host.impairments.missing:
-            text = f"a resource that {id} holds is missing there"
-            yield Alarm(AlarmCode.UNSERVED, text, id, action=action)
+        if contested := sorted(datum for _, datum in host.impairments.defects.contested):
+            text = f"a different host also answers for {few(contested, NAMED)}, held by {id}"
+            yield Alarm(AlarmCode.ADDRESS_CONFLICT, text, id, action=action)
+        if stray := sorted(datum for _, datum in host.impairments.defects.stray):
+            text = f"{id} has {few(stray, NAMED)}, but flip did not add it there"
+            yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
         if host.impairments.failed_program:
             text = f"a hook or notify script has failed on {id}"
             yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
@@ -137,6 +138,7 @@ def _peer_failures(
 
 def _service(cluster: _Cluster, system: System, transitions: Transitions) -> DataStatus:
     """Return which data points of a system lack an owner or a replica, or have two owners."""
+    transitions = _unless_failed(cluster, system, transitions)
     served = {id: cluster.served(id, system, transitions.releasing) for id in cluster.hosts}
     anywhere = set[str]().union(*served.values())
     gaps = [datum for datum in system.data if datum not in anywhere]
@@ -161,6 +163,27 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
     }
 
 
+def _unless_failed(cluster: _Cluster, system: System, transitions: Transitions) -> Transitions:
+    """Return the transitions without those in which a hook has already failed."""
+    failing = [
+        (id, datum)
+        for id, host in cluster.hosts.items()
+        for datum in _of(system, host.impairments.defects.failing)
+    ]
+    if not failing:
+        return transitions
+    ids, data = map(frozenset, zip(*failing, strict=True))
+    return transitions._replace(
+        moving={datum: owner for datum, owner in transitions.moving.items() if datum not in data},
+        arriving=transitions.arriving - ids,
+        reconfigured=False,
+    )
+
+
+def _of(system: System, points: Iterable[Point]) -> set[str]:
+    return {datum for name, datum in points if name == system.name}
+
+
 def _twice(cluster: _Cluster, system: System, transitions: Transitions) -> list[str]:
     """Return the data points that several hosts hold, or have failed to clean up in time."""
     cleaning = cluster.hosts if transitions.reconfigured else transitions.starting
@@ -170,10 +193,13 @@ def _twice(cluster: _Cluster, system: System, transitions: Transitions) -> list[
         for datum, phase in host.claims.get(system.name, {}).items()
         if phase is Phase.HELD or (phase is Phase.RELEASING and id not in cleaning)
     )
-    if any(host.absence for host in cluster.hosts.values()):
-        # The claims of an absent server are unknown, but its answers on the link are not.
-        for host in cluster.hosts.values():
-            holders.update(host.contested.get(system.name, ()))
+    # The claims of an absent server are unknown, but its answers on the link are not. While all
+    # servers are present, an answer can also come from a router that proxies ARP.
+    absent = any(host.absence for host in cluster.hosts.values())
+    for host in cluster.hosts.values():
+        defects = host.impairments.defects
+        holders.update(_of(system, defects.stray) - host.claims.get(system.name, {}).keys())
+        holders.update(_of(system, defects.contested) if absent else ())
     return [one for one in system.data if holders[one] > 1 and one not in transitions.overtaken]
 
 
@@ -250,7 +276,7 @@ class _Cluster:
             datum
             for datum, phase in host.claims.get(system.name, {}).items()
             if phase is Phase.HELD or (phase is Phase.RELEASING and releasing.get(datum) == id)
-        }
+        } - _of(system, host.impairments.defects.missing)
 
     def placement(self, system: System) -> dict[str, list[str]]:
         """Return the data points that each server would be assigned."""

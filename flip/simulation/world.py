@@ -15,7 +15,6 @@ from twisted.internet.defer import Deferred
 
 from flip.config import Config
 from flip.config.build import agreed, seen_by
-from flip.config.quorum import nodes_needed
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.revision import encode, first, shared
 from flip.errors import ConfigError
@@ -259,7 +258,11 @@ class World(Environment[Machine]):
             return base.quorum
         here = self.machines[id].address
         reached = any(self.network.mutual(here, witness) for witness in base.witness.addresses)
-        return nodes_needed(len(base.servers), base.quorum, witnessed=reached)
+        # Counted without the production arithmetic, which the invariants check against this.
+        half, odd = divmod(len(base.servers), 2)
+        if reached and not odd and half + 1 >= base.quorum:
+            return half
+        return max(base.quorum, half + 1)
 
     def fault(self, text: str, began: bool = True) -> None:
         """Notify observers of the start of a fault, or of its end if `began` is False."""

@@ -1,17 +1,36 @@
-"""What a member could not contribute to a failover, as far as only the member itself can know.
+"""What is wrong with a member or its resources, as far as only the member itself can know.
 
-Impairments affect no decision. They let every node judge whether the cluster would survive a loss.
+Impairments affect no decision. They let every node give the same health verdict.
 """
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterable
 from typing import NamedTuple
 
 from flip.wire.messages import Record
 
-_NO_WITNESS, _NO_GRANTS, _FAILED_PROGRAM, _MISSING = 1, 2, 4, 8
-_FLAG_BITS = 8
+Point = tuple[str, str]  # system, datum
+
+NAMED = 4  # data points that a record names per kind of defect, so that it fits into a datagram
+_NO_WITNESS, _NO_GRANTS, _FAILED_PROGRAM = 1, 2, 4
+_HEADER, _ENTRY = 2, 4  # bytes
+
+
+class Defects(NamedTuple):
+    """The data points whose state on a member differs from what its claims show.
+
+    :ivar missing: held, but the resource is gone and not restored yet.
+    :ivar failing: the last hook has failed.
+    :ivar contested: held, and a different host also answers for the VIP.
+    :ivar stray: the host answers for the VIP, although flip has not added it.
+    """
+
+    missing: frozenset[Point] = frozenset()
+    failing: frozenset[Point] = frozenset()
+    contested: frozenset[Point] = frozenset()
+    stray: frozenset[Point] = frozenset()
 
 
 class Impairments(NamedTuple):
@@ -21,39 +40,56 @@ class Impairments(NamedTuple):
     :ivar no_grants: it is a lease voter, but would not grant a lease now.
     :ivar indirect: the peers that it reaches only through other members.
     :ivar failed_program: a hook or notify script has failed, and has not succeeded since.
-    :ivar missing: a resource that it claims to hold is gone, and is not restored yet.
     """
 
     no_witness: bool = False
     no_grants: bool = False
     indirect: frozenset[str] = frozenset()
     failed_program: bool = False
-    missing: bool = False
+    defects: Defects = Defects()
 
     def encode(self, servers: Iterable[str]) -> bytes:
-        """Return one byte of flags and one bit per server, without trailing zero bytes."""
-        bits = _NO_WITNESS * self.no_witness | _NO_GRANTS * self.no_grants
-        bits |= _FAILED_PROGRAM * self.failed_program | _MISSING * self.missing
-        if self.indirect:
-            places = enumerate(sorted(servers), _FLAG_BITS)
-            bits |= sum(1 << place for place, id in places if id in self.indirect)
-        return bits.to_bytes((bits.bit_length() + 7) // 8, "little")
+        """Return the field as docs/internals/protocol.md defines it; empty if nothing is wrong."""
+        if self == Impairments():
+            return b""
+        flags = _NO_WITNESS * self.no_witness | _NO_GRANTS * self.no_grants
+        flags |= _FAILED_PROGRAM * self.failed_program
+        entries = [
+            bytes([kind]) + _tag(point)
+            for kind, points in enumerate(self.defects)
+            for point in sorted(points)[:NAMED]
+        ]
+        bits = sum(1 << place for place, id in enumerate(sorted(servers)) if id in self.indirect)
+        indirect = bits.to_bytes((bits.bit_length() + 7) // 8, "little")
+        return b"".join((bytes([flags, len(entries)]), *entries, indirect))
 
 
-def reported(record: Record | None, servers: Iterable[str]) -> Impairments:
+def reported(record: Record | None, servers: Iterable[str], points: Iterable[Point]) -> Impairments:
     """Return the impairments in a record; older versions report none.
 
     :param servers: those of the member's configuration; empty if that is unknown.
+    :param points: the configured data points; read only if the record names any.
     """
-    if record is None or not record.impairments:
+    if record is None or len(record.impairments) < _HEADER:
         return Impairments()
-    bits = int.from_bytes(record.impairments, "little")
-    places = enumerate(sorted(servers), _FLAG_BITS)
-    indirect = frozenset(id for place, id in places if bits >> place & 1)
-    return Impairments(
-        no_witness=bool(bits & _NO_WITNESS),
-        no_grants=bool(bits & _NO_GRANTS),
-        indirect=indirect,
-        failed_program=bool(bits & _FAILED_PROGRAM),
-        missing=bool(bits & _MISSING),
+    (flags, count), rest = record.impairments[:_HEADER], record.impairments[_HEADER:]
+    entries = {rest[place * _ENTRY :][:_ENTRY] for place in range(count)}
+    tags = {entry[1:] for entry in entries}
+    named = [point for point in points if _tag(point) in tags] if entries else []
+    defects = (
+        frozenset(point for point in named if bytes([kind]) + _tag(point) in entries)
+        for kind in range(len(Defects._fields))
     )
+    bits = int.from_bytes(rest[count * _ENTRY :], "little")
+    return Impairments(
+        no_witness=bool(flags & _NO_WITNESS),
+        no_grants=bool(flags & _NO_GRANTS),
+        indirect=frozenset(id for place, id in enumerate(sorted(servers)) if bits >> place & 1),
+        failed_program=bool(flags & _FAILED_PROGRAM),
+        defects=Defects(*defects),
+    )
+
+
+def _tag(point: Point) -> bytes:
+    """Return a short name of a data point that does not depend on the configuration."""
+    return zlib.crc32("\0".join(point).encode()).to_bytes(4, "little")[: _ENTRY - 1]

@@ -107,6 +107,18 @@ class SuccessionTests(VerdictCase):
         world["n0"].reboot()
         world.run_until(lambda: hosts(world) == ["n1"], 10)
 
+    def test_node_that_missed_the_change(self):
+        """It catches up with the revision before it knows what its peers claim."""
+        world = self.healthy(cluster([["x"]]), renamed=demoted(cluster([["x"]], ["web"])))
+        world["n1"].kill()
+        world["n0"].failing.add(("down", "x"))
+        world.run(4)
+        world.change(Method.APPLY, "renamed")
+        world.run(3)
+        world.start("n1")
+        world.run(12)
+        assert_that(hosts(world), equal_to(["n0"]))
+
     def test_same_name_in_an_unchanged_system(self):
         """It is a different resource, so a failing release does not block its failover."""
         both, without = cluster([["x"], ["x"]], ["ip", "db"]), cluster([["x"]], ["db"])

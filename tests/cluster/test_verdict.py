@@ -4,6 +4,7 @@ import copy
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
 
+from flip.kernel.interface import Address
 from flip.monitoring.ownership import where
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
@@ -24,12 +25,24 @@ def trio(count=3, **settings):
     return description
 
 
+def vip_trio(**config):
+    """Return a trio with one VIP, which n0 holds."""
+    description = trio()
+    address = {"provider": "address", "config": {"interface": "eth0", **config}}
+    description["cluster"]["system"]["ip"] = {"type": "failover", "data": [ONE], **address}
+    return description
+
+
 def troubles(world, id):
     return status(world[id].running_node.parts)["troubles"]
 
 
 def codes(world, id, severity=None):
     return {one["code"] for one in troubles(world, id) if severity in (None, one["severity"])}
+
+
+def data(world, id):
+    return status(world[id].running_node.parts)["data"]["ip"]
 
 
 def text(world, id, code):
@@ -216,6 +229,35 @@ class ServiceTests(VerdictCase):
         world.run(10)
         assert_that(codes(world, "n1", "critical"), equal_to({"split-brain"}))
 
+    def test_address_that_flip_did_not_add(self):
+        """It is a second copy on any node but the owner. Every node reports it."""
+        for id, expected in (("n1", {"split-brain"}), ("n0", set())):
+            world = self.healthy(vip_trio())
+            world[id].stack.configure(Address("eth0", ONE, 24))
+            world.run(6)
+            for observer in world.machines:
+                assert_that(codes(world, observer, "critical"), equal_to(expected), observer)
+                assert_that("address-unmanaged" in codes(world, observer), observer)
+            world[id].stack.remove(Address("eth0", ONE, 24))
+            world.run(8)
+            assert_that(codes(world, "n2"), empty())
+
+    def test_other_host_answers(self):
+        """It may be a router while all servers are present; otherwise it may be the absent one."""
+        world = self.healthy(vip_trio())
+        self.inject(world, f"conflict {ONE}")
+        world.run(12)
+        assert_that(codes(world, "n2"), equal_to({"address-conflict"}))
+        world["n0"].kill()
+        world.run(12)
+        assert_that(data(world, "n2")["twice"], equal_to([ONE]))
+
+    def test_waiting_for_a_conflict_to_end(self):
+        """The host that answers is the only one with the VIP."""
+        world = self.healthy(vip_trio(on_conflict="wait"))
+        world["n0"].kill()
+        assert_that(self.watch(world, 10) & {"split-brain", "address-conflict"}, empty())
+
     def test_held_but_missing(self):
         """A claim stays held while `alive` restores what `verify` has found missing."""
         world = self.healthy(system(verify="verify", check_interval=1000))
@@ -225,6 +267,7 @@ class ServiceTests(VerdictCase):
         world.run(4)
         for id in ("flip", "flip2"):
             assert_that(codes(world, id, "critical"), equal_to({"unserved"}), id)
+            assert_that(data(world, id)["unserved"], equal_to([ONE]), id)
         world.run(4)
         assert_that(codes(world, "flip2"), empty())
 
@@ -260,6 +303,17 @@ class ServiceTests(VerdictCase):
         world["flip"].failing.clear()
         world.run(40)
         assert_that(codes(world, "flip2"), empty())
+
+    def test_failed_release_of_an_orphan(self):
+        """The peer restarted with a configuration that no longer has the data point."""
+        world = self.healthy(system(), changed=system(data=[ONE]))
+        world["flip1"].failing.add(("down", TWO))
+        world.change(Method.APPLY, "changed")
+        world.run(2)
+        world["flip1"].kill()
+        world.start("flip1")
+        world.run(15)
+        assert_that(codes(world, "flip2"), equal_to({"hook-failed"}))
 
     def test_node_without_data_points(self):
         node = self.healthy(system())["flip"].running_node.parts
@@ -308,6 +362,31 @@ class HandoverTests(VerdictCase):
         world.run(2)
         assert_that(self.watch(world, 14, "critical"), empty())
 
+    def test_node_started_during_a_cleanup(self):
+        """A node that cleans up after a failed `alive` serves nothing."""
+        world = self.healthy(trio(5, type="failover", hook_timeout=20000, alive_attempts=1))
+        for machine in world.machines.values():
+            machine.failing |= {("alive", "d0"), ("down", "d0")}
+        world["n0"].reboot()
+        world["n4"].kill()
+        world.run(5)
+        world.start("n0", "n4")
+        world.run(5)
+        assert_that("d0" in data(world, "n4")["unserved"])
+
+    def test_drained_node_cleans_up_after_a_reboot(self):
+        """That is no handover, although a node that starts with it sees only the release."""
+        settings = {"type": "failover", "hook_timeout": 20000, "exclusive": True}
+        world = self.healthy(trio(**settings))
+        world["n0"].hook_time = Uniform(15.0, 15.0)
+        world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
+        world.run(6)
+        for machine in world.machines.values():
+            machine.reboot()
+        world.start()
+        world.run(3)
+        assert_that("d0" in data(world, "n2")["unserved"])
+
     def test_added_data_point(self):
         world = self.slow(system(), changed=system(data=[TWO, ONE, "new"]))
         world.change(Method.APPLY, "changed")
@@ -324,10 +403,31 @@ class HandoverTests(VerdictCase):
         world.run(5)
         assert_that(codes(world, "n4", "critical"), equal_to({"unserved"}))
 
+    def test_failed_acquisition(self):
+        """Every node stops excusing a handover or a new replica once its `alive` has failed."""
+        for type, code in (("failover", "unserved"), ("replicate", "replica-missing")):
+            world = self.healthy(trio(type=type, hook_timeout=30000, alive_attempts=100))
+            drained = world["n0" if type == "failover" else "n1"].running_node.parts.reconciler
+            world["n1"].failing.add(("alive", "d0"))
+            drained.failback.drain(["ip"])
+            if type == "replicate":
+                world.run(1)
+                drained.failback.undrain(["ip"])
+            world.run(5)
+            assert_that(codes(world, "n2", "critical"), equal_to({code}))
+
+    def test_failed_acquisition_after_a_change(self):
+        settings = {"type": "replicate", "hook_timeout": 30000, "alive_attempts": 100}
+        world = self.healthy(trio(**settings), changed=trio(**settings, data=["d0", "new"]))
+        world["n1"].failing.add(("alive", "new"))
+        world.change(Method.APPLY, "changed")
+        world.run(6)
+        assert_that(codes(world, "n2", "critical"), equal_to({"replica-missing"}))
+
     def test_stuck_release(self):
         """Peers report it too. A group has already lost a member."""
-        for data, critical in (([TWO], set()), ([[TWO, ONE]], {"unserved"})):
-            world = self.healthy(system(data=data, hook_timeout=1000))
+        for points, critical in (([TWO], set()), ([[TWO, ONE]], {"unserved"})):
+            world = self.healthy(system(data=points, hook_timeout=1000))
             world["flip1"].failing.add(("down", TWO))
             world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
             world.run(8)

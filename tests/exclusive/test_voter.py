@@ -390,8 +390,8 @@ class ScopeTests(VoterTestCase):
 
     def test_release_of_fenced_data_point(self) -> None:
         """The grant ends, but does not pass to a claimant that was waiting before the fence."""
-        self.ask("flip1", ONE)
-        self.ask("flip2", ONE)
+        self.granted("flip1", ONE)
+        self.request("flip2", TWO)
         ip = system(data="abc", exclusive=True, lease=LEASE, voters=VOTERS, fenced=frozenset("a"))
         servers = {"me": [], "flip1": ["ip"], "flip2": ["ip"]}
         self.voter.switch(config(ip, servers=servers), PATIENCE, self.now)

@@ -1,14 +1,17 @@
 """Tests for `flip.wire.impairments`."""
 
+import zlib
+
 from hamcrest import assert_that, equal_to
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.wire.impairments import Impairments, reported
+from flip.wire.impairments import NAMED, Defects, Impairments, reported
 from flip.wire.messages import Record, Status
 
 SERVERS = [f"n{number}" for number in range(20)]
+POINTS = [(system, f"d{number}") for system in ("ip", "web") for number in range(6)]
 
 
 def record(encoded):
@@ -16,15 +19,37 @@ def record(encoded):
 
 
 class ImpairmentTests(SynchronousTestCase):
-    @given(st.booleans(), st.booleans(), st.frozensets(st.sampled_from(SERVERS)), st.booleans())
-    def test_round_trip(self, no_witness, no_grants, indirect, failed):
-        """The order in which a node lists its servers does not matter."""
-        given = Impairments(no_witness, no_grants, indirect, failed, not failed)
-        assert_that(reported(record(given.encode(SERVERS)), SERVERS[::-1]), equal_to(given))
+    @given(
+        st.builds(
+            Impairments,
+            st.booleans(),
+            st.booleans(),
+            st.frozensets(st.sampled_from(SERVERS)),
+            st.booleans(),
+            st.builds(Defects, *[st.frozensets(st.sampled_from(POINTS), max_size=NAMED)] * 4),
+        )
+    )
+    def test_round_trip(self, given):
+        """The order in which a node lists its servers and data points does not matter."""
+        decoded = reported(record(given.encode(SERVERS)), SERVERS[::-1], POINTS[::-1])
+        assert_that(decoded, equal_to(given))
 
     def test_as_documented(self):
         assert_that(Impairments().encode(SERVERS), equal_to(b""))
-        assert_that(Impairments(False, True, frozenset("b")).encode("cba"), equal_to(b"\x02\x02"))
+        given = Impairments(False, True, frozenset("b"), defects=Defects(stray={("ip", "x")}))
+        tag = zlib.crc32(b"ip\0x").to_bytes(4, "little")[:3]
+        assert_that(given.encode("cba"), equal_to(b"\x02\x01\x03" + tag + b"\x02"))
 
-    def test_unknown_bits_are_ignored(self):
-        assert_that(reported(record(b"\xf0\xf0"), "abc"), equal_to(Impairments()))
+    def test_size_is_bounded(self):
+        encoded = Impairments(defects=Defects(*[frozenset(POINTS)] * 4)).encode(SERVERS)
+        assert_that(len(encoded), equal_to(66))
+        assert_that(len(reported(record(encoded), (), POINTS).defects.missing), equal_to(NAMED))
+
+    def test_unknown_parts_are_ignored(self):
+        assert_that(
+            reported(record(b"\xf0\x01\x09abc\xf0"), "abc", POINTS), equal_to(Impairments())
+        )
+
+    @given(st.binary(max_size=20))
+    def test_any_bytes_are_read(self, encoded):
+        assert_that(reported(record(encoded), "abc", POINTS).indirect <= set("abc"))

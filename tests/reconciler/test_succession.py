@@ -1,0 +1,68 @@
+"""Tests for `flip.reconciler.succession`; tests/cluster has the whole handovers."""
+
+from hamcrest import assert_that, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.config.values import Point
+from flip.reconciler.succession import Succession
+from flip.wire.claims import Phase
+from tests.configuration import config, system
+
+OLD, NEW = config(system("old", data="x")), config(system("new", data="x"))
+GROUP = config(system(data="x", special={"x": Point("x", ("x", "y"), None, {})}))
+APART = config(system(data="xy"))
+
+
+class View:
+    """A cluster view with one peer."""
+
+    def __init__(self):
+        self.claims = {}
+        self.behind = False
+
+    def hinder(self, obstacle, concerns):
+        self.blocks = lambda name, datum: concerns(name) and obstacle(name, datum) is not None
+
+    def present_claimants(self, *point):
+        return {"peer": self.claims[point]} if point in self.claims else {}
+
+    def differing(self):
+        return ["peer"] if self.behind else []
+
+
+class SuccessionTests(SynchronousTestCase):
+    def changed(self, first, *later):
+        self.view = View()
+        self.succession = Succession(first, {}, self.view)
+        for one in later:
+            self.succession.switch(one)
+
+    def test_every_claim_on_a_removed_data_point_blocks(self):
+        for phase in Phase:
+            self.changed(OLD, NEW)
+            self.view.claims["old", "x"] = phase
+            self.succession.mark()
+            assert_that(self.view.blocks("new", "x"), str(phase))
+
+    def test_group_that_lost_a_member(self):
+        """Only a claim from before the change can include that member."""
+        for phase, behind, blocked in (
+            (Phase.HELD, True, True),
+            (Phase.RELEASING, False, True),
+            (Phase.HELD, False, False),
+        ):
+            self.changed(GROUP, APART)
+            self.view.claims["ip", "x"], self.view.behind = phase, behind
+            assert_that(self.view.blocks("ip", "y"), equal_to(blocked))
+
+    def test_later_release_does_not_block(self):
+        self.changed(GROUP, APART)
+        self.succession.mark()
+        self.view.claims["ip", "x"] = Phase.RELEASING
+        assert_that(not self.view.blocks("ip", "y"))
+
+    def test_data_point_that_was_added_again(self):
+        """It does not wait for itself: the ordinary rules about claims apply."""
+        self.changed(OLD, APART, OLD)
+        self.view.claims["old", "x"] = Phase.RELEASING
+        assert_that(not self.view.blocks("old", "x"))
