@@ -201,6 +201,7 @@ class Daemon(MultiService):
             sys.excepthook = _suppress_traceback
             raise
         self.node.parts.notifiers.append(self.notifier)
+        self.notifier.resume(self.node.journal, ResourceListing.of(self.node.config))
         self._file.start()
         self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)

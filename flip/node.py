@@ -205,7 +205,6 @@ class Node(OrderedService):
                 stop=parts.reconciler.stop,
                 switch=self._switch_systems,
             ),
-            Component("impairments", start=reporter.run, stop=reporter.stop, switch=reporter.run),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
             Component(
                 "moves",
@@ -228,7 +227,7 @@ class Node(OrderedService):
             ),
             Component(
                 "notify scripts",
-                start=lambda: self._scripts.start(config, self._hooks, roles),
+                start=lambda: self._scripts.start(config, self._hooks, roles, self.journal),
                 stop=self._scripts.abort,
                 switch=lambda: self._scripts.switch(self.config, self._hooks),
             ),
@@ -238,6 +237,7 @@ class Node(OrderedService):
                 stop=parts.state_hooks.abort,
                 switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
             ),
+            Component("impairments", start=reporter.run, stop=reporter.stop, switch=reporter.run),
             # Last, so that the first packet carries this node's claims (R4), and so that every
             # other component still runs while the node hands over its resources (R5).
             Component(

@@ -17,6 +17,7 @@ from flip.journal.store import (
     Event,
     EventDetails,
     Held,
+    ProgramFailure,
     QuarantineRecord,
     ReleaseDuty,
     Store,
@@ -146,6 +147,17 @@ class Journal:
         if duties != self._contents.release_duties:
             self._contents.release_duties = duties
             self._writer.write(partial(Store.remember_release_duties, duties=duties))
+
+    def failures(self, code: str) -> tuple[ProgramFailure, ...]:
+        """Return the failed programs that have an alarm with this code."""
+        return self._contents.failures.get(code, ())
+
+    def remember_failures(self, code: str, failures: Iterable[ProgramFailure]) -> None:
+        """Replace the `failures` of an alarm code."""
+        failures = tuple(failures)
+        if failures != self.failures(code):
+            self._contents.failures[code] = failures
+            self._writer.write(partial(Store.remember_failures, code=code, failures=failures))
 
     def grants(self) -> Mapping[Point, Grant]:
         """Return the grants that this node has issued as a lease voter."""

@@ -19,6 +19,7 @@ SCHEMA = 4  # stored in user_version; 0 means a new file
 EVENTS_KEPT = 10_000
 DOWNS_KEPT = 100
 LEVEL, VERSION = "trust: ", "trust, version: "  # key prefixes in `facts`, followed by a system name
+FAILED = "failures of "  # followed by an alarm code
 TABLES = (
     "CREATE TABLE held (system TEXT, datum TEXT, phase INTEGER, down TEXT, config TEXT,"
     " members TEXT, PRIMARY KEY (system, datum)) WITHOUT ROWID",
@@ -52,6 +53,23 @@ class ReleaseDuty(NamedTuple):
     member: str
     datum: str
     program: tuple[str, ...]
+
+
+class ProgramFailure(NamedTuple):
+    """A failed state hook, notify script or notify program, whose alarm has not ended.
+
+    :ivar subject: the subject of the alarm.
+    :ivar state: the state that the program was told; for an event, its kind.
+    :ivar about: the names of what the call was about.
+    :ivar programs: the programs that the configuration may no longer have, each after what it is
+        run for.
+    """
+
+    subject: str
+    state: str
+    error: str
+    about: tuple[str, ...]
+    programs: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
 class EventDetails(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -125,6 +143,7 @@ class Contents:
     drained: tuple[str, ...] = ()
     trust: dict[str, QuarantineRecord] = field(default_factory=dict)
     release_duties: tuple[ReleaseDuty, ...] = ()
+    failures: dict[str, tuple[ProgramFailure, ...]] = field(default_factory=dict)  # by alarm code
 
 
 class Store:
@@ -204,12 +223,14 @@ class Store:
             ReleaseDuty(system, member, datum, tuple(program))
             for system, member, datum, program in json.loads(facts.get("release duties", "[]"))
         )
-        for name, level in facts.items():
+        for name, value in facts.items():
             if name.startswith(LEVEL):
                 system = name.removeprefix(LEVEL)
                 contents.trust[system] = QuarantineRecord(
-                    int(level), int(facts.get(VERSION + system, 0))
+                    int(value), int(facts.get(VERSION + system, 0))
                 )
+            elif name.startswith(FAILED):
+                contents.failures[name.removeprefix(FAILED)] = _failures(value)
         rows = self._database.execute("SELECT time FROM downs ORDER BY rowid")
         contents.downs = [time for (time,) in rows if isinstance(time, float)]  # skip damaged rows
         return contents
@@ -231,6 +252,8 @@ class Store:
         self.remember("complete", contents.complete)
         self.remember_drains(contents.drained)
         self.remember_release_duties(contents.release_duties)
+        for code, failures in contents.failures.items():
+            self.remember_failures(code, failures)
         for time in contents.downs:
             self.note_down(time)
         for system, trust in contents.trust.items():
@@ -256,6 +279,10 @@ class Store:
 
     def remember_release_duties(self, duties: Sequence[ReleaseDuty]) -> None:
         row = ("release duties", json.dumps(duties))
+        self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
+
+    def remember_failures(self, code: str, failures: Sequence[ProgramFailure]) -> None:
+        row = (FAILED + code, json.dumps(failures))
         self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
 
     def note_down(self, time: float) -> None:
@@ -316,6 +343,15 @@ class Store:
 
 
 Change = Callable[[Store], None]
+
+
+def _failures(text: str) -> tuple[ProgramFailure, ...]:
+    return tuple(
+        ProgramFailure(
+            subject, state, error, tuple(about), tuple((use, tuple(words)) for use, words in runs)
+        )
+        for subject, state, error, about, runs in json.loads(text)
+    )
 
 
 def _row(held: Held) -> tuple[str, str, int, str, str, str | None]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple, Protocol
 
 from twisted.application.service import Service
@@ -16,7 +17,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode, ReportAlarm
-from flip.journal.journal import Event
+from flip.journal.journal import Event, EventDetails, Journal
+from flip.journal.store import ProgramFailure
 from flip.log import Logger, few
 from flip.monitoring.events import EventLog, EventSubscriber, plain
 from flip.monitoring.move_messages import RELEASED, TAKEN
@@ -99,6 +101,18 @@ class Notifier(Service):
             events = self._events()
             self._follower = events.follow(self._enqueue, events.inherited)
 
+    def resume(self, journal: Journal, listing: ResourceListing) -> None:
+        """Raise the previous run's alarms again, unless their program has been replaced since.
+
+        :param listing: this node's systems.
+        """
+        failed = [_failed_job(one) for one in journal.failures(RULES.alarm)]
+        for program, _, system in (job.item for job in failed):
+            if system and system not in listing.members:
+                self._former[system] = program
+        used = {_command(one) for one in (*self._programs.values(), *self._former.values())}
+        self._queue.resume([job for job in failed if job.topic in used], partial(_save, journal))
+
     def switch(self, programs: Mapping[str, Hook], listing: ResourceListing = NO_SYSTEMS) -> None:
         """Replace the programs; events recorded so far still go to the previous ones.
 
@@ -126,10 +140,11 @@ class Notifier(Service):
     def retry(self, system: str | None = None) -> bool:
         """End the alarms about failed events without repeating them; return if there were any."""
         program = {**self._former, **self._programs}.get(system or "")
+        command = program and _command(program)
         failed = [
             topic
             for topic, job in self._queue.failed.items()
-            if system in (None, job.item.event.about.system) or job.item.program == program
+            if system in (None, job.item.event.about.system) or topic == command
         ]
         self._queue.clear(failed)
         return bool(failed)
@@ -225,6 +240,25 @@ class Notifier(Service):
 def _command(program: Hook) -> tuple[str, ...]:
     """Return what identifies a notify program: its executable and arguments."""
     return (*program.argv, *(program.arguments or ()))
+
+
+def _save(journal: Journal, failed: Iterable[_Job]) -> None:
+    journal.remember_failures(RULES.alarm, map(_record, failed))
+
+
+def _record(failed: _Job) -> ProgramFailure:
+    program, event, system = failed.item
+    about = (event.about.system,) if event.about.system else ()
+    programs = ((system, program.recorded),)
+    return ProgramFailure(failed.subject, event.kind, str(failed.error), about, programs)
+
+
+def _failed_job(failure: ProgramFailure) -> _Job:
+    name, kind, error, about, ((system, words),) = failure
+    program = Hook.of_record(words)._replace(name=name)
+    event = Event(0.0, kind, "", about=EventDetails(about[0] if about else None))
+    command = _command(program)
+    return Job(command, command, name, None, _Delivery(program, event, system), error=error)
 
 
 def variables(event: Event, node: str, missed: int) -> dict[str, str]:

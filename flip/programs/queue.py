@@ -4,12 +4,13 @@ State hooks, keepalived's notify scripts and notify programs each have a queue o
 slow program never delays one of a different kind. All queues follow the same rules:
 
 - Jobs that share a lane run one at a time, in the order in which they were added.
-- A failed job is an alarm, until a job on its topic succeeds or reports a different state.
+- A failed job is an alarm, until a job on its topic succeeds or reports a different state. A
+  restart does not end it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Generic, Protocol, TypeVar
 
@@ -167,6 +168,7 @@ class ProgramQueue(Generic[T]):
         self._timer: IDelayedCall | None = None
         self._drained: Deferred[None] | None = None
         self._closed = False
+        self._save: Callable[[Iterable[Job[T]]], None] = lambda failed: None
 
     @property
     def idle(self) -> bool:
@@ -208,6 +210,16 @@ class ProgramQueue(Generic[T]):
     def take_dropped(self, topic: Hashable) -> int:
         """Return the number of a topic's jobs that were dropped since the last call."""
         return self._dropped.pop(topic, 0)
+
+    def resume(self, failed: Sequence[Job[T]], save: Callable[[Iterable[Job[T]]], None]) -> None:
+        """Raise the alarms of the previous run's failed jobs.
+
+        :param save: stores the failed jobs for the next run; called now and whenever they change.
+        """
+        self._failed |= {job.topic: job for job in failed}
+        self._report(failed)
+        self._save = save
+        save(self._failed.values())
 
     def add(self, jobs: Iterable[Job[T]]) -> None:
         """Queue jobs; each supersedes a failure to report a different state of its topic."""
@@ -407,6 +419,8 @@ class ProgramQueue(Generic[T]):
     def _report(self, changed: Sequence[Job[T]]) -> None:
         subjects = self._unreported | dict.fromkeys(job.subject for job in changed)
         self._unreported = {}
+        if subjects:
+            self._save(self._failed.values())
         if self._alarm is None:
             return
         for subject in subjects:

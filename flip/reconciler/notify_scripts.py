@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import partial
 from typing import NamedTuple
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -16,6 +17,8 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config
 from flip.config.keepalived_notify import DEFAULT_PRIORITY, hook_key
+from flip.journal.journal import Journal
+from flip.journal.store import ProgramFailure
 from flip.log import Logger
 from flip.membership.roster import Change
 from flip.membership.service import Membership
@@ -117,6 +120,22 @@ def _services(scripts: Scripts) -> frozenset[str]:
     return frozenset(f"{SERVICE}{(hook.argv, hook.arguments)}" for hook in starts)
 
 
+def _removed_system(failure: ProgramFailure) -> _System:
+    """Rebuild a system that only the record of its failed transition still describes."""
+    scripts: dict[Role, list[Hook]] = {}
+    for name, words in failure.programs:
+        scripts.setdefault(Role(name), []).append(Hook.of_record(words))
+    role = Role(failure.state)
+    return _System(scripts, role, role, frozenset(failure.about), removed=True)
+
+
+def _failed_job(failure: ProgramFailure) -> _Job:
+    name, state, error, affects, _ = failure
+    return Job(
+        name, name, name, state, _Transition(Role(state), [], frozenset(affects)), error=error
+    )
+
+
 class NotifyScriptRunner:
     """Runs the scripts of one transition together, and the transitions of one system in order.
 
@@ -158,15 +177,30 @@ class NotifyScriptRunner:
         told = {name: one.reported.value for name, one in self._systems.items()}
         return {name: role for name, role in told.items() if name not in self._queue.failed}
 
-    def start(self, config: Config, hooks: Hooks, reported: Mapping[str, str]) -> None:
+    def start(
+        self,
+        config: Config,
+        hooks: Hooks,
+        reported: Mapping[str, str],
+        journal: Journal | None = None,
+    ) -> None:
         """Report the initial roles.
 
         :param reported: the roles before a graceful restart, which are not reported again.
+        :param journal: keeps the failed transitions from one run to the next.
         """
+        failures = journal.failures(RULES.alarm) if journal is not None else ()
+        for one in failures:
+            if one.subject not in hooks:
+                self._systems[one.subject] = _removed_system(one)
         self.switch(config, hooks)
         for name, system in self._systems.items():
             if reported.get(name) in Role.__members__:
                 system.role = system.reported = Role(reported[name])
+        if journal is not None:
+            known = self._systems.keys() - reported.keys()
+            failed = (_failed_job(one) for one in failures if one.subject in known)
+            self._queue.resume([*filter(self._owed, failed)], partial(self._save, journal))
 
     def switch(self, config: Config, hooks: Hooks) -> None:
         """Apply a new configuration; only a system's first scripts are told the present role."""
@@ -195,7 +229,8 @@ class NotifyScriptRunner:
         for job in failed:
             name = job.subject
             busy = self._queue.awaits(name) or self._queue.runs(name)
-            if name in self._queue.failed and not busy and not self._leaving:
+            present = self._systems[name].role is job.item.role  # a restart may have changed it
+            if name in self._queue.failed and present and not busy and not self._leaving:
                 again = job.item._replace(scripts=self._owed(job))
                 self._queue.add([Job(name, name, name, job.state, again, succeeded=job.succeeded)])
         return bool(failed)
@@ -289,6 +324,15 @@ class NotifyScriptRunner:
         succeeded = [call.hook for call in failed.succeeded]
         scripts = self._systems[failed.subject].scripts.get(failed.item.role, [])
         return [script for script in scripts if script not in succeeded]
+
+    def _save(self, journal: Journal, failed: Iterable[_Job]) -> None:
+        journal.remember_failures(RULES.alarm, map(self._record, failed))
+
+    def _record(self, failed: _Job) -> ProgramFailure:
+        name, (role, _, affects) = failed.subject, failed.item
+        scripts = {**self._systems[name].scripts, role: self._owed(failed)}
+        programs = tuple((one.value, hook.recorded) for one in scripts for hook in scripts[one])
+        return ProgramFailure(name, role.value, str(failed.error), tuple(sorted(affects)), programs)
 
     @property
     def _leaving(self) -> bool:

@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config
 from flip.journal.journal import Journal
-from flip.journal.store import ReleaseDuty
+from flip.journal.store import ProgramFailure, ReleaseDuty
 from flip.log import Logger, few
 from flip.programs.call import EventCall, Hook
 from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity
@@ -87,6 +87,12 @@ class StateHooks:
         else:
             self._mark(self._duties, STARTUP_GRACE)
             self._mark(self._held)
+        failed = (
+            Job(system, (system, member), system, setting, member, error=error)
+            for system, setting, error, (member,), _ in self._journal.failures(RULES.alarm)
+            if setting == self._setting((system, member)) and self._program((system, member))
+        )
+        self._queue.resume([job for job in failed if self._queue.awaits(job.topic)], self._save)
 
     def switch(self, config: Config, hooks: Hooks) -> None:
         """Apply a new configuration; a new or replaced program receives the current state."""
@@ -255,6 +261,13 @@ class StateHooks:
         variables = {f"FLIP_{name.upper()}": str(value) for name, value in facts.items()}
         stdin = json.dumps({**facts, **lists}).encode()
         return EventCall(program, event, variables | as_variables(lists), stdin, TIMEOUT)
+
+    def _save(self, failed: Iterable[_Job]) -> None:
+        records = (
+            ProgramFailure(job.subject, str(job.state), str(job.error), (job.item,))
+            for job in failed
+        )
+        self._journal.remember_failures(RULES.alarm, records)
 
     def _owe(self, system: str, data: Mapping[str, str]) -> None:
         """Persist that these members need `on_release`, even if the configuration drops them."""

@@ -18,11 +18,14 @@ from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.notify import Notifier
 from flip.programs.call import Hook, HookResult
 from flip.programs.listing import ResourceListing
+from flip.reconciler.eligibility import Eligibility
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.faults.schedule import schedule_faults
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.world import World
+from flip.wire.eligibility import EligibilityState
+from flip.wire.impairments import reported
 from tests.cluster.case import FLIP1_DOWN, STORY, ClusterTestCase
 from tests.control.test_commands import ask
 
@@ -30,6 +33,7 @@ OWNER, STANDBY = NODES = "flip1", "flip"
 ADDRESSES = X, Y, Z = "192.0.2.1", "192.0.2.2", "192.0.2.3"
 ALARMS = {"hook": "state-hook-failed", "script": "notify-script-failed", "notify": "notify-failed"}
 HOOK, SCRIPT, NOTIFY = KINDS = tuple(ALARMS)
+RESTARTS = "upgrade", "leave", "kill"
 
 
 @dataclass
@@ -133,6 +137,7 @@ class Lab:
             parts.alarms.set,
         )
         notifier.startService()
+        notifier.resume(parts.journal, ResourceListing.of(parts.config))
         parts.notifiers.append(notifier)
         return notifier
 
@@ -161,6 +166,19 @@ class Lab:
             self.world.reload(id, base)
         for id, notifier in self.notifiers.items():
             notifier.switch(self.notified(id), ResourceListing.of(self.world[id].config))
+
+    def restart(self, id, how):
+        """End a node's process in one of the `RESTARTS`, and return as soon as it runs again."""
+        world, machine = self.world, self.world[id]
+        node = machine.running_node
+        if how == "upgrade":
+            schedule_faults(world, [read(f"upgrade {id}@{round(world.now + 0.1, 3)}")])
+        else:
+            getattr(machine, how)()
+            world.await_end(machine, 30)
+            machine.start()
+        world.run_until(lambda: machine.node not in (None, node), 60)
+        self.notifiers[id] = self.notifier(id)
 
     def rename(self, service="web", name="vip"):
         self.services[service].name = name
@@ -265,15 +283,6 @@ class AlarmTests(LabTestCase):
         self.world.run(3)
         assert_that((self.lab.alarms(STANDBY), self.lab.calls[since:]), equal_to(({}, [])))
 
-    def test_graceful_restart(self):
-        """It does not hide a failed script."""
-        self.fail_over(SCRIPT, "master")
-        node = self.world[STANDBY].running_node
-        schedule_faults(self.world, [read(f"upgrade {STANDBY}@{round(self.world.now + 0.1, 3)}")])
-        self.world.run(10)
-        self.assertIsNot(self.world[STANDBY].running_node, node)
-        assert_that(list(self.lab.alarms(STANDBY)), equal_to(["notify-script-failed"]))
-
     def test_former_name(self):
         """The new name supersedes a failed FAULT of the old; a retry would stop the service."""
         self.lab.fails = lambda call: call.event == "fault"
@@ -294,6 +303,79 @@ class AlarmTests(LabTestCase):
         ask(self.world, OWNER, "release", system="ip", datum=X, force=True)
         assert_that(self.lab.alarms(), empty())
         self.assertRaises(BadRequest, ask, self.world, OWNER, "retry", system="ip")
+
+
+class RestartTests(LabTestCase):
+    """A restart does not end the alarm of a failed program, not even for a moment."""
+
+    def expect_lasting(self, id, alarms, seconds=4):
+        def changed():
+            return self.lab.alarms(id) != alarms
+
+        end = self.world.now + seconds
+        self.world.run_until(lambda: changed() or self.world.now >= end, seconds)
+        assert_that(self.lab.alarms(id), equal_to(alarms))
+
+    def take_system(self):
+        """Take `ip` from its owner, where every program then fails; return the alarms."""
+        self.lab.fails = lambda call: (call.node, call.system) == (OWNER, "ip")
+        self.lab.services["web"].nodes = (STANDBY,)
+        self.lab.apply()
+        self.world.run(4)
+        assert_that(sorted(self.lab.alarms()), equal_to(sorted(ALARMS.values())))
+        return self.lab.alarms()
+
+    def test_held(self):
+        self.lab.fails = lambda call: (call.node, call.system) == (STANDBY, "ip")
+        ask(self.world, OWNER, "drain", system="ip")
+        self.world.run(3)
+        alarms = self.lab.alarms(STANDBY)
+        assert_that(sorted(alarms), equal_to(sorted(ALARMS.values())))
+        self.lab.restart(STANDBY, "upgrade")
+        self.expect_lasting(STANDBY, alarms)
+
+    def test_taken_from_node(self):
+        """The alarms outlast any restart, and peers know at once; `flip retry` ends them."""
+        alarms = self.take_system()
+        for how in RESTARTS:
+            self.lab.restart(OWNER, how)
+            record = self.world[OWNER].running_node.parts.membership.own.record
+            assert_that(reported(record, ()).failed_program, how)
+            self.expect_lasting(OWNER, alarms)
+        self.lab.fails, since = (lambda call: False), len(self.lab.calls)
+        ask(self.world, OWNER, "retry", system="ip")
+        self.world.run(1)
+        told = [self.lab.told(kind, since) for kind in KINDS]
+        assert_that(told, equal_to([["ip release"], ["ip fault"], []]))
+        assert_that(self.lab.alarms(), empty())
+        self.lab.restart(OWNER, "kill")
+        assert_that(self.lab.alarms(), empty())
+
+    def test_program_removed(self):
+        """A program that was removed while the node was down leaves no alarm."""
+        self.lab.fails = lambda call: (call.node, call.system) == (STANDBY, "ip")
+        ask(self.world, OWNER, "drain", system="ip")
+        self.world.run(3)
+        description = self.lab.description()
+        for setting in "on_acquire", "on_release", "keepalived_notify":
+            del description["cluster"]["system"]["ip"][setting]
+        self.world[STANDBY].adopt(
+            self.world.configuration_of(STANDBY, self.world.configure(description))
+        )
+        self.lab.notified = lambda id: {}
+        self.lab.restart(STANDBY, "kill")
+        assert_that(self.lab.alarms(STANDBY), empty())
+
+    def test_former_role(self):
+        """`flip retry` does not run the failed MASTER script of a run that was killed."""
+        self.fail_over(SCRIPT, "master")
+        self.patch(Eligibility, "standing", lambda *_: EligibilityState.UNKNOWN)
+        self.lab.restart(STANDBY, "kill")
+        since = len(self.lab.calls)
+        ask(self.world, STANDBY, "retry")
+        self.world.run(0.5)
+        assert_that(self.lab.told(SCRIPT, since, STANDBY), empty())
+        assert_that(list(self.lab.alarms(STANDBY)), equal_to([ALARMS[SCRIPT]]))
 
 
 class OrderTests(LabTestCase):
