@@ -19,3 +19,12 @@ def call_each(observers: Iterable[Callable[[*Arguments], object]], *arguments: *
             observer(*arguments)
         except Exception:  # noqa: BLE001
             _log.failure("unexpected error in the subscriber {observer!r}", observer=observer)
+
+
+def isolated(observer: Callable[[*Arguments], object]) -> Callable[[*Arguments], None]:
+    """Return a function that calls one observer as `call_each` does."""
+
+    def call(*arguments: *Arguments) -> None:
+        call_each((observer,), *arguments)
+
+    return call

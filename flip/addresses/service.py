@@ -41,6 +41,7 @@ from flip.kernel.interface import Address, Kernel
 from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Roster
+from flip.observers import isolated
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.eligibility import ExclusionCause
 
@@ -93,8 +94,8 @@ class AddressService:
         self._trouble = trouble
         self._again: IDelayedCall | None = None
         self._stopped = False
-        self._note = note
-        self._ended = ended
+        self._note = note = isolated(note)
+        self._ended = isolated(ended)
         self._cluster: _ClusterParts | None = None
         self._managed = ManagedAddresses()
         self._detector = InterfaceDetector(clock, kernel, systems, self._managed, self._detected)

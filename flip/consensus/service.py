@@ -44,6 +44,7 @@ from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change
 from flip.membership.service import Membership
+from flip.observers import isolated
 from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
 
 BEAT = 1.0  # seconds between checks for outstanding steps
@@ -82,7 +83,7 @@ class ConsensusService:
         self._acceptor_store = acceptor_store
         self._membership = membership
         self._host = host
-        self._warn = warn
+        self._warn = isolated(warn)
         self._initial_members: Mapping[str, str] = {}
         self._document = acceptor_store.page.document
         self.acceptor_set = acceptor_set = AcceptorSet(me, acceptor_store, membership.roster)

@@ -22,7 +22,7 @@ from flip.exclusive.timers import Timers
 from flip.exclusive.transport import LeaseTransport
 from flip.guard.interface import ForcedRelease, Guard, ReleaseStage
 from flip.journal.journal import EventDetails
-from flip.observers import call_each
+from flip.observers import call_each, isolated
 from flip.wire.messages import (
     AllGranted,
     ClaimNumber,
@@ -64,7 +64,7 @@ class LeaseClient:
         self._clock = clock
         self._rng = rng
         self._post = post
-        self._note = note
+        self._note = isolated(note)
         self._numbers = numbers
         self._observers: list[Callable[[str, Sequence[str]], None]] = []
         self._hashes: dict[str, bytes] = {}

@@ -200,6 +200,16 @@ class LifeTests(AddressesCase):
         self.settle(90)
         assert_that(self.kernel.announced[-1][0] > 1070)
 
+    def test_broken_logger(self) -> None:
+        """A link is reported to the peers although the events about it cannot be logged."""
+        self.build()
+        self.notes = ()  # every event raises
+        for link, ineligible in (ETH0._replace(up=False), ("ip",)), (ETH0, ()):
+            self.kernel.link("eth0", link)
+            self.settle()
+            assert_that(self.membership.own.record.ineligible, equal_to(ineligible))
+        assert_that(len(self.flushLoggedErrors(AttributeError)), equal_to(2))
+
     def test_disputed(self) -> None:
         """While another member claims it, too, nothing is repeated: the last word is one's."""
         self.build()

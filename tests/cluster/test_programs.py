@@ -26,7 +26,7 @@ from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 from flip.wire.impairments import reported
-from tests.cluster.case import FLIP1_DOWN, STORY, ClusterTestCase
+from tests.cluster.case import FLIP1_DOWN, STORY, TWO, ClusterTestCase
 from tests.control.test_commands import ask
 
 OWNER, STANDBY = NODES = "flip1", "flip"
@@ -543,4 +543,23 @@ class SubscriberTests(ClusterTestCase):
         world = self.story()
         world["flip1"].leave()
         self.await_holdings(world, FLIP1_DOWN)
+        assert_that(bool(self.flushLoggedErrors(ZeroDivisionError)))
+
+    def break_logger(self):
+        for method in "warn", "note":
+            original = getattr(MembershipLogger, method)
+
+            def log(logger, kind, *rest, original=original):
+                return original(logger, kind, *rest) if kind == "started" else 1 / 0
+
+            self.patch(MembershipLogger, method, log)
+
+    def test_leases(self):
+        """A node releases and regains its leases although it cannot log why."""
+        self.break_logger()
+        world = self.story(exclusive=True)
+        world["flip1"].wall_offset += 60
+        world.fault("step flip1:+60s")
+        world.await_served("flip1", set(), 1)
+        world.await_served("flip1", {TWO}, 2)
         assert_that(bool(self.flushLoggedErrors(ZeroDivisionError)))
