@@ -230,7 +230,7 @@ class Administrator:
         if revision is None:
             return not any(one.committed for one in self._nodes())
         stepping = revision.leaving or revision.newcomers or revision.fences or not revision.sealing
-        joined = revision.members.keys() == revision.wanted.keys()
+        joined = revision.members.keys() == revision.wanted.keys() and not _lost_vote(node)
         return joined and not stepping and node.config.revision == revision.number
 
     def _may_have_lost_it(self) -> bool:
@@ -253,6 +253,12 @@ class Administrator:
 
 def _node(machine: Machine) -> SimulatedNode | None:
     return machine.node if isinstance(machine.node, SimulatedNode) else None
+
+
+def _lost_vote(node: SimulatedNode) -> bool:
+    """Return whether a node has lost its disk, and awaits the revision that readmits it."""
+    consensus = node.parts.consensus
+    return consensus is not None and consensus.acceptor_set.has_lost_vote()
 
 
 def _is_committed(result: object) -> bool:
