@@ -17,17 +17,17 @@ from flip.errors import BadFault
 from flip.membership.detector import rotation
 from flip.programs.call import LONGEST_PAUSE
 from flip.reconciler.eligibility import LONGEST_PENALTY
-from flip.reconciler.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
 from flip.simulation.faults import Fault, schedule_faults
 from flip.simulation.invariants import Invariants
 from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.eligibility import diagnosis_bound
 from flip.simulation.invariants.truth import STRETCH
 from flip.simulation.schedules.schedule import Schedule
+from flip.simulation.schedules.stops import LEAVING as LEAVING
+from flip.simulation.schedules.stops import RESTARTING as RESTARTING
+from flip.simulation.schedules.stops import StopLimit
 from flip.simulation.world import Violation, World
 
-LEAVING = 10.5  # seconds that a graceful shutdown may take apart from slow or failed hooks
-RESTARTING = PREPARE_LIMIT + ACK_LIMIT + BACKOFF  # seconds before a restarting node stops
 SIGNAL = 0.2  # seconds within which a slow process handles a signal or a check result
 CHECK_FAULTS = {"fail-check", "hang-check", "flap-check"}
 STARTING = 5.0  # seconds that a node may take to become ready, in addition to its probes
@@ -80,7 +80,7 @@ def play(
     :raises BadFault: the schedule contains a fault that cannot be parsed.
     """
     world = schedule.world()
-    invariants = Invariants(world)
+    invariants, stops = Invariants(world), StopLimit(world)
     failures: list[Failure] = []
     with overheard(failures):
         try:
@@ -92,7 +92,7 @@ def play(
             world.run(schedule.duration)
             clear_faults(world, schedule.parsed)
             world.run(_notice_delay(world, {fault.kind for fault in schedule.parsed}))
-            outcome = _recover(world, invariants)
+            outcome = _recover(world, invariants, stops)
             if failures:
                 raise world.violation(f"a node failed: {failures[0].getTraceback()}", "Error")
             return outcome
@@ -142,9 +142,9 @@ def _notice_delay(world: World, kinds: set[str]) -> float:
     return signal + SIGNAL + max((one.timeout for one in checks), default=0.0)
 
 
-def _recover(world: World, invariants: Invariants) -> ScheduleResult:
+def _recover(world: World, invariants: Invariants, stops: StopLimit) -> ScheduleResult:
     cleared = world.now
-    world.run_until(lambda: not _leaving(world), _stop_bound(world))
+    stops.wait()
     convergence = Convergence(world, invariants.neighbours)
     recovery = _settle(world, convergence, ConvergenceLimit(world, invariants.truth)) - cleared
     # Convergence must also be stable.
@@ -186,17 +186,3 @@ def _start_all(world: World) -> None:
     for machine in world.machines.values():
         if machine.node is None:
             machine.start()
-
-
-def _stop_bound(world: World) -> float:
-    """Return the seconds within which every stop and restart ends once the faults have ended.
-
-    It covers a hung `alive` with its rollback or a hung `down`, and the backoff before a retry.
-    """
-    hooks = 2 * max((system.hook_timeout for system in world.base.systems.values()), default=0.0)
-    return LEAVING + hooks + LONGEST_PAUSE + RESTARTING * world.restarted
-
-
-def _leaving(world: World) -> bool:
-    running = (machine for machine in world.machines.values() if machine.node is not None)
-    return any(machine.leaving or machine.running_node.restart.begun for machine in running)

@@ -1,0 +1,66 @@
+"""The time limit for the stops and restarts that are under way when a schedule's faults end."""
+
+from __future__ import annotations
+
+from flip.programs.call import LONGEST_PAUSE, HookCall
+from flip.reconciler.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
+from flip.simulation.machine import Machine
+from flip.simulation.observer import WorldObserver
+from flip.simulation.world import World
+
+LEAVING = 10.5  # seconds that a graceful shutdown may take apart from slow or failed hooks
+RESTARTING = PREPARE_LIMIT + ACK_LIMIT + BACKOFF  # seconds before a restarting node stops
+SLOW = 0.5  # seconds after which a hook counts as a reason for a longer stop
+
+
+class StopLimit(WorldObserver):
+    """Gives more time only to a node whose `alive` or `down` is slow or fails during its stop."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._started: dict[str, dict[HookCall, float]] = {}  # the running hooks, by machine
+        self._hindered: dict[str, object] = {}  # by machine, the node whose stop a hook delayed
+        world.observe(self)
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Record when a hook began."""
+        if call.event in ("alive", "down"):
+            self._started.setdefault(machine.id, {})[call] = self._world.now
+
+    def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
+        """Record a hook that has delayed a stop."""
+        began = self._started.get(machine.id, {}).pop(call, None)
+        if began is not None and _stops(machine) and (not good or self._world.now - began > SLOW):
+            self._hindered[machine.id] = machine.node
+
+    def process_changed(self, machine: Machine) -> None:
+        """Forget the hooks that a power failure has ended."""
+        if machine.node is None and not machine.processes:
+            self._started.pop(machine.id, None)
+
+    def wait(self) -> None:
+        """Run the world until no node is stopping or restarting.
+
+        :raises Violation: a node has exceeded its limit.
+        """
+        world = self._world
+        limit = LEAVING + RESTARTING * world.restarted
+        end = world.now + limit
+        world.run_until(
+            lambda: all(world.now >= end and self._excused(one) for one in self._stopping()), limit
+        )
+        # This covers a hung `alive` with its rollback or a hung `down`, and the backoff after it.
+        hooks = 2 * max((one.hook_timeout for one in world.base.systems.values()), default=0.0)
+        world.run_until(lambda: not self._stopping(), hooks + LONGEST_PAUSE)
+
+    def _stopping(self) -> list[Machine]:
+        return list(filter(_stops, self._world.machines.values()))
+
+    def _excused(self, machine: Machine) -> bool:
+        started = self._started.get(machine.id, {}).values()
+        hangs = any(self._world.now - began > SLOW for began in started)
+        return hangs or self._hindered.get(machine.id) is machine.node
+
+
+def _stops(machine: Machine) -> bool:
+    return machine.node is not None and (machine.leaving or machine.node.restart.begun)

@@ -1,0 +1,61 @@
+"""The time limit for a stop at the end of a schedule."""
+
+from hamcrest import assert_that, greater_than
+from twisted.internet.task import deferLater
+
+from flip.reconciler.shutdown import Shutdown
+from flip.simulation.schedules.stops import LEAVING, StopLimit
+from flip.simulation.world import Violation
+from tests.cluster.case import ONE, TWO, ClusterTestCase
+
+
+class StopLimitTests(ClusterTestCase):
+    def setUp(self):
+        self.world = self.story(hook_timeout=15000)
+        self.limit = StopLimit(self.world)
+
+    def dawdle(self, id):
+        """Make a node stop late, for a reason that has nothing to do with its hooks."""
+        node = self.world[id].running_node
+
+        async def finish(programs):
+            await deferLater(node.reactor, LEAVING + 1)
+            await Shutdown.finish(node.shutdown, programs)
+
+        self.patch(node.shutdown, "finish", finish)
+        self.world[id].leave()
+
+    def expect_long_stop(self):
+        began = self.world.now
+        self.limit.wait()
+        assert_that(self.world.now - began, greater_than(LEAVING))
+
+    def test_quick_hooks(self):
+        self.dawdle("flip1")
+        self.assertRaises(Violation, self.limit.wait)
+
+    def test_slow_hook(self):
+        self.world["flip1"].slow.add(("down", TWO))
+        self.world["flip1"].leave()
+        self.expect_long_stop()
+
+    def test_failed_hook(self):
+        self.world["flip1"].failing.add(("down", TWO))
+        self.dawdle("flip1")
+        self.world.run(0.2)
+        self.world["flip1"].failing.clear()
+        self.expect_long_stop()
+
+    def test_hook_of_another_node(self):
+        self.world["flip"].slow.add(("down", ONE))
+        self.world["flip"].leave()
+        self.dawdle("flip1")
+        self.assertRaises(Violation, self.limit.wait)
+
+    def test_hook_before_the_stop(self):
+        self.world["flip1"].failing.add(("down", TWO))
+        self.world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
+        self.world.run(0.3)
+        self.world["flip1"].failing.clear()
+        self.dawdle("flip1")
+        self.assertRaises(Violation, self.limit.wait)
