@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from flip.membership.member import OPERATOR, spoken
 from flip.membership.roster import Change, State
+from flip.monitoring.failback_waits import FailbackWaits
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
@@ -56,14 +57,20 @@ class MoveCauses:
 
     :param me: this node's ID.
     :param own: returns why this node is not eligible for a system, or None if it is eligible.
+    :param waits: tells `flip undrain` from other ends of a wait for failback.
     """
 
     def __init__(
-        self, me: str, seconds: Callable[[], float], own: Callable[[str], str | None]
+        self,
+        me: str,
+        seconds: Callable[[], float],
+        own: Callable[[str], str | None],
+        waits: FailbackWaits | None = None,
     ) -> None:
         self._me = me
         self._seconds = seconds
         self._own = own
+        self._waits = waits
         # The latest cause by system; the key "" applies to all systems.
         self._latest: dict[str, tuple[float, Cause]] = {}
         self._demotions: dict[tuple[str, str], tuple[float, Cause]] = {}  # by member and system
@@ -92,9 +99,11 @@ class MoveCauses:
             for system in {*before.ineligible, *after.ineligible}:
                 state, was = standing(after, system), standing(before, system)
                 if state is EligibilityState.FIT is not was:
-                    self.changed(self._recovery(change.member, was), system)
+                    self.changed(self._recovery(change, system, was), system)
                 elif state is not was and state in WORDS:
                     self.changed(self._ineligibility(after, system, state), system)
+                    if state is EligibilityState.RETURNED and self._waits is not None:
+                        self._waits.began(change.member, system)
 
     def _learn_penalties(self, before: Record | None, after: Record) -> None:
         member = after.member
@@ -127,6 +136,15 @@ class MoveCauses:
         at, demotion = self._demotions.get((member, system), (-math.inf, cause))
         return demotion if cause.reason == "fit" and self._seconds() - at <= RECENT else cause
 
+    def of_lone_release(self, change: Change, system: str) -> Cause:
+        """Return why this node released data points while it had no quorum."""
+        record = change.record
+        ordered = record is not None and (
+            record.status in (Status.LEAVING, Status.LEFT)
+            or ailment(record, system) is ExclusionCause.RESTARTING
+        )
+        return self.of_loss(change, system) if ordered else ISOLATED
+
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
         """Return the cause `before`, extended if the intended next owner became ineligible."""
         if standing(change.record, system) not in WORDS:
@@ -152,8 +170,9 @@ class MoveCauses:
         reason, text = WORDS[state]
         return Cause(reason, f"{member}: {why}" if why else text.format(member))
 
-    def _recovery(self, member: str, was: EligibilityState) -> Cause:
-        if was is EligibilityState.DRAINED:
+    def _recovery(self, change: Change, system: str, was: EligibilityState) -> Cause:
+        member, waits = change.member, self._waits if was is EligibilityState.RETURNED else None
+        if was is EligibilityState.DRAINED or (waits and waits.undrained(change, system)):
             return Cause("undrained", f"{member} was undrained")
         return Cause("fit", f"{member} is eligible again")
 

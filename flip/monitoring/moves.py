@@ -22,8 +22,9 @@ from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
+from flip.monitoring.failback_waits import FailbackWaits
 from flip.monitoring.handovers import Handovers, OwnerLoss
-from flip.monitoring.move_causes import DIVIDED, ISOLATED, REANNOUNCED, Cause, MoveCauses
+from flip.monitoring.move_causes import DIVIDED, REANNOUNCED, Cause, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.observers import call_each
 from flip.wire.claims import Phase, differing
@@ -74,7 +75,8 @@ class MoveTracker:
         self._membership = membership
         self._journal = journal
         self._holders = holders
-        self._causes = MoveCauses(config.id, clock.seconds, own)
+        waits = FailbackWaits(membership.roster, lambda: self._config)
+        self._causes = MoveCauses(config.id, clock.seconds, own, waits)
         self._unclear: dict[str, Claims] = {}  # last known claims, while the current are unknown
         self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
         # By system and data point. Data points that are lost together share one `OwnerLoss`.
@@ -261,7 +263,7 @@ class MoveTracker:
             # Without quorum this node learns of the next owner too late, if at all.
             alone = member == self._me and not self._membership.in_touch
             if alone:
-                cause = ISOLATED
+                cause = self._causes.of_lone_release(change, system)
                 self._note(RELEASED, system, data, member, None, cause, None)
             self._lose(system, data, OwnerLoss(member, cause, since, released=alone))
             if self._unserved_call is None:

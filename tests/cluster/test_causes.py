@@ -10,7 +10,8 @@ from twisted.internet.defer import Deferred
 from flip.consensus.revision import shared
 from flip.consensus.successors import with_file
 from flip.simulation.world import World
-from tests.cluster.case import ONE, TWO, ClusterTestCase, system
+from flip.wire.eligibility import EligibilityState
+from tests.cluster.case import ONE, TWO, ClusterTestCase, larger, system
 from tests.cluster.test_checks import CHECK
 
 Told = tuple[str, str | None, str | None, str | None]
@@ -67,3 +68,58 @@ class CauseTests(ClusterTestCase):
 
         world["flip"].kill()
         self.expect_moves(world, (f"{ONE},{TWO}", "flip", "flip1", "down"), of="flip1 flip2")
+
+    def awaiting_failback(self) -> World:
+        """Three servers with manual failback; n0 has returned, and waits."""
+        self.last = {}
+        description = larger(3, 3)
+        description["cluster"]["system"]["ip"]["failback"] = "manual"
+        world = self.cluster(description)
+        world.start()
+        world.run(3)
+        world["n0"].leave()
+        world.await_end(world["n0"], 3)
+        world["n0"].start()
+        world.run(3)
+        return world
+
+    def reasons(self, world: World, id: str) -> set[str | None]:
+        """Why data points have moved to n0, according to a node."""
+        return {reason for _, _, target, reason in self.moves(world, id) if target == "n0"}
+
+    def test_manual_failback(self) -> None:
+        """`flip undrain` is the reason, on every node."""
+        world = self.awaiting_failback()
+        for id in world.machines:
+            self.moves(world, id)
+        world["n0"].running_node.parts.reconciler.failback.undrain(["ip"])
+        world.run(3)
+        for id in world.machines:
+            assert_that(self.reasons(world, id), equal_to({"undrained"}), id)
+
+    def test_failback_without_operator(self) -> None:
+        """A wait that ends because the serving peers cannot go on is no `flip undrain`."""
+        world = self.awaiting_failback()
+        for id in "n1", "n2":
+            world[id].running_node.parts.reconciler.failback.drain(["ip"])
+        world.run(3)
+        assert_that(world["n0"].standing("ip"), equal_to(EligibilityState.FIT))
+        for id in world.machines:
+            cause = world[id].running_node.parts.moves._causes.of_plan("ip")
+            assert_that(cause.reason, equal_to("fit"), id)
+
+    def test_release_without_quorum(self) -> None:
+        """A node without quorum blames that for its release, unless it was stopped."""
+        for policy, reason in ("hold", "stopped"), ("release", "isolated"):
+            world = self.story(on_isolation=policy)
+            log, events = world["flip1"].running_node.parts.events, []
+            log.follow(events.append)
+            world["flip2"].kill()
+            world["flip"].leave()  # the latest change is then that a different node was stopped
+            world.run(10)
+            if policy == "hold":
+                world["flip1"].leave()
+            world.run(2)
+            released = [one.about for one in events if one.kind == "released"]
+            reasons = {one.reason for one in released if one.source == "flip1"}
+            assert_that(reasons, equal_to({reason}))
