@@ -35,7 +35,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.errors import StateDirectoryInUse
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import EventDetails, Held, Journal
-from flip.journal.store import DOWNS_KEPT, EVENTS_KEPT, Store
+from flip.journal.store import DOWNS_KEPT, EVENTS_KEPT, ProgramFailure, Store
 from flip.journal.writer import REPORT, RETRY
 from flip.wire.claims import Phase
 from tests.matchers import raises
@@ -107,6 +107,14 @@ class MemoryTests(JournalTestCase):
             assert_that(heir.clean, equal_to(True))
         journal.remember_incarnation(2**61)
         assert_that(self.after_crash().incarnation, equal_to(2**61))
+
+    def test_failures(self) -> None:
+        """Failed programs are remembered by alarm code, with any characters in their words."""
+        failure = ProgramFailure("ip", "FAULT", "exit 1", ("a",), (("FAULT", ("\0", "/\udcff")),))
+        journal = self.journal()
+        journal.remember_failures("one", [failure])
+        heir = self.after_crash()
+        assert_that([heir.failures("one"), heir.failures("two")], equal_to([(failure,), ()]))
 
     def test_killed(self) -> None:
         """A process that is killed leaves its journal readable and its lock free."""
