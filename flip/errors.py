@@ -96,12 +96,16 @@ class HookFailed(FlipError):
 
     :ivar clean: whether the hook left nothing behind, because it never started or was undone.
     :ivar killed: whether the hook was killed, so that its progress is unknown.
+    :ivar refused: whether flip withheld the hook, so that the failure says nothing about it.
     """
 
-    def __init__(self, details: str = "", *, clean: bool = False, killed: bool = True) -> None:
+    def __init__(
+        self, details: str = "", *, clean: bool = False, killed: bool = True, refused: bool = False
+    ) -> None:
         super().__init__(details)
         self.clean = clean
         self.killed = killed and not clean
+        self.refused = refused
 
 
 class AddressError(FlipError):

@@ -15,14 +15,16 @@ from flip.config import Config
 from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.claimant import FEWEST_TRIES, Claimant, LeaseExtension
 from flip.exclusive.hold_down import ClockJumpDetector
-from flip.exclusive.lease import LeaseTerms, claims_hash, voters_hash
+from flip.exclusive.lease import LeaseTerms, claims_hash, kept, voters_hash
 from flip.exclusive.lease_permit import LeasePermit
 from flip.exclusive.renewal_batches import Claims
 from flip.exclusive.timers import Timers
 from flip.exclusive.transport import LeaseTransport
 from flip.guard.interface import ForcedRelease, Guard, ReleaseStage
 from flip.journal.journal import EventDetails
+from flip.membership.roster import Change
 from flip.observers import call_each, isolated
+from flip.wire.impairments import reported
 from flip.wire.messages import (
     AllGranted,
     ClaimNumber,
@@ -73,6 +75,7 @@ class LeaseClient:
         self._timers = Timers(clock)
         self._clock_jumps = ClockJumpDetector(clock.seconds, wall)
         self._guards: list[Guard] = []  # guards already subscribed to
+        self._held_down: dict[str, float] = {}  # by voter: when its hold-down was first seen
         self._era = config.era
         self.switch(config, guards)
         post.answer(GrantAnswer, self._answered)
@@ -85,6 +88,8 @@ class LeaseClient:
         :param guards: see `LeaseClient`. An existing system keeps its guard.
         """
         self._patience = config.ping_timeout
+        leases = (system.lease for system in config.systems.values() if system.exclusive)
+        self._hold_down = kept(max(leases, default=0.0))
         if config.era != self._era:
             self._era = config.era
             for known in self.rights.values():
@@ -121,6 +126,24 @@ class LeaseClient:
     def on_changed(self, observer: Callable[[str, Sequence[str]], None]) -> None:
         """Call `observer` with a system and the data points whose lease was gained or lost."""
         self._observers.append(observer)
+
+    def heed(self, change: Change) -> None:
+        """Note when a voter begins a hold-down, during which it ignores requests (E4)."""
+        before, after = change.record_before, change.record
+        if after is not None and reported(after, ()).no_grants:
+            same_run = before is not None and before.boot == after.boot
+            if not (same_run and reported(before, ()).no_grants):
+                self._held_down[change.member] = self._clock.seconds()
+
+    def unreachable(self, system: str) -> dict[str, float]:
+        """Return `Claimant.silent`, without the voters that a hold-down may still keep silent."""
+        now = self._clock.seconds()
+        began = now - self._hold_down - self._patience
+        return {
+            voter: seconds
+            for voter, seconds in self.rights[system].claimant.silent(now).items()
+            if self._held_down.get(voter, began) <= began
+        }
 
     def act(self) -> None:
         """Send the pending releases and new requests to the voters."""
@@ -236,7 +259,7 @@ class LeaseClient:
         if permit is None:
             return
         if step.stage is ReleaseStage.BEGAN:
-            permit.claimant.forfeit((datum,))
+            permit.force(datum)
             text = f"{system}: the lease watchdog is releasing {datum}: {step.details}"
             self._note("guarded", text, EventDetails(system, (datum,)))
         self._changed(system, (datum,))

@@ -42,12 +42,22 @@ class LeasePermit:
         self._watched = watched
         self._downs: dict[str, HookCall] = {}  # for each data point whose `alive` was started
         self._reported: set[str] = set()  # lapses that were already reported
+        self._forced: set[str] = set()  # the guard refuses `alive` until these are relinquished
 
     def permitted(self, datum: str) -> bool:
+        return datum not in self._forced and self._leased(datum)
+
+    def _leased(self, datum: str) -> bool:
         return self.claimant.permitted(datum, self._seconds())
 
+    def force(self, datum: str) -> None:
+        """Record that the guard has begun a release, which a new lease does not call off."""
+        self.claimant.forfeit((datum,))
+        if datum in self._downs:
+            self._forced.add(datum)
+
     def lapsed(self, datum: str) -> bool:
-        return datum in self._downs and not self.permitted(datum)
+        return datum in self._downs and not self._leased(datum)
 
     def pursue(self, datum: str) -> None:
         self.claimant.pursue(datum)
@@ -66,6 +76,7 @@ class LeasePermit:
 
     def relinquish(self, datum: str) -> None:
         self._reported.discard(datum)
+        self._forced.discard(datum)
         if self._downs.pop(datum, None) is not None:
             self.guard.disarm([(self._system, datum)])
         number = self.claimant.relinquish(datum)
@@ -89,7 +100,7 @@ class LeasePermit:
 
     def lapses(self) -> tuple[list[str], list[str]]:
         """Return the started data points whose lease has lapsed, and messages for new lapses."""
-        batches = (data for datum, data in self._batches() if not self.permitted(datum))
+        batches = (data for datum, data in self._batches() if not self._leased(datum))
         lapsed = [datum for data in batches for datum in data if datum in self._downs]
         fresh = [datum for datum in lapsed if datum not in self._reported]
         self._reported = set(lapsed)
@@ -116,6 +127,6 @@ class LeasePermit:
     def ends(self) -> float | None:
         """Return when the first lease of a started data point lapses unless renewed, or None."""
         deadlines = [
-            self.claimant.deadline(datum) for datum, _ in self._batches() if self.permitted(datum)
+            self.claimant.deadline(datum) for datum, _ in self._batches() if self._leased(datum)
         ]
         return min((at - NOTICE for at in deadlines if at is not None), default=None)

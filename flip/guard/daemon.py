@@ -397,7 +397,8 @@ class RemoteGuard:
             ordered.done.errback(HookFailed(ended.failure))
 
     def _fail(self, number: int, why: str) -> None:
-        self._ended(Ended(number, f"{self._ordered[number].call.hook.name}: {why}", 0.0))
+        ordered = self._ordered.pop(number)
+        ordered.done.errback(HookFailed(f"{ordered.call.hook.name}: {why}", refused=True))
 
     def _on_fallback_release(self, step: ForcedRelease) -> None:
         """Handle a stage of a fallback release, and resolve the data point's open orders."""

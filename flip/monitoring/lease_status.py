@@ -76,9 +76,8 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield the alarms about lease voters."""
     if node.silence.alarm:
         yield Alarm(AlarmCode.VOTER_HOLD_DOWN, node.silence.alarm)
-    now = node.clock.seconds()
     for name, permit in node.grants.rights.items():
-        silent, terms = permit.claimant.silent(now), permit.claimant.terms
+        silent, terms = node.grants.unreachable(name), permit.claimant.terms
         if silent:
             left = len(terms.voters) - len(silent)
             message = (

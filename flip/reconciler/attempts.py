@@ -153,8 +153,8 @@ class Attempts:
             holding.started, holding.begun = untouched
         holding.again = holding.again or holding.phase is Phase.HELD
         tried_enough = holding.failures >= self._quarantine.attempts
-        # A hook that was killed because its lease expired is no evidence against this node.
-        if tried_enough and not self._permit.lapsed(datum):
+        # A hook that was withheld, or killed because its lease expired, is not at fault.
+        if tried_enough and not (error.refused or self._permit.lapsed(datum)):
             self._quarantine.gave_up(datum, f"alive: {error.details}")
         return AttemptResult.FAILED
 

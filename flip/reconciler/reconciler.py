@@ -301,6 +301,7 @@ class Reconciler:
     def _member_changed(self, change: Change) -> None:
         if self._stopped:
             return
+        self._grants.heed(change)
         touched = self.cluster_view.learn(change)
         if touched:
             self._claims_changed(touched)

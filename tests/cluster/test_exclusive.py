@@ -20,7 +20,9 @@ from hamcrest import (
 )
 from msgspec import structs
 
+from flip.alarms import AlarmCode
 from flip.exclusive.lease import DRIFT
+from flip.monitoring import lease_status
 from flip.simulation.faults.detector import BlindDetector
 from flip.simulation.world import World
 from flip.wire.claims import claims_hash
@@ -65,6 +67,10 @@ class ExclusiveTestCase(ClusterTestCase):
     def number(self, world: World, id: str, datum: str) -> tuple[int, int] | None:
         """Of a node's present claim."""
         return world[id].running_node.parts.grants.rights["ip"].claimant.number(datum)
+
+    def alarms(self, world: World, id: str) -> list[str]:
+        """The codes of a node's alarms."""
+        return [one.code.value for one in world[id].running_node.parts.alarms.active()]
 
     def granted(self, world: World, voter: str, datum: str) -> str | None:
         """To whom a voter has granted a data point."""
@@ -129,6 +135,32 @@ class StartTests(ExclusiveTestCase):
             world.run(world.rng.uniform(0, 2))
             world.start()
             self.await_holdings(world, ALL_ACTIVE, DETECTION)
+
+
+class VoterAlarmTests(ExclusiveTestCase):
+    """`voters-unreachable` is about voters that should have responded."""
+
+    def unreachable(self, world: World) -> bool:
+        nodes = (one.node for one in world.machines.values() if one.node is not None)
+        found = (alarm for node in nodes for alarm in lease_status.alarms(node.parts))
+        return any(alarm.code is AlarmCode.VOTERS_UNREACHABLE for alarm in found)
+
+    def test_hold_down(self) -> None:
+        """A new cluster raises no alarm, also if one voter starts later than the others."""
+        for late in 0, 3:
+            world = self.cluster(system(exclusive=True))
+            world.start("flip", "flip1")
+            world.schedule(late, world["flip2"].start)
+            world.run_until(lambda w=world, end=late + 8: self.unreachable(w) or w.now > end, 12)
+            assert_that(self.unreachable(world), equal_to(False), f"{late} s late")
+
+    def test_dies_in_hold_down(self) -> None:
+        """The hold-down excuses a voter only for as long as it lasts."""
+        world = self.cluster(system(exclusive=True))
+        world.start()
+        world.run(1)
+        world["flip2"].kill()
+        world.run_until(lambda: self.unreachable(world), WAIT + 2)
 
 
 class TakeoverTests(ExclusiveTestCase):
@@ -454,6 +486,30 @@ class RescueTests(ExclusiveTestCase):
         world.run(6)
         assert_that(self.owner(world, TWO), equal_to("flip1"))
         assert_that(self.granted(world, "flip2", TWO), equal_to("flip1"))
+
+    def test_lease_regained_during_forced_release(self) -> None:
+        """The release goes on, and the `alive` that the watchdog would refuse is not blamed."""
+        world = self.exclusive()
+        owner = world["flip1"]
+        owner.failing.add(("down", TWO))
+        world.fault("fail-hook flip1/down")
+        world.cut(("flip1",), ("flip", "flip2"))
+        world.run_until(lambda: "guarded" in kinds(owner), LEASE)
+        world.heal()
+        world.run(LEASE)
+        assert_that(kinds(owner), is_not(has_item("gave-up")))
+        assert_that(self.alarms(world, "flip1"), has_item("release-failed"))
+        owner.failing.clear()
+        world.run(SETTLING)
+        self.expect(world, ALL_ACTIVE)
+
+    def test_watchdog_unavailable(self) -> None:
+        """A node without a watchdog hands over, but does not blame the `alive` that never ran."""
+        world = self.cluster(system(exclusive=True, alive_attempts=1))
+        world["flip1"].starve_guards()
+        world.start()
+        self.await_holdings(world, FLIP1_DOWN, 30)
+        assert_that(kinds(world["flip1"]), is_not(has_item("gave-up")))
 
     def test_forsaken(self) -> None:
         """`flip release --force` gives the grants back: the operator says that nothing is left."""
