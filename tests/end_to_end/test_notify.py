@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import signal
 
-from hamcrest import assert_that, equal_to, has_entries
+from hamcrest import assert_that, contains_string, equal_to, has_entries
 
 from flip.demo.scenario import ALL_ACTIVE, FLIP1_KILLED
 from tests.end_to_end.case import DaemonTestCase
@@ -20,6 +20,10 @@ exit 1
 """
 WRITES = """\
 (cat; echo) >> "{told}-$FLIP_NODE"
+"""
+FAILS_ONCE = """\
+mkdir "{marker}-$FLIP_NODE" && exit 1
+exec sleep 25
 """
 HANGS = """\
 trap "" TERM
@@ -54,6 +58,20 @@ class NotifyTests(DaemonTestCase):
         cluster.nodes["flip"].send(signal.SIGTERM)
         assert_that(cluster.nodes["flip"].wait(20), equal_to(-signal.SIGTERM))
         assert_that(cluster.logged("flip").count("exit status 1"), equal_to(1))
+
+    def test_restart(self) -> None:
+        """The new process has the alarm of a call that failed in the previous one."""
+        cluster = self.cluster()
+        program = cluster.hook("once", FAILS_ONCE.format(marker=cluster.root / "failed"))
+        path = cluster.write("own.json", notify=program)
+        cluster.start("flip", path=path)
+        cluster.start("flip1", "flip2")
+        cluster.await_row(ALL_ACTIVE)
+        cluster.await_log("flip", "[notify-failed]")
+        done = cluster.flip("restart", "-c", str(path), "--id", "flip", limit=60)
+        assert_that((done.returncode, done.stderr), equal_to((0, "")))
+        done = cluster.flip("health", "-c", str(path), "--id", "flip")
+        assert_that(done.stdout, contains_string("notify-failed"))
 
     def test_live(self) -> None:
         """Programs come with another configuration, and are told each event from then on, once."""
