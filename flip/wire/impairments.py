@@ -64,7 +64,9 @@ class Impairments(NamedTuple):
         return b"".join((bytes([flags, len(entries)]), *entries, indirect))
 
 
-def reported(record: Record | None, servers: Iterable[str], points: Iterable[Point]) -> Impairments:
+def reported(
+    record: Record | None, servers: Iterable[str] = (), points: Iterable[Point] = ()
+) -> Impairments:
     """Return the impairments in a record; older versions report none.
 
     :param servers: those of the member's configuration; empty if that is unknown.
