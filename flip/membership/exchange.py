@@ -138,6 +138,8 @@ class Exchange:
     def switch(self, timeout: float) -> None:
         """Apply a new timeout, and cancel indirect probes for members no longer in the roster."""
         self._timeout = timeout
+        for ping in [one for one in self._consulted if one.target not in self._roster]:
+            ping.stop()
         for nonce, indirect in list(self._indirect_probes.items()):
             if indirect.client not in self._roster or indirect.target not in self._roster:
                 indirect.timer.cancel()

@@ -440,6 +440,16 @@ class ConsultingTests(ServiceTestCase):
         self.run_for(0.1)
         self.successResultOf(answer)
 
+    def test_removed_meanwhile(self) -> None:
+        """A member that a change removes is not asked again."""
+        a, _, _ = self.start_all("a", "b", "c")
+        self.cut("b")
+        answer = a.consult("b")
+        a.switch(config(system(), id="a", servers="ac"), (KEY,), None)
+        a.switched()
+        self.successResultOf(answer)
+        self.run_for(TIMEOUT)
+
 
 class DoubleTests(ServiceTestCase):
     """Two processes with one id."""
