@@ -60,10 +60,21 @@ groups:
           summary: "{{ $labels.job }} would not survive the loss of a host: {{ $labels.code }}"
           description: "Run 'flip health' on any node to see what is missing."
 
+      # A server that has not joined, or a silent lease voter. FlipMemberDown covers a failed node.
+      - alert: FlipServerMissing
+        expr: |
+          group by (job, code, subject) (flip_alarm{code=~"node-down|voters-unreachable"})
+          unless on (job) flip_members{state="down"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has had the alarm {{ $labels.code }} for 15 minutes"
+          description: "Run 'flip health' on any node to see which server is missing."
+
       # The excluded codes are routine, or have their own rules. Older nodes report only a count.
       - alert: FlipAlarm
         expr: |
-          flip_alarm{code!~"starting|stopping|no-quorum|node-down|node-stopped|node-unreachable|node-slow|unserved|split-brain|no-standby|quorum-at-risk|voters-at-risk"}
+          flip_alarm{code!~"starting|stopping|no-quorum|node-down|node-stopped|node-unreachable|node-slow|unserved|split-brain|no-standby|quorum-at-risk|voters-at-risk|voters-unreachable"}
           or (flip_alarms > 0 unless on (job, instance) flip_alarm)
         for: 1m
         labels: {severity: '{{ or $labels.severity "warning" }}'}

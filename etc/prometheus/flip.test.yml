@@ -169,3 +169,24 @@ tests:
             exp_annotations:
               summary: "flip would not survive the loss of a host: no-standby"
               description: "Run 'flip health' on any node to see what is missing."
+
+  # A lease voter is rebooted, and later a configured server does not join.
+  - interval: 1m
+    input_series:
+      - series: 'flip_alarm{job="flip", instance="a", code="voters-unreachable", severity="warning", subject="db"}'
+        values: "1x4 stale"
+      - series: 'flip_alarm{job="flip", instance="a", code="node-down", severity="warning", subject="d"}'
+        values: "_x10 1x30"
+      - series: 'flip_members{job="flip", instance="a", state="down"}'
+        values: "0x30 1x10"
+    alert_rule_test:
+      - {eval_time: 4m, alertname: FlipAlarm}
+      - {eval_time: 20m, alertname: FlipServerMissing}
+      - eval_time: 27m
+        alertname: FlipServerMissing
+        exp_alerts:
+          - exp_labels: {job: flip, code: node-down, subject: d, severity: warning}
+            exp_annotations:
+              summary: "flip has had the alarm node-down for 15 minutes"
+              description: "Run 'flip health' on any node to see which server is missing."
+      - {eval_time: 35m, alertname: FlipServerMissing}
