@@ -12,7 +12,7 @@ from flip.config import Config, System
 from flip.config.resources import changed_slots
 from flip.membership.roster import Change
 from flip.monitoring.move_causes import Cause
-from flip.monitoring.verdict import Transitions
+from flip.monitoring.verdict import Transitions, is_group
 from flip.wire.messages import Record, Status
 
 # The reasons of planned moves. After a request, the previous owner may also be the next one.
@@ -103,8 +103,7 @@ class Handovers:
             if loss.taken is not None and reason != "double" and loss.taken[1] > now - gossip:
                 overtaken.add(datum)
             if loss.since == math.inf:
-                # If the release of a group is stuck, some of its members are already gone.
-                if loss.began > began or not _is_group(system, datum):
+                if loss.began > began or not is_group(system, datum):
                     releasing[datum] = loss.owner
                 if -math.inf < loss.began <= began:
                     overdue.add(datum)
@@ -119,10 +118,6 @@ class Handovers:
             frozenset(overdue),
             frozenset(id for id, at in self._started.items() if at > began),
         )
-
-
-def _is_group(system: System, datum: str) -> bool:
-    return datum in system.special and len(system.special[datum].members) > 1
 
 
 def _allowance(system: System) -> float:

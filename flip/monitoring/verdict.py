@@ -21,6 +21,7 @@ from flip.log import few
 from flip.membership.quorum import can_vote_down, has_quorum
 from flip.monitoring.status_types import DataStatus
 from flip.reconciler.candidates import Candidates, candidates, replicates
+from flip.reconciler.cluster_view import rank
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause, ailment, penalties, standing
 from flip.wire.impairments import Impairments, Point
@@ -165,19 +166,29 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
 
 def _unless_failed(cluster: _Cluster, system: System, transitions: Transitions) -> Transitions:
     """Return the transitions without those in which a hook has already failed."""
-    failing = [
+    failing = {
         (id, datum)
         for id, host in cluster.hosts.items()
         for datum in _of(system, host.impairments.defects.failing)
-    ]
+    }
     if not failing:
         return transitions
     ids, data = map(frozenset, zip(*failing, strict=True))
     return transitions._replace(
         moving={datum: owner for datum, owner in transitions.moving.items() if datum not in data},
+        releasing={
+            datum: owner
+            for datum, owner in transitions.releasing.items()
+            if (owner, datum) not in failing or not is_group(system, datum)
+        },
         arriving=transitions.arriving - ids,
         reconfigured=False,
     )
+
+
+def is_group(system: System, datum: str) -> bool:
+    """Return whether a data point has several members, which a stuck release leaves incomplete."""
+    return datum in system.special and len(system.special[datum].members) > 1
 
 
 def _of(system: System, points: Iterable[Point]) -> set[str]:
@@ -238,6 +249,11 @@ class _Cluster:
             for peer in host.impairments.indirect & self.running.keys():
                 self._cut.setdefault(id, set()).add(peer)
                 self._cut.setdefault(peer, set()).add(id)
+        # Only the nodes with the highest configuration acquire anything (R7). In the present, a
+        # difference is also part of every planned change.
+        ranks = {id: rank(host.record) for id, host in self.running.items() if host.record}
+        highest = max(ranks.values(), default=None)
+        self._outdated = {id for id, one in ranks.items() if one != highest and lost is not None}
         self._confirmed = sum(host.confirmed for host in hosts.values())
         self._quorate = {id for id in self.running if self._has_quorum(id)}
 
@@ -256,7 +272,8 @@ class _Cluster:
 
     def _servers(self, system: System) -> dict[str, Record | None]:
         listed = self._config.servers_of(system.name)
-        return {id: self.running[id].record for id in listed if id in self.running}
+        able = self.running.keys() - self._outdated
+        return {id: self.running[id].record for id in listed if id in able}
 
     def _candidates(self, system: System) -> Candidates:
         records, name = self._servers(system).items(), system.name
@@ -343,6 +360,8 @@ class _Cluster:
                 continue
             if host.absence is not None:
                 yield f"{id} {host.absence}"
+            elif id in self._outdated:
+                yield f"{id} runs an outdated configuration"
             elif host.record is not None and system.name in host.record.ineligible:
                 cause = ailment(host.record, system.name)
                 yield f"{id} is not eligible" + (f" ({cause.message})" if cause else "")

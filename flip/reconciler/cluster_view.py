@@ -367,6 +367,13 @@ class ClusterView:
             return holds  # drained, returned or demoted: the placement is about to change
         return record.status == Status.ACTIVE or holds
 
+    def replaced(self, system: str, datum: str) -> bool:
+        """Return whether this node may release a replica: unless broken, it waits for a new one."""
+        me, claims = self._roster.me, self.claimants(system, datum)
+        others = self.candidates(system).servers - {me}
+        waits = others and me in self.spare(system)
+        return not waits or any(claims.get(id) is Phase.HELD for id in others)
+
     def rank_of(self, id: str) -> tuple[int, bytes] | None:
         """Return the rank of a node's configuration, or None if it is unknown."""
         return _rank(self._roster[id].record)

@@ -48,8 +48,8 @@ class Situation(msgspec.Struct, frozen=True, gc=False):
         (R7) or is a non-candidate with an unsure claim (R4).
     :param permitted: a quorum of lease voters has granted the data point; or no lease is required,
         and every potential rival knows of this node's claim.
-    :param heir_ready: the next owner can take over now or already holds the data point; or the
-        system is replicated and has no next owner.
+    :param heir_ready: the next owner can take over now or already holds the data point. In a
+        replicated system: releasing this replica leaves no avoidable gap.
     """
 
     phase: Phase | None

@@ -58,7 +58,7 @@ class Situations:
             datum in division.wanted,
             datum in division.deputed,
             owner := division.owners.get(datum),
-            claimants.get(owner) if owner else None,
+            claimants.get(owner) if owner else self._replaced(datum, holding),
             rivals,
             permitted,
             heard,
@@ -111,10 +111,18 @@ class Situations:
             served_elsewhere=rivals.served,
             outranked=rivals.outranked or (begins and not (rivals.blocked or rivals.first)),
             outranking=rivals.outranking,
-            heir_ready=not single_owner
-            or (owner is not None and cluster_view.ready(owner, name, datum)),
+            heir_ready=(owner is not None and cluster_view.ready(owner, name, datum))
+            if single_owner
+            else self._replaced(datum, holding),
             permitted=permitted and (heard or not begins),
         )
+
+    def _replaced(self, datum: str, holding: Holding) -> bool:
+        """Return False for a surplus replica that must stay until a peer has one."""
+        surplus = holding.phase is Phase.HELD and datum not in self.division.wanted
+        if self.system.type in ONE_OWNER or not surplus:
+            return True
+        return self.cluster_view.replaced(self.system.name, datum)
 
     def _unfounded(self, holding: Holding) -> bool:
         """Return whether a claim exists only because the journal was missing or incomplete.

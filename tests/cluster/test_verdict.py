@@ -156,6 +156,15 @@ class LossTests(VerdictCase):
         assert_that(list(world["n0"].config.servers), equal_to(["n0"]))
         assert_that(codes(world, "n0"), equal_to({"node-down", "no-standby"}))
 
+    def test_standby_with_outdated_configuration(self):
+        """It acquires nothing, long before the mismatch itself is an alarm."""
+        world = self.healthy(system(type="failover"))
+        newer = world.configure(system(type="failover", data=[ONE]) | {"config_version": 1})
+        for id in ("flip1", "flip2"):
+            world.reload(id, newer)
+        world.run(2)
+        assert_that(text(world, "flip2", "no-standby"), contains_string("flip runs an outdated"))
+
     def test_no_standby_configured(self):
         description = system()
         description["servers"]["flip1"]["systems"] = []
@@ -393,6 +402,28 @@ class HandoverTests(VerdictCase):
         assert_that(self.watch(world, 10, "critical"), empty())
         assert_that("new" in world["flip"].held() | world["flip1"].held())
 
+    def test_node_that_activates_a_change_late(self):
+        """The next owner of a new data point is on schedule, although it is briefly outdated."""
+        world = self.healthy(system(type="failover"))
+        newer = world.configure(
+            system(type="failover", data=[TWO, ONE, "x"]) | {"config_version": 1}
+        )
+        world.reload("flip2", newer)
+        assert_that(self.watch(world, 1, "critical"), empty())
+
+    def test_replicas_are_released_one_by_one(self):
+        """Each drained replica depends on a peer's claim on that data point."""
+        world = self.healthy(system(type="replicate", alive_attempts=100))
+        first, second = (world[id].running_node.parts.reconciler for id in ("flip", "flip1"))
+        first.failback.drain(["ip"])
+        world.run(2)
+        world["flip"].failing.add(("alive", ONE))
+        first.failback.undrain(["ip"])
+        world.run(1)
+        second.failback.drain(["ip"])
+        world.run(2)
+        assert_that(world["flip1"].held(), equal_to({ONE}))
+
     def test_overdue(self):
         """A handover that the next owner never completes becomes an outage, on every node."""
         world = self.healthy(trio(5, type="failover", hook_timeout=1000, alive_attempts=100))
@@ -423,6 +454,33 @@ class HandoverTests(VerdictCase):
         world.change(Method.APPLY, "changed")
         world.run(6)
         assert_that(codes(world, "n2", "critical"), equal_to({"replica-missing"}))
+
+    def test_failed_release_of_a_group(self):
+        """Some members are gone already, so it does not get the time of a slow release."""
+        world = self.healthy(system(data=[[TWO, ONE]], hook_timeout=30000))
+        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
+        world.run(5)
+        assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
+
+    def test_rolling_drain_of_replicas(self):
+        """A drained replica stays until the next one serves, unless it is unhealthy."""
+        check = {"tcp": "127.0.0.1:5432", "interval": 500, "fall": 1, "rise": 1}
+        for unhealthy in (False, True):
+            world = self.healthy(system(type="replicate", check=check))
+            first, second = (world[id].running_node.parts.reconciler for id in ("flip", "flip1"))
+            first.failback.drain(["ip"])
+            world.run(2)
+            world["flip"].hook_time = Uniform(6.0, 6.0)
+            first.failback.undrain(["ip"])
+            world.run(0.5)
+            second.failback.drain(["ip"])
+            self.inject(world, *["fail-check flip1"] * unhealthy)
+            assert_that(
+                self.watch(world, 4, "critical"), equal_to({"unserved"} if unhealthy else set())
+            )
+            assert_that(bool(world["flip1"].held()), equal_to(not unhealthy))
+            world.await_served("flip1", set(), 10)
 
     def test_stuck_release(self):
         """Peers report it too. A group has already lost a member."""
