@@ -24,7 +24,14 @@ from twisted.python.failure import Failure
 
 from flip.errors import RevokedKeyPacket, SyncFailed, UnknownSender, WireError
 from flip.membership.sync import LAST, Address, SyncProtocol
-from flip.wire.messages import Ballot, ConsensusRequest, KeyRevoked, RequestType, decode_sync
+from flip.wire.messages import (
+    Ballot,
+    ConsensusRequest,
+    ConsensusResponse,
+    KeyRevoked,
+    RequestType,
+    decode_sync,
+)
 from flip.wire.seal import Seal
 
 # It changes nothing on the peer, and is answered for guests as well as for members.
@@ -36,6 +43,7 @@ class Reaction(enum.Enum):
 
     REJECTS = enum.auto()  # it does not accept this node's ID, key or protocol version
     ANSWERS = enum.auto()  # it accepts this node, but its datagrams do not arrive here
+    YIELDS = enum.auto()  # it answers, and leaves the witness to this node
     REPLACED = enum.auto()  # it accepts this node, but is not the configured peer
 
 
@@ -71,7 +79,10 @@ async def inquire(
         return None
     if isinstance(answer, KeyRevoked):
         return Reaction.REJECTS
-    return Reaction.ANSWERS if sender == peer else Reaction.REPLACED
+    if sender != peer:
+        return Reaction.REPLACED
+    yields = isinstance(answer, ConsensusResponse) and answer.yields
+    return Reaction.YIELDS if yields else Reaction.ANSWERS
 
 
 async def _has_key(reactor: Any, seal: Seal, peer: str, address: Address, key: bytes) -> bool:

@@ -3,6 +3,9 @@
 A witness breaks a tie against a silent peer. A peer that refuses this node is not silent: it keeps
 serving, so a starting node that outvoted it would serve everything a second time. A node that has
 been ready keeps its witness, or starting a misconfigured peer would take away its quorum.
+
+Two starting nodes that answer each other would both wait forever, so one of them yields. It says so
+only while the other's answers keep it from its witness, and they continue when the other serves.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from flip.config import Config
 from flip.log import Logger
 from flip.membership.inquiry import Reaction, inquire
 from flip.membership.probe import TRIES
-from flip.membership.quorum import QuorumTracker
+from flip.membership.quorum import QuorumTracker, Reached
 from flip.membership.repeat import repeating
 from flip.membership.roster import Roster
 from flip.membership.sync import TIME_LIMIT
@@ -54,6 +57,7 @@ class Refusals:
     the first inquiry to which no daemon reacts.
 
     :param changed: called whenever `blocks_witness` may have changed.
+    :param reached: returns whether a witness has answered, even if this node may not use it.
     :ivar starting: whether this node has yet to become ready, or to adopt resources.
     :ivar removed: the IDs of the nodes that were removed from the cluster, or are leaving it.
     """
@@ -66,6 +70,7 @@ class Refusals:
         roster: Roster,
         quorum_tracker: QuorumTracker,
         changed: Callable[[], None],
+        reached: Reached,
     ) -> None:
         self.starting = True
         self.removed: Collection[str] = ()
@@ -75,6 +80,7 @@ class Refusals:
         self._roster = roster
         self._quorum_tracker = quorum_tracker
         self._changed = changed
+        self._witness_reached = reached
         self._reactions: dict[str, Reaction] = {}
         self._asked: dict[str, float] = {}  # the start of the latest inquiry
         self._known: dict[str, float] = {}  # the start of the latest one that has ended
@@ -97,6 +103,13 @@ class Refusals:
                 message += ". This node acquires no resources while that lasts"
             return Alarm(AlarmCode.NODE_REJECTED, message, action=action)
         return None
+
+    def yields_to(self, peer: str) -> bool:
+        """Return whether this node of a pair is held back by `peer`, and lets it serve."""
+        if len(self._roster) != 2 or not self.blocks_witness:
+            return False
+        answers = self._reactions.get(peer) is Reaction.ANSWERS
+        return answers and (peer < self._config.id or not self._has_witness)
 
     def start(self) -> None:
         """Start inquiring."""
@@ -135,6 +148,10 @@ class Refusals:
     def _timeout(self) -> float:
         """Seconds for one inquiry; it must end before the connection's own limit closes it."""
         return min(self._config.ping_timeout, TIME_LIMIT / 2)
+
+    @property
+    def _has_witness(self) -> bool:
+        return self._witness_reached(self._quorum_tracker.epoch)
 
     @property
     def _may_need_witness(self) -> bool:
@@ -193,6 +210,8 @@ class Refusals:
         if not self._running or not self._matters(peer) or began < self._known.get(peer, began):
             return
         self._known[peer] = began
+        if reaction is Reaction.YIELDS:
+            reaction = None if self._has_witness else Reaction.ANSWERS
         # Outside a tie, an answer is normal: an invited node gets one before it is a member.
         normal = reaction is Reaction.ANSWERS and peer not in self._opponents()
         self._record(peer, None if normal else reaction)

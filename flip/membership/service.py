@@ -80,7 +80,7 @@ class Membership(Service):
             self.roster, config.ping_timeout, reactor.seconds, reached
         )
         self.refusals = Refusals(
-            config, reactor, seal, self.roster, self.quorum_tracker, self.judge
+            config, reactor, seal, self.roster, self.quorum_tracker, self.judge, self._reaches
         )
         self._confirmations = Confirmations(self.roster, self.quorum_tracker)
         self._seal = seal
@@ -125,6 +125,7 @@ class Membership(Service):
             learnt=self._learnt,
             dropped=self.protocol.drop,
         )
+        self.sync.yields = self.refusals.yields_to
         self._listening = NodeSockets(reactor, self.protocol, self.sync)
         self._anti_entropy = AntiEntropy(
             reactor,
@@ -286,7 +287,10 @@ class Membership(Service):
 
     def _witnessed(self, since: float) -> bool:
         usable = self._config.witness_counts and not self.refusals.blocks_witness
-        return usable and self.witness is not None and self.witness.reached(since)
+        return usable and self._reaches(since)
+
+    def _reaches(self, since: float) -> bool:
+        return self.witness is not None and self.witness.reached(since)
 
     def _room(self, config: Config) -> int:
         return news_room(config.max_packet, self._seal.overhead, config.servers)

@@ -68,6 +68,7 @@ class Sync(Factory):
     :param learnt: called with the peer after a successful state exchange.
     :param dropped: called with the error and the source address of a rejected frame.
     :ivar answers: the handler for consensus requests.
+    :ivar yields: returns whether this node leaves the witness to a peer.
     :ivar guests: the addresses of nodes that are not members but can be sent consensus requests.
     """
 
@@ -87,6 +88,7 @@ class Sync(Factory):
         dropped: Callable[[WireError, Address], None],
     ) -> None:
         self.answers: Callable[[str, ConsensusRequest], Deferred[ConsensusResponse]] | None = None
+        self.yields: Callable[[str], bool] = lambda peer: False
         self.guests: Mapping[str, Address] = {}
         self.errors: dict[str, str] = {}
         self.last: dict[str, float] = {}
@@ -197,7 +199,8 @@ class Sync(Factory):
             self._learnt(sender)
 
     def _respond(self, answer: ConsensusResponse, sender: str, protocol: SyncProtocol) -> None:
-        protocol.send(sender, replace(answer, incarnation=self._incarnation))
+        answer = replace(answer, incarnation=self._incarnation, yields=self.yields(sender))
+        protocol.send(sender, answer)
         protocol.close()
 
     def _reject(self, failure: Failure, protocol: SyncProtocol, address: Address) -> None:

@@ -354,7 +354,8 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     Older nodes omit the remaining fields. `running` is the digest of the cluster-wide settings that
     the member runs, and `pending` that of a file with which it started and whose edits are not
     committed. `released` is the number of its revision once it has released everything that the
-    revision no longer configures. `unservable` answers `RequestType.EXAMINE`.
+    revision no longer configures. `unservable` answers `RequestType.EXAMINE`. `yields` is true if
+    the node leaves the witness to the sender; see `flip.membership.refusals`.
     """
 
     incarnation: Incarnation
@@ -369,6 +370,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     pending: str = ""
     released: Incarnation = 0
     unservable: tuple[Unservable, ...] = ()
+    yields: bool = False
 
 
 class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):

@@ -1,6 +1,7 @@
 """A witness breaks only an exact tie, and only against a peer that is really silent."""
 
 import copy
+from random import Random
 
 from hamcrest import (
     assert_that,
@@ -277,6 +278,90 @@ class LimitTests(RefusalCase):
         world.start("n0")
         world.await_served("n0", ALL, LONG)
         assert_that(self.node().config.servers, has_key("n1"))
+
+
+class TieBreakTests(RefusalCase):
+    """Two starting nodes accept each other over TCP, but get no answers over UDP."""
+
+    BOTH = (("n0", "n1"), ("n1", "n0"))
+
+    def blocked(self, udp=BOTH, file=PAIR):
+        self.world = world = self.unchecked(file)
+        world.agree(file)
+        for source, target in udp:
+            world.network.hold_up(world.addresses(source), world.addresses(target))
+        return world
+
+    def block_connections(self, id):
+        """Drop the connections that are opened to a node, but not those that it opens."""
+        network, address = self.world.network, self.world[id].address
+        listener = network.listener
+        network.listener = lambda to: None if to[0] == address else listener(to)
+
+    def only(self, id=None):
+        """One node serves everything, and the other has never acquired anything."""
+        world = self.world
+        world.run_until(lambda: ALL in holdings(world).values(), 2 * LONG)
+        world.run(2 * DETECTION)
+        (owner,) = (one for one in world.machines if acquired(world[one]))
+        assert_that((owner, holdings(world)[owner]), equal_to((id or owner, ALL)))
+
+    def test_together(self):
+        """The lower ID serves, the other node names the cause, and both share once UDP works."""
+        world = self.blocked()
+        world.start()
+        self.only("n0")
+        assert_that(self.alarms("n1"), has_entry("node-rejected", contains_string("UDP")))
+        world.network.let_through()
+        self.await_holdings(world, {"n0": {"d0"}, "n1": {"d1"}})
+
+    def test_any_order_and_direction(self):
+        for seed in range(10):
+            rng = Random(seed)
+            world = self.blocked(rng.sample(self.BOTH, rng.choice([1, 2])))
+            first, second = rng.sample(["n0", "n1"], 2)
+            world.start(first)
+            world.run(rng.uniform(0, 4))
+            world.start(second)
+            self.only()
+
+    def test_serving_peer(self):
+        """The lower ID does not win against a node that is ready."""
+        world = self.blocked()
+        world.start("n1")
+        world.await_served("n1", ALL, LONG)
+        world.start("n0")
+        self.only("n1")
+
+    def test_one_way_connections(self):
+        """A starting node that finds its peer silent will serve, so it does not yield."""
+        for unreachable, owner in self.BOTH:
+            world = self.blocked()
+            self.block_connections(unreachable)
+            world.start()
+            self.only(owner)
+
+    def test_lower_id_without_witness(self):
+        world = self.blocked()
+        world.network.cut(world.addresses("n0"), GATEWAY["witness"]["ping"])
+        world.start()
+        self.only("n1")
+
+    def test_older_peer(self):
+        """A response without the field is no permission."""
+        world = self.blocked()
+        world.start()
+        self.node("n1").parts.membership.sync.yields = lambda peer: False
+        world.run(LONG)
+        assert_that(acquired(world["n0"]), empty())
+
+    def test_halves(self):
+        """One node cannot yield for its half, which may not reach the same opponents."""
+        udp = [("n0", "n2"), ("n0", "n3"), ("n1", "n2"), ("n1", "n3")]
+        world = self.blocked(udp, larger(4, 2, **GATEWAY))
+        world.start()
+        world.run(LONG)
+        assert_that([one for one in world.machines if acquired(world[one])], empty())
 
 
 class ThirdNodeTests(ReconfigurationCase):
