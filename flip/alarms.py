@@ -100,6 +100,7 @@ class AlarmCode(enum.StrEnum):
         WARNING,
         "Stop keepalived or whatever added the address on that host, or start flip there",
     )
+    ADDRESS_NOT_MUTED = "address-not-muted", CRITICAL, "Restore quorum, or stop this node"
     INTERFACE_IS_PORT = "interface-is-port", WARNING, "Set 'interface' to the master device"
     INTERFACE_UNDETECTED = "interface-undetected", WARNING, "Fix the network, or set 'interface'"
     LEASE_NOT_SHARED = "lease-not-shared", WARNING, "Remove the cause, or turn 'shared_lease' off"

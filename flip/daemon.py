@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import replace
 from twisted.application.service import MultiService
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ReactorNotRunning
@@ -103,7 +104,11 @@ class Daemon(MultiService):
         self._prepared = self._restarting = False
         self._not_realtime: str | None = None
         running_hooks = RunningHooks(config.state_dir / "hooks")
-        self._hooked = HookedAddresses(reactor, random.Random(), config, lambda: _kernel(reactor))
+        reexec.set_inheritable(ticket.descriptors if ticket else (), False)
+        muted = ticket.muted_hooked if ticket else None
+        self._hooked = HookedAddresses(
+            reactor, random.Random(), config, lambda: _kernel(reactor), muted
+        )
         environ = os.environ | {"FLIP_GATE": self._hooked.name}
         self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
         self._guard = _guard(config, reactor, runner)
@@ -202,6 +207,7 @@ class Daemon(MultiService):
             raise
         self.node.parts.notifiers.append(self.notifier)
         self._file.start()
+        self.node.parts.hooked.append(self._hooked)
         self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
@@ -279,6 +285,9 @@ class Daemon(MultiService):
         # Stop the node first, so that ``flip status`` and ``flip release`` work while it waits.
         await self.node.stopService()
         watch.stop()
+        ticket, gate = self.node.next_ticket, self._hooked.gate
+        if ticket is not None and gate is not None:
+            self.node.next_ticket = replace(ticket, muted_hooked=gate.leave_muted())
         self._hooked.stop()
         if self.node.next_ticket is None:  # a graceful restart cannot wait for slow programs
             await self.node.shutdown.finish([self.notifier], NOTIFY_LIMIT)
@@ -311,6 +320,7 @@ class Daemon(MultiService):
                 return None
             # The resources are still here: the next run has to release them before it exits.
             signal.raise_signal(signal.SIGTERM)
+        reexec.set_inheritable(ticket.descriptors if ticket else (), True)
         return encode_ticket(ticket)
 
     def _fail(self) -> None:

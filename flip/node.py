@@ -117,7 +117,7 @@ class Node(OrderedService):
         self._guard = guard
         self._prober = prober
         self._kernel = kernel
-        self._ticket = ticket
+        self._ticket, self._muted = ticket, ticket.muted if ticket else None
         self.next_ticket: RestartTicket | None = None
         self._previous = config
 
@@ -371,7 +371,7 @@ class Node(OrderedService):
     def _start_addresses(self) -> None:
         parts = self.parts
         if parts.addresses is not None:
-            parts.addresses.resume(self._ticket.anchors if self._ticket else {})
+            parts.addresses.resume(self._ticket.anchors if self._ticket else {}, self._muted)
             parts.addresses.start(self.config, parts.reconciler, parts.membership.roster)
 
     def _switch_voter(self) -> None:
@@ -426,7 +426,8 @@ class Node(OrderedService):
             return
         if addresses is not None:
             await addresses.extend(deadline)
-        self.next_ticket = self.restart.ticket(deadline, addresses.anchors if addresses else {})
+        kept = (addresses.anchors, addresses.gate.leave_muted()) if addresses else ({}, None)
+        self.next_ticket = self.restart.ticket(deadline, *kept)
 
     async def _kill_hooks(self) -> None:
         """Kill unfinished hooks, which would undo the work of the next run."""

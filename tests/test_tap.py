@@ -303,7 +303,7 @@ class DaemonTests(TapTestCase):
         self.patch(daemon._file, "start", lambda: None)
         self.patch(daemon._reporter, "start", lambda parts: None)
         self.patch(daemon._hooked, "start", lambda reconciler: None)
-        daemon.node.parts = SimpleNamespace(reconciler=None, notifiers=[])
+        daemon.node.parts = SimpleNamespace(reconciler=None, notifiers=[], hooked=[])
         self.addCleanup(gc.unfreeze)
         daemon.startService()
         assert_that(gc.get_freeze_count(), greater_than(10_000))

@@ -30,6 +30,11 @@ from flip.kernel.interface import (
     parent_of,
 )
 from flip.log import Logger
+from flip.reconciler.restart_ticket import MutedVips
+from flip.wire.messages import RESTART_GRACE
+
+RETRY = 2.0  # seconds between attempts to mute
+LISTED = 1000  # IPs in a restart ticket, which must fit into an environment variable
 
 _log = Logger()
 
@@ -88,9 +93,48 @@ class AnnouncementGate:
         """Stop checking; stopping the kernel ends the muting."""
         self._stopped = True
         self._discard_links()
-        if self._muting is not None:
-            self._muting.cancel()
-            self._muting = None
+        self._cancel_muting()
+
+    @property
+    def muted(self) -> set[str]:
+        """The IPs for which the kernel does not answer."""
+        return {address.ip for address in self._muted[0]}
+
+    @property
+    def trouble(self) -> str | None:
+        """Why the kernel answers for a VIP that another host has, or None if it does not."""
+        if self._refusal is None or not (contested := self._wanted()[0]):
+            return None
+        return (
+            f"this node has no quorum, and draws traffic from another owner of {contested[0].ip}"
+            f"{' and others' if contested[1:] else ''}: {self._refusal}"
+        )
+
+    def leave_muted(self) -> MutedVips | None:
+        """Keep the VIPs muted through a graceful restart; return what the next run must resume."""
+        entirely, requests = self._wanted()
+        if not (entirely or requests):
+            return None
+        try:
+            descriptor = self._kernel.prolong_muting(entirely, requests, RESTART_GRACE)
+        except AddressError as error:
+            self._report_refusal(str(error))
+            return None
+        ips = frozenset(address.ip for address in entirely)
+        deaf = frozenset(name for name, link in self._links.items() if link.deaf)
+        return MutedVips(descriptor, ips if len(ips) <= LISTED else None, deaf)
+
+    def resume(self, left: MutedVips) -> None:
+        """Take over the previous run's muting without a gap, once the kernel has started."""
+        self.look()
+        for name, link in self._links.items():
+            if name in left.deaf:
+                link.deafen()
+            for address in self._present(name):
+                if left.contested is None or address.ip in left.contested:
+                    link.contest(address)
+        self._mute()
+        self._kernel.end_muting(left.descriptor)
 
     def announce(
         self, addresses: Iterable[Address], notice: AnnouncementKind | None = None
@@ -182,15 +226,29 @@ class AnnouncementGate:
         self._links.clear()
 
     def _mute_soon(self) -> None:
-        if self._muting is None and not self._stopped and (self._links or any(self._muted)):
+        if self._stopped or not (self._links or any(self._muted)):
+            return
+        if self._muting is None:
             self._muting = self._clock.callLater(0, self._mute)
+        else:
+            self._muting.reset(0)
 
-    def _mute(self) -> None:
+    def _cancel_muting(self) -> None:
+        if self._muting is not None and self._muting.active():
+            self._muting.cancel()
         self._muting = None
+
+    def _wanted(self) -> tuple[list[Address], list[Address]]:
+        """Return the addresses to mute entirely, and those whose requests to mute."""
         entirely, requests = [], []
         for name, link in self._links.items():
             entirely += [address for address in link.contested if address.ip in self.vips]
             requests += self._present(name) if link.deaf else []
+        return entirely, requests
+
+    def _mute(self) -> None:
+        self._cancel_muting()
+        entirely, requests = self._wanted()
         if not (entirely or requests or any(self._muted)):
             return
         try:
@@ -198,6 +256,7 @@ class AnnouncementGate:
         except AddressError as error:
             self._muted = [], []
             self._report_refusal(str(error))
+            self._muting = self._clock.callLater(RETRY, self._mute)
             return
         if entirely and not self._muted[0]:
             _log.warn(

@@ -25,6 +25,7 @@ from flip.kernel.interface import Address, Kernel
 from flip.log import Logger
 from flip.programs.hooks import is_own
 from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.restart_ticket import MutedVips
 
 if TYPE_CHECKING:
     from flip.addresses.gate import AnnouncementGate
@@ -60,23 +61,31 @@ class HookedAddresses:
     """Runs an `AnnouncementGate` for the systems with hooks, while this node has no quorum.
 
     :param kernel: returns a new connection to the host's network stack.
+    :param muted: what the previous run has left muted.
     :ivar name: the socket's name, which hooks receive as FLIP_GATE.
+    :ivar gate: None while this node has quorum, or does not need one.
     """
 
     def __init__(
-        self, reactor: Any, rng: Random, config: Config, kernel: Callable[[], Kernel]
+        self,
+        reactor: Any,
+        rng: Random,
+        config: Config,
+        kernel: Callable[[], Kernel],
+        muted: MutedVips | None = None,
     ) -> None:
         self.name = gate_name(config)
         self._reactor = reactor
         self._rng = rng
         self._config = config
         self._connect = kernel
+        self._left_muted = muted
         self._reconciler: Reconciler | None = None
         self._port: Any = None
         self._closing = self._refused = False
         self._starting: IDelayedCall | None = None
         self._kernel: Kernel | None = None
-        self._gate: AnnouncementGate | None = None
+        self.gate: AnnouncementGate | None = None
         self._waiting: dict[Address, None] = {}  # requests that arrived before the gate existed
 
     def start(self, reconciler: Reconciler) -> None:
@@ -86,6 +95,8 @@ class HookedAddresses:
             self._starting = self._reactor.callLater(STARTUP, self._started)
             reconciler.readiness.on_quorum(self._look)
             self._look()
+            if self._left_muted is not None:
+                self._open()
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration, after the reconciler has."""
@@ -117,10 +128,10 @@ class HookedAddresses:
         if self._refused or all(one.system.provider for one in self._reconciler.systems.values()):
             return
         self._listen()
-        if self._gate is not None and self._kernel is not None:
-            self._gate.switch(self._config, self._systems())
-            self._kernel.overhear(self._gate.vips, self._gate.heard)
-            self._gate.look()
+        if self.gate is not None and self._kernel is not None:
+            self.gate.switch(self._config, self._systems())
+            self._kernel.overhear(self.gate.vips, self.gate.heard)
+            self.gate.look()
         elif self._starting is None and self._systems():
             self._open()
 
@@ -134,8 +145,8 @@ class HookedAddresses:
                 self._report(str(error.socketError))
 
     def _requested(self, address: Address) -> None:
-        if self._gate is not None:
-            self._gate.announce((address,))
+        if self.gate is not None:
+            self.gate.announce((address,))
         elif self._port is not None:
             self._waiting[address] = None
             self._open()
@@ -152,9 +163,12 @@ class HookedAddresses:
 
         if kernel is self._kernel:
             # This gate ends when quorum returns, so it never lets an announcement pass unchecked.
-            gate = self._gate = AnnouncementGate(self._reactor, kernel, self._rng, lambda: False)
+            gate = self.gate = AnnouncementGate(self._reactor, kernel, self._rng, lambda: False)
             kernel.observe(gate)
             self._look()
+            left, self._left_muted = self._left_muted, None
+            if left is not None:
+                gate.resume(left)
             waiting, self._waiting = self._waiting, {}
             gate.announce(waiting)
 
@@ -172,9 +186,12 @@ class HookedAddresses:
         )
 
     def _close(self) -> None:
-        gate, kernel, port = self._gate, self._kernel, self._port
-        self._gate = self._kernel = self._port = None
+        gate, kernel, port = self.gate, self._kernel, self._port
+        self.gate = self._kernel = self._port = None
         self._waiting.clear()
+        left, self._left_muted = self._left_muted, None
+        if left is not None:
+            (kernel or self._connect()).end_muting(left.descriptor)
         if gate is not None:
             gate.stop()
         if kernel is not None:

@@ -97,6 +97,10 @@ class PassiveLink:
         if new:
             self._changed()
 
+    def deafen(self) -> None:
+        """Assume that no neighbour answers, until one does."""
+        self._set_unheard(DEAF)
+
     def hasten(self, addresses: Iterable[Address]) -> None:
         """Check these addresses before the others."""
         self._urgent.update(dict.fromkeys(addresses))

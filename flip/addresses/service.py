@@ -42,6 +42,7 @@ from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Roster
 from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.restart_ticket import MutedVips
 from flip.wire.eligibility import ExclusionCause
 
 RETRY = 5.0  # seconds between attempts to reach the kernel
@@ -71,6 +72,7 @@ class AddressService:
     :param trouble: raises and clears alarms.
     :param configs: the JSON configs of the data points in `recorded`.
     :ivar guard: the guard for the exclusive systems.
+    :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
     """
 
     def __init__(
@@ -93,21 +95,22 @@ class AddressService:
         self._trouble = trouble
         self._again: IDelayedCall | None = None
         self._stopped = False
+        self._left_muted: MutedVips | None = None
         self._note = note
         self._ended = ended
         self._cluster: _ClusterParts | None = None
         self._managed = ManagedAddresses()
         self._detector = InterfaceDetector(clock, kernel, systems, self._managed, self._detected)
         self._lifetimes = Lifetimes(systems, rng)
-        self._gate = AnnouncementGate(clock, kernel, rng, self._has_quorum)
+        self.gate = AnnouncementGate(clock, kernel, rng, self._has_quorum)
         self._announcer = Announcer(
             clock,
-            self._gate,
+            self.gate,
             systems,
             lambda address: self._managed.lasts(address, clock.seconds()),
             self._disputed,
         )
-        self._virtual_macs = VirtualMacRefresh(clock, self._gate, self._managed, self._disputed)
+        self._virtual_macs = VirtualMacRefresh(clock, self.gate, self._managed, self._disputed)
         self.provider = AddressProvider(
             clock,
             kernel,
@@ -192,11 +195,11 @@ class AddressService:
             self._managed,
             lambda: conflicts,
             self._trouble,
-            self._gate.heard,
+            self.gate.heard,
         )
         conflicts = ConflictDetector(
             self._clock,
-            self._gate,
+            self.gate,
             roster,
             self._systems,
             inherited=lambda name, member: reconciler.systems[name].division.inherited(member),
@@ -216,9 +219,9 @@ class AddressService:
         roster.subscribe(conflicts.learn)
         reconciler.cluster_view.hinder(lease_wait.obstacle, lease_wait.concerns)
         reconciler.cluster_view.hinder(conflicts.obstacle, conflicts.concerns)
-        self._gate.switch(config, self._systems)
-        reconciler.readiness.on_quorum(self._gate.look)
-        self._kernel.observe(self._gate)
+        self.gate.switch(config, self._systems)
+        reconciler.readiness.on_quorum(self.gate.look)
+        self._kernel.observe(self.gate)
         self._kernel.supervise_order(self._order.schedule)
         self._kernel.observe(self._repair)
         self._kernel.observe(self._detector)
@@ -237,7 +240,7 @@ class AddressService:
         self._systems = systems
         self._lifetimes.switch(systems)
         self._announcer.switch(systems)
-        self._gate.switch(config, systems)
+        self.gate.switch(config, systems)
         self._renewals.switch(systems)
         self._detector.switch(systems)
         self._switch_interfaces()
@@ -268,8 +271,9 @@ class AddressService:
         points = [point for point in self._managed.by_point if lifetimes.pause(point[0])]
         return self._maintainer.renew(points)
 
-    def resume(self, anchors: Mapping[str, str]) -> None:
-        """Reuse the previous run's anchors, because changing one would interrupt its addresses."""
+    def resume(self, anchors: Mapping[str, str], muted: MutedVips | None = None) -> None:
+        """Keep the previous run's muting, and its anchors: changing one would interrupt VIPs."""
+        self._left_muted = muted
         self.anchors.update({name: anchors[name] for name in self.anchors.keys() & anchors.keys()})
 
     def stop(self) -> None:
@@ -284,7 +288,7 @@ class AddressService:
         self._repair.stop()
         self._order.stop()
         self._announcer.stop()
-        self._gate.stop()
+        self.gate.stop()
         self._virtual_macs.stop()
         self._unmanaged.stop()
         self._routes.stop()
@@ -331,6 +335,8 @@ class AddressService:
         if self._cluster is not None:
             self._cluster.conflicts.ready = True
         self._begin(self._systems)
+        if self._left_muted is not None:
+            self.gate.resume(self._left_muted)
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, None)
         self._renewals.start()
         self._remind()
@@ -345,7 +351,7 @@ class AddressService:
                 reconciler.eligibility.remove(ExclusionCause.KERNEL, name)
                 reconciler.systems[name].quarantine.try_with(partial(dry_run.run, name))
         self._detector.look()
-        self._gate.look()
+        self.gate.look()
         self._shared_lease.watch(self._systems)
 
     def _configured(

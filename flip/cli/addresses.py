@@ -25,6 +25,11 @@ def show(status: Mapping[str, Any], page: Page) -> None:
             text = f"addresses of {points} are on {interfaces}{lease}"
             page.paragraph(Cell(f"{name}:"), text)
         _show_problems(name, managed, page)
+    if muted := status.get("muted"):
+        from flip.log import few
+
+        text = f"{few(muted, MOST_LINES)}; another host answers, and this node has no quorum"
+        page.paragraph(Cell("muted:", "red"), text)
 
 
 def _show_problems(name: str, managed: Mapping[str, Any], page: Page) -> None:

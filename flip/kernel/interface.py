@@ -292,6 +292,17 @@ class Kernel(Protocol):
         :raises AddressError: the kernel refuses; nothing is muted then.
         """
 
+    def prolong_muting(
+        self, entirely: Collection[Address], requests: Collection[Address], seconds: float
+    ) -> int:
+        """Like `mute`, but for `seconds`, whatever `stop` and later calls do.
+
+        :returns: a file descriptor. The muting ends early with `end_muting`, or with the process.
+        """
+
+    def end_muting(self, descriptor: int) -> None:
+        """End what `prolong_muting` began, possibly in the previous run; needs no `start`."""
+
     def neighbours_on(self, interface: str) -> Deferred[list[str]]:
         """Fire with an interface's gateways and cached neighbours, or fail with `AddressError`."""
 

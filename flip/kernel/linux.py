@@ -31,7 +31,7 @@ from flip.kernel.interface import (
 )
 from flip.kernel.macvlan_deletion import MacvlanDeleter
 from flip.kernel.macvlans import Macvlans
-from flip.kernel.muting import Muting
+from flip.kernel.muting import Muting, close_prolonged
 from flip.kernel.neighbours import cached_ips, cached_on
 from flip.kernel.packets import Packets
 from flip.kernel.plans import misplaced
@@ -181,6 +181,16 @@ class LinuxKernel:
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         """Keep the kernel from using addresses in ARP and neighbour discovery."""
         self._muting.replace(entirely, requests)
+
+    def prolong_muting(
+        self, entirely: Collection[Address], requests: Collection[Address], seconds: float
+    ) -> int:
+        """Mute addresses for a limited time that outlasts `stop`."""
+        return self._muting.prolong(entirely, requests, seconds)
+
+    def end_muting(self, descriptor: int) -> None:
+        """End a prolonged muting."""
+        close_prolonged(descriptor)
 
     def neighbours_on(self, interface: str) -> Deferred[list[str]]:
         """List the gateways and cached neighbours of an interface and its macvlans."""

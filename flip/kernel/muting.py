@@ -3,13 +3,18 @@
 The tables belong to a netlink socket (Linux 5.12), so they disappear with this process, and a
 firewall reload leaves them alone. They exist only while an address is muted. Frames from packet
 sockets, such as flip's probes, do not pass them.
+
+A graceful restart passes the socket to the next run. That may be a version which never closes it,
+so the addresses in those tables expire.
 """
 
 from __future__ import annotations
 
+import os
 import socket
 import struct
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel import frames
@@ -25,13 +30,14 @@ from flip.kernel.rtnetlink import (
     split,
     verdict,
 )
-from flip.kernel.sockets import LARGEST, Sock
+from flip.kernel.sockets import LARGEST, NETLINK_NETFILTER, Sock
 
 # <linux/netfilter/nfnetlink.h> and <linux/netfilter/nf_tables.h>
 HEADER = struct.Struct("!BxH")  # family, and the subsystem of a batch
 BEGIN, END, NFTABLES = 16, 17, 10
 NEW_TABLE, DELETE_TABLE, NEW_CHAIN, NEW_RULE, NEW_SET, NEW_ELEMENTS = 0, 2, 3, 6, 9, 12
 NESTED, APPEND, OWNER = 0x8000, 0x800, 2
+EXPIRING = 0x10  # NFT_SET_TIMEOUT
 INET, ARP = 1, 3  # table families
 HOOKS = {ARP: 1, INET: 4}  # output; postrouting
 NETWORK, TRANSPORT = 1, 2  # the headers that a rule can read
@@ -54,16 +60,19 @@ class Muting:
         self._links = links
         self._sock: Sock | None = None
 
-    def replace(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
+    def replace(
+        self, entirely: Collection[Address], requests: Collection[Address], seconds: float = 0.0
+    ) -> None:
         """Replace the tables in one transaction.
 
+        :param seconds: the time after which the addresses expire; 0 for never.
         :raises AddressError: the kernel refuses. Nothing is muted then, rather than too much.
         """
         try:
             sock = self._sock = self._sock or self._opened()
             name = f"flip-{sock.getsockname()[0]}"  # unique in this network namespace
             marker = HEADER.pack(0, NFTABLES)
-            changes = _transaction(name, entirely, requests, self._links)
+            changes = _transaction(name, entirely, requests, self._links, seconds)
             batch = [Request(BEGIN, 0, marker), *changes, Request(END, 0, marker)]
             sock.send(b"".join(frame(one, number) for number, one in enumerate(batch)))
             errors = list(_errors(sock))
@@ -73,11 +82,37 @@ class Muting:
             self.close()
             raise AddressError(f"Cannot use nftables: {errors[0]}.")
 
+    def prolong(
+        self, entirely: Collection[Address], requests: Collection[Address], seconds: float
+    ) -> int:
+        """Make the tables expire, and return a descriptor that owns them from now on.
+
+        :raises AddressError: as for `replace`.
+        """
+        self.replace(entirely, requests, seconds)
+        assert self._sock is not None
+        try:
+            return os.dup(self._sock.fileno())
+        except OSError as error:
+            raise AddressError(f"Cannot keep the nftables socket: {error.strerror}.") from error
+        finally:
+            self.close()
+
     def close(self) -> None:
         """Close the socket, which deletes the tables."""
         if self._sock is not None:
             self._sock.close()
             self._sock = None
+
+
+def close_prolonged(descriptor: int) -> None:
+    """Close a descriptor from `Muting.prolong`, unless it was lost and its number is reused."""
+    with suppress(OSError):
+        sock = socket.socket(fileno=descriptor)
+        if (sock.family, sock.proto) == (socket.AF_NETLINK, NETLINK_NETFILTER):
+            sock.close()
+        else:
+            sock.detach()
 
 
 def _errors(sock: Sock) -> Iterator[str]:
@@ -95,6 +130,7 @@ def _transaction(
     entirely: Collection[Address],
     requests: Collection[Address],
     links: Mapping[str, Link],
+    seconds: float,
 ) -> list[Request]:
     def index(interface: str) -> bytes:
         return NUMBER.pack(links[interface].number)
@@ -107,7 +143,7 @@ def _transaction(
         here = (one for one in addresses if one.version == 6 and one.interface in links)
         return [index(one.interface) + pack(one.ip) for one in here]
 
-    arp, inet = _Table(ARP, name), _Table(INET, name)
+    arp, inet = _Table(ARP, name, seconds), _Table(INET, name, seconds)
     sender, interface = _load(NETWORK, 14, 4), _meta(OUTPUT_INTERFACE)
     is_request = _load(NETWORK, 6, 2) + _equals(frames.REQUEST.to_bytes(2, "big"))
     arp.drop("answers", IPV4, sender, four(entirely))
@@ -124,8 +160,10 @@ def _transaction(
 class _Table:
     """The requests that delete a table, and create it again if it gets any rules."""
 
-    def __init__(self, family: int, name: str) -> None:
+    def __init__(self, family: int, name: str, seconds: float) -> None:
         self._family = family
+        milliseconds = round(seconds * 1000).to_bytes(8, "big")
+        self._expiry = _number(3, EXPIRING) + attribute(11, milliseconds) if seconds else b""
         self._name = _text(1, name)
         self._sets = 0
         self.requests: list[Request] = []
@@ -141,7 +179,7 @@ class _Table:
             self._add(NEW_TABLE, _number(2, OWNER))
             self._add(NEW_CHAIN, _text(3, CHAIN) + hook + _text(7, "filter"))
         self._sets += 1
-        shape = _number(4, key_type) + _number(5, len(keys[0]))
+        shape = _number(4, key_type) + _number(5, len(keys[0])) + self._expiry
         self._add(NEW_SET, _text(2, name) + shape + _number(10, self._sets))
         elements = [_nested(1, _nested(1, attribute(1, key))) for key in sorted(set(keys))]
         for at in range(0, len(elements), AT_ONCE):

@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from flip.alarms import Alarm, AlarmCode
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status_types import KeptStatus
+
+if TYPE_CHECKING:
+    from flip.addresses.gate import AnnouncementGate
 
 
 def kept(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:
@@ -21,3 +28,19 @@ def kept(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:
         for datum in configured.data
         if (found := node.addresses.status(system, datum)) is not None
     }
+
+
+def muted(node: NodeParts) -> list[str]:
+    """Return the VIPs for which this node does not answer, because another host has them."""
+    return sorted({ip for gate in _gates(node) for ip in gate.muted})
+
+
+def alarms(node: NodeParts) -> Iterator[Alarm]:
+    """Yield an alarm if this node answers for a VIP that it should have muted."""
+    if trouble := next(filter(None, (gate.trouble for gate in _gates(node))), None):
+        yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, trouble)
+
+
+def _gates(node: NodeParts) -> list[AnnouncementGate]:
+    gates = [one.gate for one in node.hooked if one.gate is not None]
+    return gates if node.addresses is None else [node.addresses.gate, *gates]

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from flip.alarms import Alarm, AlarmCode
 from flip.consensus.older_nodes import outdated
-from flip.monitoring import lease_status
+from flip.monitoring import address_status, lease_status
 from flip.monitoring.parts import NodeParts
 from flip.wire.claims import Phase
 
@@ -20,6 +20,7 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     yield from _eligibility(node)
     yield from _membership(node)
     yield from _releases(node)
+    yield from address_status.alarms(node)
     yield from lease_status.alarms(node)
     if node.journal.error:
         message = f"the state database is unreliable: {node.journal.error}"

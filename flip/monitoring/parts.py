@@ -26,6 +26,7 @@ from flip.reconciler.shutdown import Shutdown
 from flip.reconciler.state_hooks import StateHooks
 
 if TYPE_CHECKING:
+    from flip.addresses.hooked import HookedAddresses
     from flip.addresses.service import AddressService
 
 
@@ -43,6 +44,7 @@ class NodeParts:
     :ivar adopted: whether this run adopted the resources of the previous one (R9).
     :ivar shutdown: knows what a stopping node waits for.
     :ivar notifiers: the notify scripts and, in a daemon, the notify programs.
+    :ivar hooked: in a daemon, what applies R10 to the VIPs of `ip_up`.
     """
 
     config: Config
@@ -66,3 +68,4 @@ class NodeParts:
     adopted: bool = False
     shutdown: Shutdown | None = None
     notifiers: list[ProgramControl] = field(default_factory=list)
+    hooked: list[HookedAddresses] = field(default_factory=list)

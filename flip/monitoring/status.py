@@ -64,6 +64,7 @@ def status(node: NodeParts) -> NodeStatus:
         "data": verdict.data,
         "risks": [alarm.plain() for alarm in verdict.risks],
         "systems": {name: _system(node, held) for name, held in reconciler.systems.items()},
+        "muted": address_status.muted(node),
         "voting": lease_status.voting(node),
         "guard": _guard(node),
         "alarms": alarms(node),

@@ -6,7 +6,7 @@ import atexit
 import os
 import signal
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 from flip.process import realtime
@@ -27,6 +27,13 @@ def inherited_state() -> str | None:
 def accept_signals() -> None:
     """Deliver the signals that arrived while the process was being replaced."""
     signal.pthread_sigmask(signal.SIG_UNBLOCK, DEFERRED)
+
+
+def set_inheritable(descriptors: Iterable[int], inheritable: bool) -> None:
+    """Pass file descriptors to the next run, or keep the inherited ones from child processes."""
+    for descriptor in descriptors:
+        with suppress(OSError):  # a wrapper around the interpreter has closed it
+            os.set_inheritable(descriptor, inheritable)
 
 
 def replace_at_exit(environment: Mapping[str, str], state: Callable[[], str | None]) -> None:

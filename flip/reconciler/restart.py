@@ -21,7 +21,7 @@ from flip.membership.service import Membership
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import RetryPolicy, awaited_releases
-from flip.reconciler.restart_ticket import RestartTicket
+from flip.reconciler.restart_ticket import MutedVips, RestartTicket
 from flip.reconciler.state_hooks import StateHooks
 from flip.reconciler.verification import CHECK
 from flip.wire.claims import Phase
@@ -108,7 +108,9 @@ class GracefulRestart:
         if self._sleep is not None:
             self._sleep.cancel()
 
-    def ticket(self, deadline: float, anchors: Mapping[str, str]) -> RestartTicket:
+    def ticket(
+        self, deadline: float, anchors: Mapping[str, str], muted: MutedVips | None = None
+    ) -> RestartTicket:
         """Return the node's current state, for its next run."""
         systems, standing = self._reconciler.systems, self._reconciler.eligibility.standing
         holdings = (one for system in systems.values() for one in system.holdings.values())
@@ -122,6 +124,7 @@ class GracefulRestart:
             state_hooks_pending=not self._state_hooks.idle or bool(unsure),
             penalized={name: self._reconciler.eligibility.penalized(name) for name in systems},
             roles=self._notify_scripts.reported,
+            muted=muted,
         )
 
     def _peers(self) -> list[str]:

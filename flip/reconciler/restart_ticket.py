@@ -7,6 +7,19 @@ import msgspec
 MARGIN = 2.0  # seconds: lifetimes are rounded down, and the new run needs time to renew them
 
 
+class MutedVips(msgspec.Struct, frozen=True):
+    """The VIPs that a run has left muted (R10).
+
+    :ivar descriptor: the inherited file descriptor that keeps them muted.
+    :ivar contested: the IPs that another host has; None stands for all, if they are too many.
+    :ivar deaf: the interfaces on which no neighbour answers.
+    """
+
+    descriptor: int
+    contested: frozenset[str] | None = None
+    deaf: frozenset[str] = frozenset()
+
+
 class RestartTicket(msgspec.Struct, frozen=True):
     """Entitles the next run to adopt the resources that the state database records as held.
 
@@ -21,6 +34,8 @@ class RestartTicket(msgspec.Struct, frozen=True):
     :ivar state_hooks_pending: whether a state hook had yet to succeed.
     :ivar penalized: by system, the names of the failing health checks that have a penalty.
     :ivar roles: the role that the notify scripts of each system were last told.
+    :ivar muted: the muted VIPs of the address provider; this applies even after the deadline.
+    :ivar muted_hooked: those of `ip_up`.
     """
 
     deadline: float
@@ -31,6 +46,13 @@ class RestartTicket(msgspec.Struct, frozen=True):
     state_hooks_pending: bool = False
     penalized: dict[str, frozenset[str]] = {}
     roles: dict[str, str] = {}
+    muted: MutedVips | None = None
+    muted_hooked: MutedVips | None = None
+
+    @property
+    def descriptors(self) -> list[int]:
+        """The file descriptors that the next run inherits."""
+        return [one.descriptor for one in (self.muted, self.muted_hooked) if one is not None]
 
     def valid(self, now: float) -> bool:
         """Return whether the peers still wait for this node, and its addresses have not expired."""

@@ -147,6 +147,14 @@ class SimulatedKernel:
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         self._stack.muted = frozenset(entirely)  # a simulated kernel sends no requests
 
+    def prolong_muting(
+        self, entirely: Collection[Address], requests: Collection[Address], seconds: float
+    ) -> int:
+        return self._stack.prolong_muting(entirely, seconds)
+
+    def end_muting(self, descriptor: int) -> None:
+        self._stack.prolonged.pop(descriptor, None)
+
     def neighbours_on(self, interface: str) -> Deferred[list[str]]:
         return succeed([])  # the only neighbours are the other machines
 

@@ -47,6 +47,7 @@ class Stack:
     :param number: distinguishes this machine's MAC addresses from those of other machines.
     :ivar refuses: returns whether a change should fail.
     :ivar muted: the addresses for which the kernel does not answer probes.
+    :ivar prolonged: more such addresses, which outlast a run, by descriptor.
     :ivar lapsing: called with an expired address just before it is removed.
     """
 
@@ -61,6 +62,9 @@ class Stack:
         self.refuses: Callable[[AddAddress | RemoveAddress], bool] = lambda change: False
         self.lapsing: Callable[[Address], None] = lambda address: None
         self.muted: Collection[Address] = ()
+        self.prolonged: dict[int, frozenset[Address]] = {}
+        self._descriptors = 0
+        self._agenda = agenda
         self._clock = clock
         self._number = number
         self._made = 0  # interfaces created so far
@@ -89,9 +93,19 @@ class Stack:
     def mac_of(self, ip: str) -> str | None:
         """Return the MAC address that answers for an IP address, or None if there is no reply."""
         for address in self._entries:
-            if address.ip == ip and self.reachable(address) and address not in self.muted:
+            if address.ip == ip and self.reachable(address) and not self._is_muted(address):
                 return self._links[address.interface].mac.hex(":")
         return None
+
+    def _is_muted(self, address: Address) -> bool:
+        return any(address in muted for muted in (self.muted, *self.prolonged.values()))
+
+    def prolong_muting(self, addresses: Collection[Address], seconds: float) -> int:
+        """Mute addresses for a limited time; return their key in `prolonged`."""
+        descriptor = self._descriptors = self._descriptors + 1
+        self.prolonged[descriptor] = frozenset(addresses)
+        self._agenda.after(seconds, lambda: self.prolonged.pop(descriptor, None))
+        return descriptor
 
     def watch(self, watcher: Watcher) -> None:
         """Notify `watcher` of all future changes."""
@@ -217,6 +231,7 @@ class Stack:
 
     def lose_power(self) -> None:
         """Remove all addresses and macvlans except the host's own, as a power loss does."""
+        self.prolonged.clear()
         for address in [one for one in self._entries if one not in self._own]:
             self.remove(address)
         self.remove_empty_macvlans()

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.gate import AnnouncementGate
+from flip.addresses.gate import LISTED, AnnouncementGate
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Macvlan
 from tests.addresses.case import addresses
@@ -139,6 +139,42 @@ class RuleTests(GateCase):
                 self.run_for(1)
 
 
+class RestartTests(GateCase):
+    """The next run takes over the muting."""
+
+    def restart(self, host):
+        left = host.gate.leave_muted()
+        host.gate.stop()
+        before, ended = host.prolonged[left.descriptor], []
+        host.end_muting = lambda descriptor: ended.append((host.muted, host.muted_requests))
+        host.gate = AnnouncementGate(self.clock, host, Random(0), lambda: host.quorum)
+        system = addresses([one.ip for one in host.vips])
+        host.gate.switch(config(system), {"ip": system})
+        host.gate.resume(left)
+        assert_that(ended, has_length(1))
+        return left, before, ended[0]
+
+    def test_same_addresses(self):
+        """Exactly the same is muted before the old muting ends, and only while it has a reason."""
+        for others, receives in (({FOUR}, True), ({FOUR, SIX}, True), (set(), False)):
+            host = Host(self.clock)
+            host.others, host.receives = others, receives
+            self.run_for()
+            muted = host.muted, host.muted_requests
+            assert_that(self.restart(host)[1:], equal_to((muted, muted)))
+            host.others, host.receives = set(), True
+            self.run_for()
+            assert_that(host.muted | host.muted_requests, empty())
+
+    def test_many(self):
+        """The ticket stays small, because a large environment would make the restart fail."""
+        host = Host(self.clock, [f"2001:db8::{n:x}" for n in range(1, LISTED + 2)])
+        for one in host.vips:
+            host.gate.heard("eth0", one.ip, True)
+        left, _, (muted, _) = self.restart(host)
+        assert_that((left.contested, muted), equal_to((None, set(host.vips))))
+
+
 class CheckTests(GateCase):
     """What counts as evidence."""
 
@@ -239,6 +275,10 @@ class CheckTests(GateCase):
         host.gate.announce(host.vips)
         self.run_for()
         assert_that(host.drawn(), equal_to({SIX}))
+        self.assertIn(FOUR, host.gate.trouble)
+        host.set_quorum(True)
+        self.run_for()
+        assert_that((host.gate.trouble, self.clock.getDelayedCalls()), equal_to((None, [])))
 
     def test_replicated(self):
         """A VIP that is meant to have several owners is not muted."""

@@ -16,6 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.addresses.hooked import HookedAddresses
 from flip.hooks import handover
 from flip.programs.hooks import OWN, Hook
+from flip.reconciler.restart_ticket import MutedVips
 from tests.configuration import config, system
 from tests.kernel.fake import FakeKernel, on
 
@@ -39,7 +40,9 @@ class HookedTests(SynchronousTestCase):
         self.readiness = SimpleNamespace(in_touch=True, on_quorum=observers.append)
         systems = {"ip": SimpleNamespace(system=ip, hooks={"alive": Hook("up", (str(program),))})}
         hooked = HookedAddresses(self.reactor, Random(0), config(ip), lambda: self.kernel)
-        hooked.start(SimpleNamespace(readiness=self.readiness, systems=systems))
+        self.config = config(ip)
+        self.reconciler = SimpleNamespace(readiness=self.readiness, systems=systems)
+        hooked.start(self.reconciler)
         self.addCleanup(hooked.stop)
         self.wait()
         assert_that((self.reactor.unixServers, self.kernel.started), equal_to(([], False)))
@@ -69,6 +72,26 @@ class HookedTests(SynchronousTestCase):
         assert_that(self.kernel.announced, empty())
         self.set_quorum(True)
         assert_that(self.kernel.stopped)
+
+    def restart(self, in_touch):
+        self.start()
+        self.kernel.prolonged[7] = {on(VIP)}, set()
+        self.readiness.in_touch = in_touch
+        left = MutedVips(7, frozenset({VIP}))
+        hooked = HookedAddresses(self.reactor, Random(0), self.config, lambda: self.kernel, left)
+        hooked.start(self.reconciler)
+        self.addCleanup(hooked.stop)
+        self.reactor.advance(0.01)
+        assert_that(self.kernel.prolonged, empty())
+
+    def test_restart(self):
+        """The previous run's muting is taken over at once."""
+        self.restart(in_touch=False)
+        assert_that(self.kernel.muted, equal_to({on(VIP)}))
+
+    def test_restart_with_quorum(self):
+        self.restart(in_touch=True)
+        assert_that(self.kernel.muted, empty())
 
     def test_wrapped(self):
         """If a script calls `ip_up`, its first request opens the gate, which announces."""

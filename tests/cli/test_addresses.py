@@ -32,6 +32,12 @@ class ShowTests(SynchronousTestCase):
         """Of systems with hooks, and of those of which nothing is here, nothing."""
         assert_that(self.shown(www=None, ip={}), empty())
 
+    def test_muted(self) -> None:
+        """Muted VIPs are listed, also those of hooks."""
+        file = io.StringIO()
+        show({"systems": {}, "muted": ["192.0.2.10"]}, Page(file))
+        assert_that(file.getvalue(), contains_string("muted: 192.0.2.10; another host"))
+
     def test_well(self) -> None:
         """How many data points, where, and the lease that ends first."""
         points = {"a": kept(left=2.4), "b": kept(left=1.6), "c": kept(interface="eth1", left=3.0)}

@@ -2,10 +2,21 @@
 
 from __future__ import annotations
 
-from hamcrest import assert_that, empty, equal_to
+from unittest.mock import patch
 
+from hamcrest import assert_that, empty, equal_to, only_contains
+from msgspec.structs import replace
+
+from flip.alarms import Severity
+from flip.errors import AddressError
 from flip.kernel.interface import Address
+from flip.monitoring.problems import troubles
+from flip.monitoring.status import status
+from flip.simulation.faults import read
+from flip.simulation.faults.schedule import schedule_faults
+from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.observer import WorldObserver
+from flip.wire.messages import RESTART_GRACE
 from tests.cluster.case import ClusterTestCase, system
 
 OLD, NEW, VIP = "flip1", "flip", "192.0.2.10"
@@ -108,6 +119,54 @@ class PassiveTests(ClusterTestCase):
             world[OLD].thaw()
             world.run(3)
             assert_that(self.announcements.by, equal_to({NEW}))
+
+    def restarting(self):
+        """Mute the old owner, and run `flip restart` on it until its process has ended."""
+        world = self.started()
+        self.block_gossip(world, OLD)
+        world.run_until(lambda: world[OLD].stack.muted, 10)
+        world.run(3)
+        assert_that(status(world[OLD].node.parts)["muted"], equal_to([VIP]))
+        schedule_faults(world, [read(f"upgrade {OLD}@{world.now + 0.01:.3f}")])
+        world.run_until(lambda: world[OLD].node is None, 10)
+        return world
+
+    def test_restart(self):
+        """A muted VIP never answers during a restart, and does as soon as quorum returns."""
+        world = self.restarting()
+        for _ in range(1000):
+            assert_that(world[OLD].stack.mac_of(VIP), equal_to(None))
+            world.run(0.002)
+        world.heal()
+        world.run_until(lambda: world[OLD].node.parts.membership.in_touch, 5)
+        world.run(0.01)
+        assert_that(status(world[OLD].node.parts)["muted"], empty())
+        assert_that((world[OLD].stack.muted, world[OLD].stack.prolonged), only_contains(empty()))
+
+    def test_restart_into_older_version(self):
+        """The muting expires if the next run knows nothing about it."""
+        world = self.restarting()
+        world[OLD].ticket = replace(world[OLD].ticket, muted=None)
+        world.run(0.9)
+        world.heal()
+        world[NEW].reboot()
+        world.run_until(lambda: world[OLD].stack.mac_of(VIP), RESTART_GRACE)
+
+    def test_cannot_mute(self):
+        """A node that answers beside another owner is critical, until muting works."""
+        world = self.started()
+
+        def alarms():
+            return {one.code: one.severity for one in troubles(status(world[OLD].node.parts))}
+
+        with patch.object(SimulatedKernel, "mute", side_effect=AddressError("no nf_tables")):
+            self.block_gossip(world, OLD)
+            world.run_until(lambda: "address-not-muted" in alarms(), 10)
+            assert_that(alarms()["address-not-muted"], equal_to(Severity.CRITICAL))
+            assert_that(status(world[OLD].node.parts)["muted"], empty())
+            world.run(3)
+        world.run_until(lambda: world[OLD].stack.muted, 10)
+        self.assertNotIn("address-not-muted", alarms())
 
     def test_left_by_previous_run(self):
         """A node that starts without quorum mutes a VIP that it no longer manages."""

@@ -347,6 +347,16 @@ class TieBreakTests(RefusalCase):
         world.start()
         self.only("n1")
 
+    def test_witness_returns(self):
+        """Both may yield for a moment when the lower ID's witness returns; only one gets ready."""
+        for step in range(10):
+            world = self.blocked()
+            world.network.cut(world.addresses("n0"), GATEWAY["witness"]["ping"])
+            world.start()
+            world.run(0.4 * step)
+            world.network.heal()
+            self.only()
+
     def test_older_peer(self):
         """A response without the field is no permission."""
         world = self.blocked()

@@ -91,6 +91,7 @@ class FakeKernel:
         self.refreshed: list[Macvlan] = []
         self.muted: set[Address] = set()
         self.muted_requests: set[Address] = set()
+        self.prolonged: dict[int, tuple[set[Address], set[Address]]] = {}
         self.refused: dict[Address, int] = {}
         self.slow = 0.0
         self.neighbours: dict[str, str] = {}
@@ -161,6 +162,16 @@ class FakeKernel:
 
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         self.muted, self.muted_requests = set(entirely), set(requests)
+
+    def prolong_muting(
+        self, entirely: Collection[Address], requests: Collection[Address], seconds: float
+    ) -> int:
+        self.mute((), ())
+        self.prolonged[7] = set(entirely), set(requests)
+        return 7
+
+    def end_muting(self, descriptor: int) -> None:
+        del self.prolonged[descriptor]
 
     def neighbours_on(self, interface: str) -> Deferred[list[str]]:
         return succeed([ip for ips in self.cached.values() for ip in ips])

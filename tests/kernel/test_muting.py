@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import errno
+import os
+import socket
 import struct
 from unittest.mock import Mock
 
@@ -10,8 +12,8 @@ from hamcrest import assert_that, calling, equal_to, raises
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
-from flip.kernel.muting import Muting
-from flip.kernel.rtnetlink import ERROR, Request, frame
+from flip.kernel.muting import Muting, close_prolonged
+from flip.kernel.rtnetlink import ERROR, Request, attribute, frame
 from tests.kernel.fake import ETH0, on
 
 
@@ -29,6 +31,22 @@ class MutingTests(SynchronousTestCase):
         muting = self.muting(frame(Request(ERROR, 0, refusal), 1))
         assert_that(calling(muting.replace).with_args([], []), raises(AddressError))
         assert_that(self.sock.close.call_count, equal_to(1))
+
+    def test_prolonged(self):
+        """The addresses expire, and only the returned descriptor still owns the tables."""
+        muting = self.muting()
+        with open(os.devnull) as file:
+            self.sock.fileno = file.fileno
+            descriptor = muting.prolong([on("192.0.2.10")], [], 10.0)
+        self.addCleanup(os.close, descriptor)
+        self.assertIn(attribute(11, (10_000).to_bytes(8, "big")), self.sock.send.call_args[0][0])
+        assert_that(self.sock.close.call_count, equal_to(1))
+
+    def test_reused_descriptor(self):
+        """A number that now belongs to a different socket stays open."""
+        with socket.socket(socket.AF_UNIX) as other:
+            close_prolonged(other.fileno())
+            os.fstat(other.fileno())
 
     def test_many(self):
         """Thousands of addresses fit in one datagram, and a missing interface is skipped."""

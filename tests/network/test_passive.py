@@ -9,8 +9,9 @@ from collections.abc import Callable
 from ipaddress import ip_address
 from typing import Any
 
-from hamcrest import assert_that, contains_string, empty, equal_to
+from hamcrest import assert_that, contains_string, empty, equal_to, is_
 
+from flip.control.client import request
 from flip.hooks.reannounce import AGAIN
 from tests.network.addresses import STEADY, AddressLan
 from tests.network.namespaces import Host
@@ -48,7 +49,8 @@ class PassiveLan(AddressLan):
         """Return the IPs in flip's nftables sets of this name on a host."""
         listed = self.hosts[id].run("nft", "list", "ruleset").stdout
         sets = re.findall(rf"set {name} {{[^{{]*{{([^}}]*)}}", listed)
-        return {one.split()[-1] for elements in sets for one in elements.split(",")}
+        elements = (one for listing in sets for one in listing.split(","))
+        return {one.partition(" expires")[0].split()[-1] for one in elements}
 
     def await_muted(self, id: str, ips: frozenset[str], name: str = "answers") -> None:
         self.wait(lambda: self.muted(id, name) == ips, 60, lambda: f"muted: {self.muted(id, name)}")
@@ -190,6 +192,31 @@ class PassiveTests(AddressTestCase):
         cluster.await_muted(OLD, frozenset())
         cluster.start(OLD)
         self.assert_passive(cluster)
+
+    def restarted(self, **options: Any) -> None:
+        cluster = self.lan(**options)
+        cluster.block_gossip(OLD)
+        cluster.await_on(NEW, set(VIPS))
+        cluster.await_muted(OLD, cluster.data)
+        boot = cluster.status(OLD)["boot"]
+        request(cluster.workplace.control(OLD), "restart", timeout=120)
+
+        def resumed() -> bool:
+            assert_that(cluster.muted(OLD), equal_to(cluster.data))
+            found = cluster.status(OLD) or {"boot": boot}
+            return found["boot"] != boot and set(found["muted"]) == cluster.data
+
+        cluster.wait(resumed, 60, "the next run has muted the VIPs")
+        self.assertNotIn("timeout", cluster.hosts[OLD].run("nft", "list", "ruleset").stdout)
+        cluster.kill(OLD)
+        assert_that(cluster.hosts[OLD].run("nft", "list", "tables").stdout.count("flip"), is_(0))
+
+    def test_restart(self) -> None:
+        """The VIPs stay muted through `flip restart`, and the tables still end with the process."""
+        self.restarted()
+
+    def test_restart_with_hooks(self) -> None:
+        self.restarted(hooks=True)
 
     def test_deaf(self) -> None:
         """A host that receives nothing cannot find the new owner, so it announces nothing."""
