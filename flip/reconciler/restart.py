@@ -31,6 +31,7 @@ from flip.wire.messages import RESTART_GRACE, RestartState
 PREPARE_LIMIT = 30.0  # seconds to wait for an idle moment; slow releases extend it
 AFTER_RELEASE = 5.0  # seconds of that wait that remain after a slow release
 ACK_LIMIT = 3.0  # seconds for the peers to acknowledge the announcement
+TCP_LIMIT = 0.5  # seconds of that time for telling the peers that answer no pings
 BACKOFF = 1.0  # maximum seconds to wait after two nodes have announced a restart at once
 POLL = 0.02  # seconds
 
@@ -91,6 +92,7 @@ class GracefulRestart:
                 break
             announced = self._clock.seconds()
             self._publish(RestartState.RESTARTING)
+            await self._tell_silent_peers()
             if (reason := await self._acknowledged(announced)) is not None:
                 break
             if self._busy() is None and self._obstacle() is None:
@@ -164,6 +166,16 @@ class GracefulRestart:
         self._reconciler.readiness.suspend(state is RestartState.RESTARTING)
         self._membership.own.amend(restart=state)
         self._membership.push_to_all()
+
+    async def _tell_silent_peers(self) -> None:
+        """Try TCP, because only this daemon's answers keep such a peer from using its witness."""
+        membership, limit = self._membership, self._clock.seconds() + TCP_LIMIT
+        outvoted = membership.witness is not None and membership.in_touch
+        silent = membership.quorum_tracker.unreachable() if outvoted else []
+        for id in silent:
+            membership.sync.begin(id)
+        while silent and membership.sync.busy and self._clock.seconds() < limit:
+            await self._pause(POLL)
 
     async def _acknowledged(self, announced: float) -> str | None:
         """Wait until every peer has answered a ping with the announcement; else return why not."""

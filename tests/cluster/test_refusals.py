@@ -357,6 +357,18 @@ class TieBreakTests(RefusalCase):
             world.network.heal()
             self.only()
 
+    def test_restart(self):
+        """The waiting node sits out a slow `flip restart`, and still takes over after a crash."""
+        world = self.blocked()
+        world.start()
+        self.only("n0")
+        for seconds in (2, 6):
+            schedule_faults(world, [read(f"upgrade n0@{world.now:.3f}-{world.now + seconds:.3f}")])
+            world.run(seconds + LONG)
+            self.only("n0")
+        world["n0"].kill()
+        world.await_served("n1", ALL, LONG)
+
     def test_older_peer(self):
         """A response without the field is no permission."""
         world = self.blocked()
