@@ -47,6 +47,7 @@ from flip.log import LEVELS
 from flip.process.reactor import use_monotonic_clock
 from flip.process.signals import Signals
 from flip.programs.hooks import Hook
+from flip.reconciler.restart_ticket import MutedVips, RestartTicket
 from flip.reconciler.shutdown import Shutdown
 from flip.tap import BAD_CONFIGURATION, Options, makeService
 from tests.cluster.case import STORY
@@ -312,6 +313,14 @@ class DaemonTests(TapTestCase):
         """`ip_up` learns where to leave its announcements while the node has no quorum."""
         daemon = self.daemon()
         assert_that(daemon._runner._environ[b"FLIP_GATE"].decode(), equal_to(daemon._hooked.name))
+
+    def test_muting_outlasts_exec(self) -> None:
+        """The descriptor that keeps VIPs muted passes to the next run."""
+        daemon = self.daemon()
+        with open(os.devnull) as file:
+            daemon.node.next_ticket = RestartTicket(0.0, muted_hooked=MutedVips(file.fileno()))
+            daemon._state_for_next_run()
+            assert_that(os.get_inheritable(file.fileno()))
 
     def test_node_before_control(self) -> None:
         """At the end ``flip status`` can be asked until the node has left."""

@@ -229,9 +229,9 @@ class NodeStatus(TypedDict):
     members: dict[str, MemberStatus]  # by ID, this node included
     absent: NotRequired[list[str]]  # configured servers that have not joined, or were excluded
     data: NotRequired[dict[str, DataStatus]]  # all systems, by name
-    muted: NotRequired[list[str]]  # VIPs that this node does not answer for (R10)
     risks: NotRequired[list[AlarmFields]]  # what would be missing after the loss of one host
     systems: dict[str, SystemStatus]  # this node's systems, by name
+    muted: NotRequired[list[str]]  # VIPs that this node does not answer for (R10)
     voting: Voting
     guard: GuardStatus | None  # None if no system needs a lease watchdog
     alarms: list[str]  # `active_alarms` as text
