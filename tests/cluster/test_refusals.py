@@ -1,6 +1,7 @@
 """A witness breaks only an exact tie, and only against a peer that is really silent."""
 
 import copy
+from itertools import product
 from random import Random
 
 from hamcrest import (
@@ -342,10 +343,13 @@ class TieBreakTests(RefusalCase):
             self.only(owner)
 
     def test_lower_id_without_witness(self):
-        world = self.blocked()
-        world.network.cut(world.addresses("n0"), GATEWAY["witness"]["ping"])
-        world.start()
-        self.only("n1")
+        for (first, second), delay in product(self.BOTH, (0.1, 0.6)):
+            world = self.blocked()
+            world.network.cut(world.addresses("n0"), GATEWAY["witness"]["ping"])
+            world.start(first)
+            world.run(delay)
+            world.start(second)
+            self.only("n1")
 
     def test_witness_returns(self):
         """Both may yield for a moment when the lower ID's witness returns; only one gets ready."""
