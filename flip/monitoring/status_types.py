@@ -231,6 +231,7 @@ class NodeStatus(TypedDict):
     data: NotRequired[dict[str, DataStatus]]  # all systems, by name
     risks: NotRequired[list[AlarmFields]]  # what would be missing after the loss of one host
     systems: dict[str, SystemStatus]  # this node's systems, by name
+    muted: NotRequired[list[str]]  # VIPs that this node does not answer for (R10)
     voting: Voting
     guard: GuardStatus | None  # None if no system needs a lease watchdog
     alarms: list[str]  # `active_alarms` as text
