@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from flip.alarms import AlarmCode
 from flip.config.build import Layout, layout
 from flip.membership.roster import Member, State
 from flip.monitoring.impairments import impairments
@@ -23,6 +24,9 @@ class Availability(NamedTuple):
 def availability(node: NodeParts) -> Availability:
     """Judge the cluster as this node sees it."""
     config, absent = node.config, []
+    alarm = None if node.consensus is None else node.consensus.alarm
+    if alarm is not None and alarm.code is AlarmCode.NODE_REMOVED:
+        return Availability(Assessment({}, []), [])  # its former peers tell it nothing
     hosts = {member.id: _host(node, member) for member in node.membership.roster}
     configured = Layout(dict(config.servers), dict(config.systems))
     revision = None if node.consensus is None else node.consensus.revision
@@ -46,7 +50,12 @@ def _host(node: NodeParts, member: Member) -> ServerView:
     if not state.present:
         absence = "is stopped" if state is State.LEFT else "is down"
         return ServerView(absence, confirmed=member.id in membership.roster.confirmed)
-    claims = member.claims or {}
+    claims = member.claims
+    if claims is None:
+        # They cannot be read until a sync, for example just after either node's configuration
+        # has changed. A new run inherits nothing from the previous one.
+        new = record is None or record.status == Status.JOINING
+        claims = {} if new else node.moves.last_claims.get(member.id, {})
     if membership.quorum_tracker.reachable.get(member.id) is False:
         # Without quorum, nothing is known about it. With quorum, it is alive if no node suspects it
         # any more, although this node has yet to probe it again.

@@ -57,7 +57,8 @@ class Handovers:
         self._added: dict[str, dict[str, float]] = {}  # when, by system and data point
         self._reconfigured: dict[str, float] = {}  # by system
         self._turned: dict[str, float] = {}  # by member: when its status or eligibility changed
-        self._started = {config.id: clock.seconds()}  # by member: when its run began or joined
+        # By member: when its run began or joined, or its configuration changed.
+        self._started = {config.id: clock.seconds()}
 
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
@@ -109,12 +110,15 @@ class Handovers:
                     overdue.add(datum)
             elif loss.since is not None and loss.since > began and reason in PLANNED:
                 moving[datum] = None if reason in REQUESTED else loss.owner
+        reconfigured = self._reconfigured.get(system.name, -math.inf)
+        if reconfigured > now - gossip:
+            overtaken.update(system.data)  # former replicas have yet to begin their releases
         return Transitions(
             moving,
             releasing,
             frozenset(overtaken),
             frozenset(id for id, at in self._turned.items() if at > began),
-            self._reconfigured.get(system.name, -math.inf) > began,
+            reconfigured > began,
             frozenset(overdue),
             frozenset(id for id, at in self._started.items() if at > began),
         )
@@ -128,8 +132,10 @@ def _allowance(system: System) -> float:
 
 
 def _starts(before: Record | None, after: Record) -> bool:
-    """Return whether a record is the first of a new run, as far as this node can tell."""
-    return after.status == Status.JOINING if before is None else before.boot != after.boot
+    """Return whether a record is the first of a run or configuration, as far as is known."""
+    if before is None:
+        return after.status == Status.JOINING
+    return (before.boot, before.config_digest) != (after.boot, after.config_digest)
 
 
 def _role(record: Record | None) -> object:

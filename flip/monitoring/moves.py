@@ -57,6 +57,7 @@ class MoveTracker:
     :param own: returns why this node is not eligible for a system, or None if it is eligible.
     :ivar observers: called with the kind and the details of each event.
     :ivar handovers: the planned moves that are under way.
+    :ivar last_claims: the last known claims of each member whose current ones are unknown.
     """
 
     def __init__(
@@ -78,7 +79,7 @@ class MoveTracker:
         self._holders = holders
         waits = FailbackWaits(membership.roster, lambda: self._config)
         self._causes = MoveCauses(config.id, clock.seconds, own, waits)
-        self._unclear: dict[str, Claims] = {}  # last known claims, while the current are unknown
+        self.last_claims: dict[str, Claims] = {}
         self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
         # By system and data point. Data points that are lost together share one `OwnerLoss`.
         self._losses: defaultdict[str, dict[str, OwnerLoss]] = defaultdict(dict)
@@ -156,11 +157,11 @@ class MoveTracker:
         self.handovers.learn(change)
         before, after = change.claims_before, change.claims
         if before is None:
-            before = self._unclear.pop(member, None)
+            before = self.last_claims.pop(member, None)
         if after is None:
             after = before
             if before is not None:
-                self._unclear[member] = before
+                self.last_claims[member] = before
         if before is None and after is not None and change.state.present:
             self._first_seen(change, after)
         if before is after and change.state.present is change.state_before.present:

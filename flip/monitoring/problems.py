@@ -251,7 +251,7 @@ def _member_troubles(status: NodeStatus) -> Iterator[Alarm]:
         text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{after}"
         cure = f"Start flip on {few(down, NAMED)}"
         yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=cure)
-    elif left and (after or status.get("risks")):
+    elif left and (after or status.get("risks", there(status) == 1)):  # older nodes report no risks
         text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{after}"
         cure = f"Start flip on {few(left, NAMED)}"
         yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=cure)

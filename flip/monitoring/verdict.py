@@ -55,11 +55,11 @@ class Transitions(NamedTuple):
         value is the previous owner, whose acquisition would be a repair instead.
     :ivar releasing: the owners that have started a release, and serve until it ends. Any other
         releasing claim is the cleanup after a failed `alive` or an earlier run.
-    :ivar overtaken: the data points whose new owner's claim arrived before the release did.
+    :ivar overtaken: the data points for which news of a release may still be on its way.
     :ivar arriving: the nodes that have just become active or eligible.
     :ivar reconfigured: whether the system's configuration has just changed.
     :ivar overdue: the data points whose release should have ended by now.
-    :ivar starting: the nodes that have just started, and may still clean up.
+    :ivar starting: the nodes that have just started or been reconfigured, and may still clean up.
     """
 
     moving: Mapping[str, str | None] = MappingProxyType({})

@@ -1,10 +1,13 @@
 """The health verdict of every node, compared with what the simulated machines serve."""
 
 import copy
+import itertools
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
 
 from flip.kernel.interface import Address
+from flip.monitoring import problems
+from flip.monitoring.availability import availability
 from flip.monitoring.ownership import where
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
@@ -50,9 +53,9 @@ def text(world, id, code):
 
 
 class VerdictCase(ClusterTestCase):
-    def healthy(self, description, **files):
+    def healthy(self, description, seed=1, **files):
         """Return a cluster in which every node reports OK."""
-        world = World(description, 1, files)
+        world = World(description, seed, files)
         self.addCleanup(world.close)
         if files:
             world.agree(description)
@@ -93,6 +96,15 @@ class LossTests(VerdictCase):
         world.run(5)
         assert_that(codes(world, "n0"), equal_to({"node-stopped", "no-standby"}))
         assert_that(text(world, "n0", "no-standby"), contains_string("n1 is stopped"))
+
+    def test_status_of_an_older_node(self):
+        """It lacks the answer to the third question, but the last node has no standby."""
+        world = self.healthy(PAIR)
+        world["n1"].leave()
+        world.run(5)
+        older = status(world["n0"].running_node.parts)
+        del older["risks"]
+        assert_that([one.code for one in problems.troubles(older)], equal_to(["node-stopped"]))
 
     def test_spare_nodes(self):
         """Five nodes tolerate a failure with one stopped, but not with two."""
@@ -324,6 +336,15 @@ class ServiceTests(VerdictCase):
         world.run(15)
         assert_that(codes(world, "flip2"), equal_to({"hook-failed"}))
 
+    def test_removed_node(self):
+        """Its former peers tell it nothing, so it does not judge their data points."""
+        without = trio(4)
+        del without["servers"]["n0"]
+        world = self.healthy(trio(4), without=without)
+        world.change(Method.APPLY, "without")
+        world.run_until(lambda: "node-removed" in codes(world, "n0"), 10)
+        assert_that(status(world["n0"].running_node.parts)["data"], empty())
+
     def test_node_without_data_points(self):
         node = self.healthy(system())["flip"].running_node.parts
         assert_that(where(node, "flip2"), has_entries(points=[], known=True))
@@ -401,6 +422,50 @@ class HandoverTests(VerdictCase):
         world.change(Method.APPLY, "changed")
         assert_that(self.watch(world, 10, "critical"), empty())
         assert_that("new" in world["flip"].held() | world["flip1"].held())
+
+    @sampled(range(5))
+    def test_no_moment_of_a_change_is_critical(self, seeds):
+        """Nodes activate a revision at different times, and cannot read each other's claims."""
+        many = [f"d{number}" for number in range(12)]
+        for seed, (before, after) in itertools.product(
+            seeds,
+            (
+                ({"data": many}, {"data": [*many, "new"]}),
+                ({"data": many}, {"data": many[1:]}),
+                ({"type": "replicate"}, {}),
+                ({}, {"type": "replicate"}),
+                ({}, {"exclusive": True}),
+            ),
+        ):
+            world = self.healthy(system(**before), seed, changed=system(**after))
+            world.change(Method.APPLY, "changed")
+            seen = self.flashes(world, 0.5)
+            if after.get("exclusive"):  # the voters grant nothing at first, which is an outage
+                seen.discard("unserved")
+            assert_that(seen, empty(), f"seed {seed}: {before} to {after}")
+
+    def test_cleanup_under_a_newer_configuration(self):
+        """The standby runs `down` for a system that became exclusive, before the arbiter knows."""
+        world = self.healthy(system(type="failover"))
+        world["flip"].hook_time = Uniform(0.9, 0.9)
+        newer = system(type="failover", exclusive=True) | {"config_version": 1}
+        world.run(15)
+        world.reload("flip", world.configure(newer))
+        world.run(0.5)
+        assert_that(data(world, "flip2")["twice"], empty())
+
+    def flashes(self, world, seconds):
+        """Return the answers that were "no" on any node, after any step of the simulation."""
+        seen, end = set(), world.now + seconds
+
+        def look():
+            for machine in world.machines.values():
+                found = availability(machine.running_node.parts).verdict.data["ip"]
+                seen.update(key for key in ("unserved", "twice", "incomplete") if found[key])
+            return world.now >= end
+
+        world.run_until(look, seconds + 5)
+        return seen
 
     def test_node_that_activates_a_change_late(self):
         """The next owner of a new data point is on schedule, although it is briefly outdated."""
