@@ -1,6 +1,6 @@
 """The time limit for a stop at the end of a schedule."""
 
-from hamcrest import assert_that, greater_than
+from hamcrest import assert_that, equal_to, greater_than
 from twisted.internet.task import deferLater
 
 from flip.reconciler.shutdown import Shutdown
@@ -33,6 +33,18 @@ class StopLimitTests(ClusterTestCase):
     def test_quick_hooks(self):
         self.dawdle("flip1")
         self.assertRaises(Violation, self.limit.wait)
+
+    def test_hook_of_the_previous_run(self):
+        """The next run kills it before it has any parts, and is not stopping."""
+        machine = self.world["flip1"]
+        machine.hanging.add(("down", TWO))
+        machine.leave()
+        self.world.run(1)
+        machine.kill()
+        machine.start()
+        began = self.world.now
+        self.limit.wait()
+        assert_that(self.world.now, equal_to(began))
 
     def test_slow_hook(self):
         self.world["flip1"].slow.add(("down", TWO))

@@ -63,4 +63,5 @@ class StopLimit(WorldObserver):
 
 
 def _stops(machine: Machine) -> bool:
-    return machine.node is not None and (machine.leaving or machine.node.restart.begun)
+    restart = getattr(machine.node, "restart", None)  # a node lacks it until it has started
+    return restart is not None and (machine.leaving or restart.begun)
