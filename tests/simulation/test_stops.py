@@ -37,9 +37,10 @@ class StopLimitTests(ClusterTestCase):
     def test_hook_of_the_previous_run(self):
         """The next run kills it before it has any parts, and is not stopping."""
         machine = self.world["flip1"]
-        machine.hanging.add(("down", TWO))
+        machine.slow.add(("down", TWO))
         machine.leave()
         self.world.run(1)
+        machine.spawn("watchdog")  # otherwise the kill would look like a power failure
         machine.kill()
         machine.start()
         began = self.world.now
