@@ -266,6 +266,10 @@ class ClusterView:
         """Return the claims of all peers on a data point, including peers that are absent."""
         return self._claimants[system].get(datum, {})
 
+    def claimed(self) -> list[Point]:
+        """Return the data points that any peer claims, even if they are not configured here."""
+        return [(system, datum) for system, index in self._claimants.items() for datum in index]
+
     def present_claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
         """Like `claimants`, but without peers that are absent."""
         claimants, absent = self._claimants[system].get(datum, {}), self._roster.absent
@@ -356,7 +360,10 @@ class ClusterView:
         record = self._roster[id].record
         if record is None or not self._reachable.get(id):
             return False
-        holds = self.claimants(system, datum).get(id) is Phase.HELD
+        phase = self.claimants(system, datum).get(id)
+        if phase in (Phase.UNSURE, Phase.RELEASING) and self._config.systems[system].exclusive:
+            return False  # it requests no lease until its `down` has succeeded (E5)
+        holds = phase is Phase.HELD
         if rank(record) < self.own_rank:
             return holds  # it acquires nothing until it runs this configuration (R7)
         state = standing(record, system)

@@ -6,10 +6,10 @@ claim therefore does not conflict with that of the node which is still releasing
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from flip.config import Config
-from flip.config.resources import ResourceSlot, changed_slots
+from flip.config.resources import ResourceSlot, changed_slots, resource_of, slots
 from flip.reconciler.cluster_view import ClusterView, Point
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
@@ -26,6 +26,7 @@ class Succession:
         self._cluster_view = cluster_view
         self._lost: set[ResourceSlot] = set()  # until no peer can be releasing them
         self._blocked: dict[Point, list[ResourceSlot]] = {}
+        self._informed = False  # of the changes that preceded this run
         cluster_view.hinder(self._obstacle, self._concerns)
 
     def switch(self, config: Config) -> None:
@@ -33,20 +34,37 @@ class Succession:
         before, self._config = self._config, config
         lost, gained = changed_slots(before.systems, config.systems)
         self._lost = (self._lost | lost) - gained
+        self._block(gained)
+
+    def mark(self) -> None:
+        """Queue the data points that are no longer blocked; all peers' claims must be known."""
+        if not self._informed:
+            self._informed = True
+            self._infer()
+        self._lost = {one for one in self._lost if any(self._holders(one))}
+        for system, datum in [one for one in self._blocked if self._obstacle(*one) is None]:
+            del self._blocked[system, datum]
+            if system in self._systems:
+                self._systems[system].mark((datum,))
+
+    def _infer(self) -> None:
+        """Assume that each claimed data point which is no longer configured has been renamed."""
+        systems = self._config.systems
+        if lost := {
+            ResourceSlot(resource_of(datum), name, datum)
+            for name, datum in self._cluster_view.claimed()
+            if name not in systems or datum not in systems[name].points
+        }:
+            self._lost |= lost
+            self._block(one for system in systems.values() for one in slots(system))
+
+    def _block(self, gained: Iterable[ResourceSlot]) -> None:
         former: dict[str, list[ResourceSlot]] = {}
         for one in sorted(self._lost):
             former.setdefault(one.resource, []).append(one)
         for one in sorted(gained):
             if one.resource in former:
                 self._blocked.setdefault(one[1:], []).extend(former[one.resource])
-
-    def mark(self) -> None:
-        """Queue the data points that are no longer blocked; all peers' claims must be known."""
-        self._lost = {one for one in self._lost if any(self._holders(one))}
-        for system, datum in [one for one in self._blocked if self._obstacle(*one) is None]:
-            del self._blocked[system, datum]
-            if system in self._systems:
-                self._systems[system].mark((datum,))
 
     def _concerns(self, system: str) -> bool:
         return any(name == system for name, _ in self._blocked)

@@ -1,4 +1,4 @@
-"""Live changes that move a resource whose release is slow."""
+"""Moves that must wait for a slow or failing release, mostly after a live change."""
 
 import itertools
 
@@ -118,6 +118,36 @@ class SuccessionTests(VerdictCase):
         world.start("n1")
         world.run(12)
         assert_that(hosts(world), equal_to(["n0"]))
+
+    def test_next_owner_restarts(self):
+        """It has not seen the change, and infers it from the claim under the former name."""
+        both, without = cluster([["x"], ["y"]], ["ip", "db"]), cluster([["y"]], ["db"])
+        again = demoted(cluster([["x"], ["y"]], ["web", "db"]))
+        for steps in (("again", None), ("without", None, "again")):
+            world = self.healthy(both, without=without, again=again)
+            world["n0"].failing.add(("down", "x"))
+            for file in steps:
+                if file is None:
+                    world["n1"].kill()
+                    world.start("n1")
+                else:
+                    world.change(Method.APPLY, file)
+                world.run(5)
+            assert_that(hosts(world), equal_to(["n0"]), str(steps))
+            world["n0"].failing.clear()
+            world.run_until(lambda world=world: hosts(world) == ["n1"], 40)
+
+    def test_failback_waits_for_the_cleanup(self):
+        """A node cannot request a lease before its `down` has succeeded, so the owner stays."""
+        world = self.healthy(cluster([["x"]], exclusive=True))
+        world["n0"].leave()
+        world.run(3)
+        world["n0"].failing.add(("down", "x"))
+        world.start("n0")
+        world.run(8)
+        assert_that(hosts(world), equal_to(["n1"]))
+        world["n0"].failing.clear()
+        world.run_until(lambda: hosts(world) == ["n0"], 20)
 
     def test_same_name_in_an_unchanged_system(self):
         """It is a different resource, so a failing release does not block its failover."""

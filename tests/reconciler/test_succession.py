@@ -26,6 +26,9 @@ class View:
     def present_claimants(self, *point):
         return {"peer": self.claims[point]} if point in self.claims else {}
 
+    def claimed(self):
+        return list(self.claims)
+
     def differing(self):
         return ["peer"] if self.behind else []
 
