@@ -237,7 +237,7 @@ class Node(OrderedService):
                 stop=parts.state_hooks.abort,
                 switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
             ),
-            Component("impairments", start=reporter.run, stop=reporter.stop, switch=reporter.run),
+            Component("impairments", start=reporter.start, stop=reporter.stop, switch=reporter.run),
             # Last, so that the first packet carries this node's claims (R4), and so that every
             # other component still runs while the node hands over its resources (R5).
             Component(

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config, System
+from flip.config.declarations import ONE_OWNER
 from flip.config.resources import changed_slots
 from flip.membership.roster import Change
 from flip.monitoring.move_causes import Cause
@@ -56,6 +57,8 @@ class Handovers:
         self._losses = losses
         self._added: dict[str, dict[str, float]] = {}  # when, by system and data point
         self._reconfigured: dict[str, float] = {}  # by system
+        self._narrowed: dict[str, float] = {}  # by system: when it ceased to be replicated
+        self._activated = -math.inf  # when a running member last changed its configuration
         self._turned: dict[str, float] = {}  # by member: when its status or eligibility changed
         # By member: when its run began or joined, or its configuration changed.
         self._started = {config.id: clock.seconds()}
@@ -68,6 +71,8 @@ class Handovers:
         before, after = change.record_before, change.record
         if after is not None and _starts(before, after):
             self._started[change.member] = self._clock.seconds()
+            if before is not None and before.boot == after.boot:
+                self._activated = self._clock.seconds()
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
@@ -89,6 +94,8 @@ class Handovers:
             }
             if system != old or config.servers_of(name) != before.servers_of(name):
                 self._reconfigured[name] = now
+            if old is not None and old.type not in ONE_OWNER and system.type in ONE_OWNER:
+                self._narrowed[name] = now
 
     def of(self, system: System) -> Transitions:
         """Return the transitions of a system that have not yet lasted longer than they should."""
@@ -110,17 +117,19 @@ class Handovers:
                     overdue.add(datum)
             elif loss.since is not None and loss.since > began and reason in PLANNED:
                 moving[datum] = None if reason in REQUESTED else loss.owner
-        reconfigured = self._reconfigured.get(system.name, -math.inf)
-        if reconfigured > now - gossip:
+        narrowed = self._narrowed.get(system.name, -math.inf)
+        if narrowed > now - gossip:
             overtaken.update(system.data)  # former replicas have yet to begin their releases
         return Transitions(
             moving,
             releasing,
             frozenset(overtaken),
             frozenset(id for id, at in self._turned.items() if at > began),
-            reconfigured > began,
+            self._reconfigured.get(system.name, -math.inf) > began,
             frozenset(overdue),
             frozenset(id for id, at in self._started.items() if at > began),
+            narrowed > began,
+            self._activated > now - gossip,
         )
 
 

@@ -60,6 +60,8 @@ class Transitions(NamedTuple):
     :ivar reconfigured: whether the system's configuration has just changed.
     :ivar overdue: the data points whose release should have ended by now.
     :ivar starting: the nodes that have just started or been reconfigured, and may still clean up.
+    :ivar narrowed: whether the system was replicated until its latest change.
+    :ivar activating: whether a running node has just activated a configuration, as others will.
     """
 
     moving: Mapping[str, str | None] = MappingProxyType({})
@@ -69,6 +71,8 @@ class Transitions(NamedTuple):
     reconfigured: bool = False
     overdue: frozenset[str] = frozenset()
     starting: frozenset[str] = frozenset()
+    narrowed: bool = False
+    activating: bool = False
 
 
 class Assessment(NamedTuple):
@@ -90,7 +94,7 @@ def verdict(
     :param configured: the configuration as written, which also has servers that are not members.
     :param hosts: the servers of both.
     """
-    now = _Cluster(config, hosts, None)
+    now = _Cluster(config, configured, hosts)
     data = {
         name: _service(now, config.systems.get(name, system), transitions.get(name, Transitions()))
         for name, system in {**configured.systems, **config.systems}.items()
@@ -101,10 +105,11 @@ def verdict(
         if system.data and sum(name in one.systems for one in configured.servers.values()) > 1
     ]
     risks: dict[tuple[AlarmCode, str], Alarm] = {}
+    activating = any(one.activating for one in transitions.values())
     # Owners first: a message about the loss of an idle host would be less helpful.
     order = sorted(now.running, key=lambda id: not any(hosts[id].claims.values()))
     for lost in order if redundant else ():
-        after = _Cluster(config, hosts, lost)
+        after = _Cluster(config, configured, hosts, lost, activating=activating)
         for system in redundant:
             if (risk := after.obstacle(system)) is not None:
                 risks.setdefault((risk.code, risk.subject), risk)
@@ -120,10 +125,12 @@ def _peer_failures(
             continue  # it has more detailed alarms of its own
         action = f"See 'flip status' on {id}"
         if contested := sorted(datum for _, datum in host.impairments.defects.contested):
-            text = f"a different host also answers for {few(contested, NAMED)}, held by {id}"
+            text = (
+                f"a different host also answers for an address of {few(contested, NAMED)} on {id}"
+            )
             yield Alarm(AlarmCode.ADDRESS_CONFLICT, text, id, action=action)
         if stray := sorted(datum for _, datum in host.impairments.defects.stray):
-            text = f"{id} has {few(stray, NAMED)}, but flip did not add it there"
+            text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
             yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
         if host.impairments.failed_program:
             text = f"a hook or notify script has failed on {id}"
@@ -183,6 +190,7 @@ def _unless_failed(cluster: _Cluster, system: System, transitions: Transitions) 
         },
         arriving=transitions.arriving - ids,
         reconfigured=False,
+        narrowed=False,
     )
 
 
@@ -197,13 +205,18 @@ def _of(system: System, points: Iterable[Point]) -> set[str]:
 
 def _twice(cluster: _Cluster, system: System, transitions: Transitions) -> list[str]:
     """Return the data points that several hosts hold, or have failed to clean up in time."""
-    cleaning = cluster.hosts if transitions.reconfigured else transitions.starting
-    holders = Counter(
-        datum
-        for id, host in cluster.hosts.items()
-        for datum, phase in host.claims.get(system.name, {}).items()
-        if phase is Phase.HELD or (phase is Phase.RELEASING and id not in cleaning)
-    )
+    holders: Counter[str] = Counter()
+    for id, host in cluster.hosts.items():
+        # A starting node also runs `down` as a precaution, for resources that it never had.
+        real = _of(system, host.impairments.defects.leftover)
+        cleaning = id in transitions.starting
+        holders.update(
+            datum
+            for datum, phase in host.claims.get(system.name, {}).items()
+            if phase is Phase.HELD
+            or (datum in real and not transitions.narrowed)
+            or (phase is Phase.RELEASING and not (cleaning or transitions.narrowed))
+        )
     # The claims of an absent server are unknown, but its answers on the link are not. While all
     # servers are present, an answer can also come from a router that proxies ARP.
     absent = any(host.absence for host in cluster.hosts.values())
@@ -234,26 +247,35 @@ class _Cluster:
 
     Only direct links count, because lease requests and the initial sync take no detour.
 
+    :param activating: assume that every node is about to run the highest configuration.
     :ivar running: the members that take part, in placement order.
     """
 
-    def __init__(self, config: Config, hosts: Mapping[str, ServerView], lost: str | None) -> None:
+    def __init__(
+        self,
+        config: Config,
+        configured: Layout,
+        hosts: Mapping[str, ServerView],
+        lost: str | None = None,
+        *,
+        activating: bool = True,
+    ) -> None:
         self.hosts = hosts
         self.running = {
             id: hosts[id] for id in config.servers if hosts[id].absence is None and id != lost
         }
         self._config = config
+        self._configured = configured
         self._lost = lost
         self._cut: dict[str, set[str]] = {}
         for id, host in self.running.items():
             for peer in host.impairments.indirect & self.running.keys():
                 self._cut.setdefault(id, set()).add(peer)
                 self._cut.setdefault(peer, set()).add(id)
-        # Only the nodes with the highest configuration acquire anything (R7). In the present, a
-        # difference is also part of every planned change.
+        # Only the nodes with the highest configuration acquire anything (R7).
         ranks = {id: rank(host.record) for id, host in self.running.items() if host.record}
         highest = max(ranks.values(), default=None)
-        self._outdated = {id for id, one in ranks.items() if one != highest and lost is not None}
+        self._outdated = {id for id, one in ranks.items() if one != highest and not activating}
         self._confirmed = sum(host.confirmed for host in hosts.values())
         self._quorate = {id for id in self.running if self._has_quorum(id)}
 
@@ -355,8 +377,8 @@ class _Cluster:
 
     def _unable(self, system: System) -> Iterator[str]:
         for id, host in self.hosts.items():
-            outside = id not in self._config.servers  # it may list the system
-            if id == self._lost or not (outside or id in self._config.servers_of(system.name)):
+            server = self._config.servers.get(id) or self._configured.servers.get(id)
+            if id == self._lost or server is None or system.name not in server.systems:
                 continue
             if host.absence is not None:
                 yield f"{id} {host.absence}"

@@ -25,12 +25,14 @@ class Defects(NamedTuple):
     :ivar failing: the last hook has failed.
     :ivar contested: held, and a different host also answers for the VIP.
     :ivar stray: the host answers for the VIP, although flip has not added it.
+    :ivar leftover: it had the resource and has yet to release it, but a peer holds it already.
     """
 
     missing: frozenset[Point] = frozenset()
     failing: frozenset[Point] = frozenset()
     contested: frozenset[Point] = frozenset()
     stray: frozenset[Point] = frozenset()
+    leftover: frozenset[Point] = frozenset()
 
 
 class Impairments(NamedTuple):

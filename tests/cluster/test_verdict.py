@@ -174,7 +174,7 @@ class LossTests(VerdictCase):
         newer = world.configure(system(type="failover", data=[ONE]) | {"config_version": 1})
         for id in ("flip1", "flip2"):
             world.reload(id, newer)
-        world.run(2)
+        world.run(3)
         assert_that(text(world, "flip2", "no-standby"), contains_string("flip runs an outdated"))
 
     def test_no_standby_configured(self):
@@ -314,6 +314,29 @@ class ServiceTests(VerdictCase):
         world.heal()
         world.run(6)
         assert_that(codes(world, "flip2", "critical"), equal_to({"split-brain"}))
+
+    def test_leftover_of_a_killed_daemon(self):
+        """Unlike a precautionary cleanup, it is a second copy until `down` has ended."""
+        world = self.healthy(system(failback="manual", hook_timeout=30000))
+        world["flip1"].hook_time = Uniform(20.0, 20.0)
+        world["flip1"].kill()
+        world.await_served("flip", {ONE, TWO}, 10)
+        world.start("flip1")
+        world.run(1)
+        for id in world.machines:
+            assert_that(data(world, id)["twice"], equal_to([TWO]), id)
+
+    def test_partition_just_after_a_change(self):
+        settings = {"failback": "manual", "hook_timeout": 30000}
+        world = self.healthy(system(**settings), changed=system(**settings, delay=1))
+        world.change(Method.APPLY, "changed")
+        world.run(1)
+        world["flip1"].hook_time = Uniform(20.0, 20.0)
+        world.cut(["flip1"], ["flip", "flip2"])
+        world.run(8)
+        world.heal()
+        world.run(5)
+        assert_that(data(world, "flip2")["twice"], equal_to([TWO]))
 
     def test_failed_program_on_a_peer(self):
         world = self.healthy(system(on_acquire="acquire"))
@@ -474,7 +497,31 @@ class HandoverTests(VerdictCase):
             system(type="failover", data=[TWO, ONE, "x"]) | {"config_version": 1}
         )
         world.reload("flip2", newer)
-        assert_that(self.watch(world, 1, "critical"), empty())
+        assert_that(self.watch(world, 1) - {"config-mismatch"}, empty())
+
+    def test_surplus_replica(self):
+        """It is no split brain while a system that is no longer replicated releases it."""
+        world = self.slow(system(type="replicate"), changed=system())
+        world.change(Method.APPLY, "changed")
+        assert_that(self.watch(world, 8), empty())
+
+    def test_surplus_replica_that_cannot_be_released(self):
+        world = self.healthy(system(type="replicate"), changed=system())
+        world["flip"].failing.add(("down", TWO))
+        world.change(Method.APPLY, "changed")
+        world.run(4)
+        assert_that(data(world, "flip2")["twice"], equal_to([TWO]))
+
+    def test_peers_learn_of_a_failure_at_once(self):
+        """During a handover, a node does not wait for its periodic report."""
+        for delay in (0, 1, 2):
+            world = self.healthy(trio(type="failover"))
+            world.run(delay)
+            world["n1"].failing.add(("alive", "d0"))
+            world["n1"].hook_time = Uniform(0.6, 0.6)
+            world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
+            world.run(1.2)
+            assert_that(data(world, "n2")["unserved"], equal_to(["d0"]))
 
     def test_replicas_are_released_one_by_one(self):
         """Each drained replica depends on a peer's claim on that data point."""

@@ -32,6 +32,15 @@ def cut_from(*peers, **fields):
 
 
 class VerdictTests(SynchronousTestCase):
+    def test_absent_arbiter_is_no_standby(self):
+        description = larger(3, 1)
+        description["servers"]["n2"]["systems"] = []
+        written = validated(description)
+        del description["servers"]["n2"]
+        hosts = {"n0": OWNER, "n1": DOWN, "n2": ServerView("is absent")}
+        found = verdict(validated(description), Layout(written.servers, written.systems), hosts, {})
+        assert_that(found.risks[0].message.rpartition(": ")[2], equal_to("n1 is down"))
+
     def test_unhealthy_standby(self):
         state = bytes([EligibilityState.UNFIT])
         record = Record("n1", 1, 1, Status.ACTIVE, 1, 1, b"", ineligible=("ip",), standings=state)
@@ -76,7 +85,7 @@ class VerdictTests(SynchronousTestCase):
         """A system has just changed from replicated to a single owner."""
         views = OWNER, ServerView(claims={"ip": {"d0": Phase.RELEASING}}), ServerView()
         assert_that(judge(*views)[0]["twice"], equal_to(["d0"]))
-        assert_that(judge(*views, transitions=Transitions(reconfigured=True))[0]["twice"], empty())
+        assert_that(judge(*views, transitions=Transitions(narrowed=True))[0]["twice"], empty())
 
     def test_claim_that_overtook_the_release(self):
         views, overtaken = (OWNER, OWNER, ServerView()), Transitions(overtaken=frozenset({"d0"}))
