@@ -89,13 +89,21 @@ def routine(rng, config):
 
 
 def changed(rng, config):
-    """Return the configuration with one more data point or one more server."""
+    """Return the configuration with a new data point, server, system name or server order."""
     config = copy.deepcopy(config)
-    count, systems = len(config["servers"]), config["cluster"]["system"]
-    if rng.random() < 0.5 or "quorum" in config or "witness" in config:
+    servers, systems = config["servers"], config["cluster"]["system"]
+    kind = rng.choice(["data", "server", "server", "name", "order"])
+    if kind == "server" and not {"quorum", "witness"} & config.keys():
+        servers[f"n{len(servers)}"] = server(len(servers), rng.choice([[], sorted(systems)]))
+    elif kind in ("server", "data"):
         systems["s"]["data"].append("198.18.9.1")
     else:
-        config["servers"][f"n{count}"] = server(count, rng.choice([[], sorted(systems)]))
+        for priority, one in enumerate(rng.sample(list(servers.values()), len(servers))):
+            one["priority"] = priority
+    if kind == "name" and "provider" not in systems["s"]:  # a simulated VIP keeps its first name
+        systems["renamed"] = systems.pop("s")
+        for one in servers.values():
+            one["systems"] = ["renamed" if name == "s" else name for name in one["systems"]]
     return config
 
 
