@@ -59,7 +59,7 @@ class Handovers:
         self._reconfigured: dict[str, float] = {}  # by system
         self._narrowed: dict[str, float] = {}  # by system: when it ceased to be replicated
         self._activated = -math.inf  # when a running member last changed its configuration
-        self._turned: dict[str, float] = {}  # by member: when its status or eligibility changed
+        self._turned: dict[str, float] = {}  # by member: when its `_role` changed
         # By member: when its run began or joined, or its configuration changed.
         self._started = {config.id: clock.seconds()}
 
@@ -148,4 +148,4 @@ def _starts(before: Record | None, after: Record) -> bool:
 
 
 def _role(record: Record | None) -> object:
-    return record and (record.status, record.ineligible, record.standings)
+    return record and (record.status, record.ineligible, record.standings, record.config_digest)

@@ -56,7 +56,7 @@ class Transitions(NamedTuple):
     :ivar releasing: the owners that have started a release, and serve until it ends. Any other
         releasing claim is the cleanup after a failed `alive` or an earlier run.
     :ivar overtaken: the data points for which news of a release may still be on its way.
-    :ivar arriving: the nodes that have just become active or eligible.
+    :ivar arriving: the nodes that have just become active or eligible, or been reconfigured.
     :ivar reconfigured: whether the system's configuration has just changed.
     :ivar overdue: the data points whose release should have ended by now.
     :ivar starting: the nodes that have just started or been reconfigured, and may still clean up.
@@ -158,9 +158,12 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
     else:
         replicas = cluster.replicas(system)
         moving = set(gaps if transitions.reconfigured and replicas else ())
-        for id in () if transitions.reconfigured else replicas:
+        for id in replicas:
             lacking = [one for one in system.data if one in anywhere and one not in served[id]]
-            if lacking and id not in transitions.arriving:
+            if transitions.reconfigured or id in transitions.arriving:
+                lost = _of(system, cluster.hosts[id].impairments.defects.missing)
+                lacking = [one for one in lacking if one in lost]
+            if lacking:
                 incomplete[id] = lacking
     return {
         "points": len(system.data),

@@ -292,6 +292,15 @@ class ServiceTests(VerdictCase):
         world.run(4)
         assert_that(codes(world, "flip2"), empty())
 
+    def test_new_replica_goes_missing(self):
+        """The time that a returning node gets to acquire does not cover what it has lost since."""
+        settings = {"verify": "verify", "check_interval": 1000, "hook_timeout": 30000}
+        world = self.healthy(system(type="replicate", **settings))
+        world["flip"].hook_time = Uniform(3.0, 3.0)
+        world["flip"].take_away(("ip", ONE))
+        world.run_until(lambda: ONE in world["flip"].held(), 20)  # `alive` has started
+        assert_that(codes(world, "flip", "critical"), equal_to({"replica-missing"}))
+
     def test_address_that_cannot_be_restored(self):
         """The only server of an exclusive system keeps its claim and its lease."""
         description = trio()
@@ -477,6 +486,14 @@ class HandoverTests(VerdictCase):
         world.run(0.5)
         assert_that(data(world, "flip2")["twice"], empty())
 
+    def test_replica_released_under_a_newer_configuration(self):
+        world = self.healthy(system(type="replicate"))
+        world.run(15)
+        world.reload("flip", world.configure(system() | {"config_version": 1}))
+        world.await_served("flip", {ONE}, 1)
+        world.run(0.1)
+        assert_that(data(world, "flip2")["incomplete"], empty())
+
     def flashes(self, world, seconds):
         """Return the answers that were "no" on any node, after any step of the simulation."""
         seen, end = set(), world.now + seconds
@@ -515,7 +532,7 @@ class HandoverTests(VerdictCase):
     def test_peers_learn_of_a_failure_at_once(self):
         """During a handover, a node does not wait for its periodic report."""
         for delay in (0, 1, 2):
-            world = self.healthy(trio(type="failover"))
+            world = self.healthy(trio(type="failover", data=["d0"]))
             world.run(delay)
             world["n1"].failing.add(("alive", "d0"))
             world["n1"].hook_time = Uniform(0.6, 0.6)
