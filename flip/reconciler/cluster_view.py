@@ -286,11 +286,15 @@ class ClusterView:
                     found[id] = max(phase, found.get(id) or phase, key=STRENGTH.index)
         return found | self._silent(system) if self._unknown else found
 
+    def unknown(self) -> set[str]:
+        """Return the present peers whose claims are unknown."""
+        return self._unknown - self._roster.absent
+
     def _silent(self, system: str) -> dict[str, Phase | None]:
         """Return the present peers of a system whose claims are unknown."""
         found = self._wildcards.get(system)
         if found is None:
-            unknown = self._unknown - self._roster.absent
+            unknown = self.unknown()
             found = self._wildcards[system] = {
                 id: None for id in self._servers[system] if id in unknown
             }

@@ -141,6 +141,12 @@ class ResourceTable:
                 if not stays and holding.running is None:
                     holding.stop_waiting()
                     del self.holdings[datum]
+                elif holding.running is not None and holding.outdated is None:
+                    # This cleanup would undo the `alive` of a data point that has gained a member.
+                    members, config = made[datum]
+                    if not stays or members != self.present(datum)[0]:
+                        old = Held(system.name, datum, Phase.UNSURE, down, config, members)
+                        holding.outdated = old
             elif holding.outdated is not None:
                 if stays and self._is_present(holding.outdated) and not leaves_provider:
                     holding.outdated = None  # the change was reverted

@@ -25,7 +25,7 @@ class Succession:
         self._systems = systems
         self._cluster_view = cluster_view
         self._lost: set[ResourceSlot] = set()  # until no peer can be releasing them
-        self._blocked: dict[Point, list[ResourceSlot]] = {}
+        self._blocked: dict[Point, set[ResourceSlot]] = {}
         self._informed = False  # of the changes that preceded this run
         cluster_view.hinder(self._obstacle, self._concerns)
 
@@ -37,9 +37,9 @@ class Succession:
         self._block(gained)
 
     def mark(self) -> None:
-        """Queue the data points that are no longer blocked; all peers' claims must be known."""
+        """Queue the data points that are no longer blocked; call after the initial sync."""
         if not self._informed:
-            self._informed = True
+            self._informed = not self._cluster_view.unknown()
             self._infer()
         self._lost = {one for one in self._lost if any(self._holders(one))}
         for system, datum in [one for one in self._blocked if self._obstacle(*one) is None]:
@@ -60,17 +60,17 @@ class Succession:
 
     def _block(self, gained: Iterable[ResourceSlot]) -> None:
         former: dict[str, list[ResourceSlot]] = {}
-        for one in sorted(self._lost):
+        for one in self._lost:
             former.setdefault(one.resource, []).append(one)
         for one in sorted(gained):
             if one.resource in former:
-                self._blocked.setdefault(one[1:], []).extend(former[one.resource])
+                self._blocked.setdefault(one[1:], set()).update(former[one.resource])
 
     def _concerns(self, system: str) -> bool:
         return any(name == system for name, _ in self._blocked)
 
     def _obstacle(self, system: str, datum: str) -> str | None:
-        for former in self._blocked.get((system, datum), ()):
+        for former in sorted(self._blocked.get((system, datum), ())):
             for id in self._holders(former) if former in self._lost else ():
                 return f"{id} must first release {former.datum} of {former.system}"
         return None
@@ -83,3 +83,4 @@ class Succession:
         for id, phase in view.present_claimants(former.system, former.datum).items():
             if not remains or phase is Phase.RELEASING or id in view.differing():
                 yield id
+        yield from sorted(view.unknown())

@@ -2,7 +2,7 @@
 
 import itertools
 
-from hamcrest import assert_that, contains_string, empty, equal_to, less_than
+from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, less_than
 
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
@@ -119,6 +119,21 @@ class SuccessionTests(VerdictCase):
         world.run(12)
         assert_that(hosts(world), equal_to(["n0"]))
 
+    def test_unrelated_change_during_the_wait(self):
+        """It makes the old owner's claims unreadable for a moment, which does not end them."""
+        steps = [["x", "y"], ["z"]], [["y"], ["z", "x"]], [["new", "y"], ["z", "x"]]
+        first, moved, more = (cluster(data, ["ip", "web"]) for data in steps)
+        for description in (first, moved, more):
+            description["servers"]["n0"]["systems"] = ["ip"]
+        files = {"moved": moved, "more": more}
+        for seed in range(2):
+            world = self.healthy(first, seed, **files)
+            world["n0"].failing.add(("down", "x"))
+            for file in files:
+                world.change(Method.APPLY, file)
+                world.run(2)
+            assert_that(hosts(world), equal_to(["n0"]))
+
     def test_next_owner_restarts(self):
         """It has not seen the change, and infers it from the claim under the former name."""
         both, without = cluster([["x"], ["y"]], ["ip", "db"]), cluster([["y"]], ["db"])
@@ -136,6 +151,21 @@ class SuccessionTests(VerdictCase):
             assert_that(hosts(world), equal_to(["n0"]), str(steps))
             world["n0"].failing.clear()
             world.run_until(lambda world=world: hosts(world) == ["n1"], 40)
+
+    def test_cleanup_under_the_former_name(self):
+        """The next owner's own `down` must not end after its `alive`, or it would undo it."""
+        for before, after in CHANGES[1:]:
+            world = self.healthy(cluster(*before), changed=demoted(cluster(*after)))
+            world["n1"].leave()
+            world.run(2)
+            world["n1"].hook_time = Uniform(2.9, 2.9)
+            world.start("n1")
+            world.run_until(lambda world=world: world["n1"].running_hooks, 10)
+            world["n1"].hook_time = Uniform(STEP, STEP)
+            began = world.now
+            world.change(Method.APPLY, "changed")
+            world.run_until(lambda world=world: "n1" in hosts(world), 15)
+            assert_that(world.now - began, greater_than(2.8), f"{before} to {after}")
 
     def test_failback_waits_for_the_cleanup(self):
         """A node cannot request a lease before its `down` has succeeded, so the owner stays."""

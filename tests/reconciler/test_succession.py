@@ -19,6 +19,7 @@ class View:
     def __init__(self):
         self.claims = {}
         self.behind = False
+        self.unreadable = set()
 
     def hinder(self, obstacle, concerns):
         self.blocks = lambda name, datum: concerns(name) and obstacle(name, datum) is not None
@@ -28,6 +29,9 @@ class View:
 
     def claimed(self):
         return list(self.claims)
+
+    def unknown(self):
+        return self.unreadable
 
     def differing(self):
         return ["peer"] if self.behind else []
@@ -63,6 +67,14 @@ class SuccessionTests(SynchronousTestCase):
         self.succession.mark()
         self.view.claims["ip", "x"] = Phase.RELEASING
         assert_that(not self.view.blocks("ip", "y"))
+
+    def test_former_name_that_is_learnt_late(self):
+        self.changed(NEW)
+        self.view.unreadable = {"peer"}
+        self.succession.mark()
+        self.view.unreadable, self.view.claims = set(), {("old", "x"): Phase.RELEASING}
+        self.succession.mark()
+        assert_that(self.view.blocks("new", "x"))
 
     def test_data_point_that_was_added_again(self):
         """It does not wait for itself: the ordinary rules about claims apply."""
