@@ -11,7 +11,7 @@ one of those members may be acquired, because that `down` would remove it again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, islice
 
 from twisted.internet.defer import Deferred, gatherResults
@@ -20,6 +20,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.config import System
 from flip.journal.journal import Held, Journal
 from flip.log import LISTED, Logger
+from flip.membership.roster import Claims
 from flip.programs.call import Hook, HookCall, HookResult, pause
 from flip.programs.runner import Runner
 from flip.reconciler.attempts import attempt
@@ -185,6 +186,7 @@ class Overlap:
         self._orphaned = orphaned
         self._hooks = hooks
         self._waiting: dict[Point, list[Point]] = {}
+        self._groups: list[Held] = []  # as recorded, possibly under an earlier configuration
 
     def remember(self, held: Iterable[Held]) -> dict[str, list[Held]]:
         """Register the journal's records; those that are no longer configured become orphans.
@@ -203,7 +205,8 @@ class Overlap:
         self._remember([*left, *(one for recorded in known.values() for one in recorded)])
         return known
 
-    def _remember(self, recorded: Iterable[Held]) -> None:
+    def _remember(self, recorded: Sequence[Held]) -> None:
+        self._groups = [held for held in recorded if held.members != (held.datum,)]
         owners = {name: _owners(reconciler.system) for name, reconciler in self._systems.items()}
         alike: dict[tuple[str, ...], list[str]] = {}  # systems, by their `down` command
         for name, hooks in self._hooks.items():
@@ -229,6 +232,17 @@ class Overlap:
             for holding in reconciler.holdings.values()
         )
         self._remember([*self._orphaned.left(), *(one for one in outdated if one is not None)])
+
+    def with_members(self, claims: dict[str, Mapping[str, Phase]]) -> Claims:
+        """Add unsure claims on the members of former groups, which a peer may never have known."""
+        self._groups = [one for one in self._groups if self._is_left((one.system, one.datum))]
+        members: dict[str, dict[str, Phase]] = {}
+        for held in self._groups:
+            if held.datum in claims.get(held.system, ()):
+                members.setdefault(held.system, {}).update(
+                    dict.fromkeys(held.members, Phase.UNSURE)
+                )
+        return claims | {name: {**some, **claims[name]} for name, some in members.items()}
 
     def concerns(self, system: str) -> bool:
         """Return whether any data point of a system may be blocked."""

@@ -199,7 +199,7 @@ class Reconciler:
         self.failback.start(ticket.eligible if ticket else ())
         for name, system in self.systems.items():
             system.quarantine.start(recorded[name])
-        self._membership.amend(claims=self.claims())
+        self._membership.amend(claims=self._overlap.with_members(self.claims()))
         self._membership.roster.subscribe(self._member_changed)
         self._membership.on_touch(self._quorum_changed)
         self._membership.on_found_down(self._found_down)
@@ -212,7 +212,7 @@ class Reconciler:
         for name, system in self.systems.items():
             known = before.systems[name].points if name in before.me.systems else ()
             system.doubt([datum for datum in system.system.data if datum not in known])
-        self._membership.amend(claims=self.claims())
+        self._membership.amend(claims=self._overlap.with_members(self.claims()))
 
     def stop(self) -> None:
         """Cancel all timers and ignore further changes; running hooks are allowed to finish."""
@@ -432,7 +432,8 @@ class Reconciler:
         }
         for system in self.systems.values():
             system.dropped.clear()
-        claims, crowded = self.claims(), [name for name, one in self.systems.items() if one.crowded]
+        claims = self._overlap.with_members(self.claims())
+        crowded = [name for name, one in self.systems.items() if one.crowded]
         if self._claim_batcher.is_due(self._membership.own.claims, claims, crowded):
             self._membership.amend(claims=claims, concerns=frozenset(concerned))
         self._grants.act()

@@ -150,11 +150,13 @@ class ResourceTable:
             elif holding.outdated is not None:
                 if stays and self._is_present(holding.outdated) and not leaves_provider:
                     holding.outdated = None  # the change was reverted
+                    self._changed[datum] = holding.published
             elif holding.phase is Phase.TAKING and not holding.started:
                 pass  # no hook has run yet
             elif not stays or leaves_provider or not self._is_alike(datum, down, *made[datum]):
                 members, config = made[datum]
                 holding.outdated = Held(system.name, datum, holding.phase, down, config, members)
+                self._changed[datum] = holding.published
             elif not alike:
                 holding.again = holding.again or holding.begun or holding.phase is Phase.HELD
                 self._record(datum, holding.phase)
@@ -272,7 +274,7 @@ class ResourceTable:
 
     def _record(self, datum: str, phase: Phase) -> None:
         holding = self.holdings[datum]
-        self._changed[datum] = holding.phase
+        self._changed[datum] = holding.published
         down, (members, config) = self._down, self.present(datum)
         if holding.outdated is not None:
             call = self.down(datum, holding)
@@ -347,6 +349,12 @@ class Holding:
     took: float = 0.0
     failing_since: float = -math.inf
     missing: bool = False
+
+    @property
+    def published(self) -> Phase | None:
+        """The phase that peers see, who wait for the release of an outdated acquisition."""
+        doomed = self.phase is Phase.TAKING and self.outdated is not None
+        return Phase.RELEASING if doomed else self.phase
 
     def reset_backoff(self) -> bool:
         """Clear the failure count, so that a retry is due now; return whether a hook had failed."""

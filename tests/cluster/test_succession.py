@@ -7,6 +7,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.method import Method
+from tests.cluster import change_sequences
 from tests.cluster.case import larger
 from tests.cluster.test_verdict import VerdictCase, codes
 from tests.samples import sampled
@@ -68,6 +69,12 @@ class SuccessionTests(VerdictCase):
         for machine in world.machines.values():
             machine.hook_time = Uniform(hook, hook)
         return world
+
+    @sampled((*range(60), 112, 164), (7, 112, 164))
+    def test_random_sequences(self, seeds):
+        """See `change_sequences`."""
+        for seed in seeds:
+            assert_that(change_sequences.play(seed), empty(), f"seed {seed}")
 
     @sampled(CASES, FEW)
     def test_one_host_and_no_lease_wait(self, cases):
