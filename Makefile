@@ -99,8 +99,9 @@ $(STAMP): setup.py pyproject.toml
 		echo '    apt install python3-venv'; \
 		exit 1; }
 	$(PYTHON) -m venv $(VENV)
-	$(BIN)/pip install --quiet --disable-pip-version-check -e '.[test]'
-	@$(BIN)/python -m compileall -q flip  # or every start compiles, if bytecode is not written
+	$(BIN)/pip install --quiet --disable-pip-version-check --no-compile -e '.[test]'
+	@# Unlike pip, use every processor, and skip Twisted's own tests.
+	@$(BIN)/python -m compileall -q -j 0 -x '/twisted/(.*/)?test/' flip $(VENV)/lib > /dev/null || true
 	@$(BIN)/twistd --help > /dev/null  # lets Twisted cache where its plugins are
 	@touch $(STAMP)
 

@@ -179,10 +179,11 @@ def used(tree: ast.Module) -> Iterator[tuple[str, int]]:
             for alias in node.names:
                 names[alias.asname or alias.name] = f"{node.module}.{alias.name}"
     for node in ast.walk(tree):
-        if isinstance(node, ast.Attribute | ast.Name):
-            first, _, rest = ast.unparse(node).partition(".")
-            if first in names:
-                yield ".".join(filter(None, (names[first], rest))), node.lineno
+        first, attributes = node, []
+        while isinstance(first, ast.Attribute):
+            first, attributes = first.value, [first.attr, *attributes]
+        if isinstance(first, ast.Name) and first.id in names:
+            yield ".".join((names[first.id], *attributes)), node.lineno
 
 
 class LayerTests(SynchronousTestCase):

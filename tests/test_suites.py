@@ -32,7 +32,7 @@ class SuiteTests(SynchronousTestCase):
         assert_that(both, has_item("tests.cluster.test_story.StoryTests.test_killed"))
         assert_that(both, has_item("tests.wire.test_messages.NonsenseTests.test_values"))
         assert_that(set(REAL_FAILOVERS) - set(quick), empty())
-        assert_that(quick, has_item(self.id()))
+        assert_that(slow, has_item(self.id()))
 
     def test_names(self):
         """Every name in the lists selects a test."""

@@ -306,6 +306,7 @@ class DaemonTests(TapTestCase):
         self.patch(daemon._hooked, "start", lambda reconciler: None)
         daemon.node.parts = SimpleNamespace(reconciler=None, notifiers=[], hooked=[])
         self.addCleanup(gc.unfreeze)
+        self.patch(gc, "collect", lambda: 0)  # it would take seconds in a process with all tests
         daemon.startService()
         assert_that(gc.get_freeze_count(), greater_than(10_000))
 

@@ -335,9 +335,10 @@ class ManyTests(ClusterTestCase):
         )
         return world
 
-    def test_sweep_ends(self) -> None:
+    @sampled(50, small=20)
+    def test_sweep_ends(self, count) -> None:
         """The doubt about one dead member does not make everybody probe everybody for ever (S1)."""
-        world = self.settled(50)
+        world = self.settled(count)
         world.run(5)
         idle = packets(world, 5)
         world["n7"].kill()
@@ -345,7 +346,7 @@ class ManyTests(ClusterTestCase):
         assert_that(
             [m.state("n7") for m in world.machines.values() if m.node], only_contains(State.DOWN)
         )
-        assert_that(death, less_than(49 * 150))
+        assert_that(death, less_than((count - 1) * 150))
         # Everybody goes on looking for it in turn, and that is all.
         assert_that(packets(world, 5), less_than(1.3 * idle))
 

@@ -159,9 +159,10 @@ class SuccessionTests(VerdictCase):
             world["n0"].failing.clear()
             world.run_until(lambda world=world: hosts(world) == ["n1"], 40)
 
-    def test_cleanup_under_the_former_name(self):
+    @sampled(CHANGES[1:], (RENAMED, UNGROUPED))
+    def test_cleanup_under_the_former_name(self, changes):
         """The next owner's own `down` must not end after its `alive`, or it would undo it."""
-        for before, after in CHANGES[1:]:
+        for before, after in changes:
             world = self.healthy(cluster(*before), changed=demoted(cluster(*after)))
             world["n1"].leave()
             world.run(2)

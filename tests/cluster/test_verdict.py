@@ -20,6 +20,14 @@ from tests.samples import sampled
 
 PAIR = larger(2, 2, witness={"ping": ["10.0.0.254"]})
 SLOW = Uniform(3.0, 3.0)
+MANY = [f"d{number}" for number in range(12)]
+EDITS = (  # the settings of a system, before and after
+    ({"data": MANY}, {"data": [*MANY, "new"]}),
+    ({"data": MANY}, {"data": MANY[1:]}),
+    ({"type": "replicate"}, {}),
+    ({}, {"type": "replicate"}),
+    ({}, {"exclusive": True}),
+)
 
 
 def trio(count=3, **settings):
@@ -80,7 +88,7 @@ class VerdictCase(ClusterTestCase):
 
 
 class PropertyTests(VerdictCase):
-    @sampled(range(100), range(8))
+    @sampled(range(100), range(4))
     def test_ok_means_that_any_host_can_be_stopped(self, seeds):
         """See `stable_states`; and if nothing is wrong, every node reports OK."""
         for seed in seeds:
@@ -455,20 +463,10 @@ class HandoverTests(VerdictCase):
         assert_that(self.watch(world, 10, "critical"), empty())
         assert_that("new" in world["flip"].held() | world["flip1"].held())
 
-    @sampled(range(5))
-    def test_no_moment_of_a_change_is_critical(self, seeds):
+    @sampled(list(itertools.product(range(5), EDITS)), [(0, EDITS[0]), (0, EDITS[2])])
+    def test_no_moment_of_a_change_is_critical(self, cases):
         """Nodes activate a revision at different times, and cannot read each other's claims."""
-        many = [f"d{number}" for number in range(12)]
-        for seed, (before, after) in itertools.product(
-            seeds,
-            (
-                ({"data": many}, {"data": [*many, "new"]}),
-                ({"data": many}, {"data": many[1:]}),
-                ({"type": "replicate"}, {}),
-                ({}, {"type": "replicate"}),
-                ({}, {"exclusive": True}),
-            ),
-        ):
+        for seed, (before, after) in cases:
             world = self.healthy(system(**before), seed, changed=system(**after))
             world.change(Method.APPLY, "changed")
             seen = self.flashes(world, 0.5)

@@ -21,16 +21,15 @@ SLOW = (
     # Tools and sizes, rather than rules of the daemon.
     "tests.cli.test_init.KernelTests",
     "tests.cli.test_main.ProcessTests.test_simulated_alarms",
-    "tests.cli.test_simulate.ApplyTests",
-    "tests.cli.test_simulate.OneRunTests.test_every_fault",
-    "tests.cli.test_simulate.PictureTests",
-    "tests.cli.test_simulate.RepeatTests",
-    "tests.cli.test_simulate.ScaleTests",
+    "tests.cli.test_simulate",
     "tests.cluster.test_crowd.LaggingNodeTests",
     "tests.config.test_growth",
     "tests.hooks.test_examples",
     "tests.process.test_log_noise",
+    "tests.test_suites",
+    "tests.test_troubleshooting.TroubleshootingTests.test_quoted_messages",
     "tests.test_version.BuildTests",
+    "tests.web.test_prometheus.PrometheusTests.test_rules",
 )
 # Exceptions: failovers of real processes and, as root, of real addresses.
 REAL_FAILOVERS = (
