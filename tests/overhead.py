@@ -21,23 +21,30 @@ from twisted.trial import _synctest
 from tests.samples import SMALL
 
 GARBAGE = 100_000  # allocations between garbage collections; Python's default is 700
+WITHIN_A_TEST = 10 * GARBAGE
 
 
 def reduce_overhead():
     """Tune this process for running tests."""
-    gc.set_threshold(GARBAGE)
+    gc.set_threshold(WITHIN_A_TEST)
     atexit.register(gc.freeze)  # or the exit spends seconds on garbage
     # Each worker has a new working directory, in which it would compute the Unicode tables again.
     set_hypothesis_home_dir(Path(__file__).parent.parent / ".hypothesis")
     # trial resets every module's warning registry before each test. It also changes the warning
     # filters, which has had the same effect since Python 3.4.
-    _synctest._setWarningRegistryToNone = lambda modules: None
+    _synctest._setWarningRegistryToNone = lambda modules: collect_between_tests()
     argparse._ = lambda message: message  # it searches the disk for a translation of each one
     if SMALL:
         # Hypothesis parses all of flip to draw its constants, in 2.5 % of the values.
         providers._get_local_constants = lambda: providers._local_constants
     if Path(sys.argv[0]).name == "workertrial.py":
         forward_only_errors()
+
+
+def collect_between_tests():
+    """Collect garbage while no simulated cluster is alive, so that none is scanned repeatedly."""
+    if gc.get_count()[0] > GARBAGE:
+        gc.collect(0)
 
 
 def forward_only_errors():

@@ -26,6 +26,7 @@ SLOW = (
     "tests.config.test_growth",
     "tests.hooks.test_examples",
     "tests.process.test_log_noise",
+    "tests.test_layers",
     "tests.test_suites",
     "tests.test_troubleshooting.TroubleshootingTests.test_quoted_messages",
     "tests.test_version.BuildTests",
