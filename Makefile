@@ -26,7 +26,7 @@ help:            ## what there is to make
 demo: $(STAMP)   ## the README's story with real processes, sockets and hooks
 	$(BIN)/flip demo
 
-test: $(STAMP)   ## unit and cluster tests and two real failovers, in WORKERS processes
+test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS processes
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # once, not in each worker
 	FLIP_TEST_SAMPLES=small PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.quick
 

@@ -22,21 +22,20 @@ SLOW = (
     "tests.cli.test_init.KernelTests",
     "tests.cli.test_main.ProcessTests.test_simulated_alarms",
     "tests.cli.test_simulate",
-    "tests.cluster.test_crowd.LaggingNodeTests",
+    "tests.cluster.test_crowd",
+    "tests.cluster.test_story.LargerTests",
     "tests.config.test_growth",
     "tests.hooks.test_examples",
     "tests.process.test_log_noise",
+    "tests.test_documents",
     "tests.test_layers",
     "tests.test_suites",
     "tests.test_troubleshooting.TroubleshootingTests.test_quoted_messages",
     "tests.test_version.BuildTests",
     "tests.web.test_prometheus.PrometheusTests.test_rules",
 )
-# Exceptions: failovers of real processes and, as root, of real addresses.
-REAL_FAILOVERS = (
-    "tests.end_to_end.test_daemon.StoryTests.test_killed_and_back",
-    "tests.network.test_provider.LifeTests.test_life",
-)
+# Exception: a failover of real processes.
+REAL_FAILOVERS = ("tests.end_to_end.test_daemon.StoryTests.test_killed_and_back",)
 # Exceptions: the only tests that fail without certain safety rules.
 RULE_TESTS = (
     "tests.simulation.test_address_invariants.ExclusiveTests.test_margin",
