@@ -67,10 +67,12 @@ class ClusterView:
 
     :param reachable: by peer, whether it answered this node's last probe.
     :ivar divided: whether a configuration mismatch has outlasted the rollout of a revision.
+    :ivar version: increases with every change to a peer or to the configuration.
     """
 
     def __init__(self, config: Config, roster: Roster, reachable: Mapping[str, bool]) -> None:
         self.divided = False
+        self.version = 0
         self._roster = roster
         self._reachable = reachable
         self._claimants: defaultdict[str, _Claimants] = defaultdict(lambda: defaultdict(dict))
@@ -81,6 +83,7 @@ class ClusterView:
         self._configure(config)
 
     def _configure(self, config: Config) -> None:
+        self.version += 1
         self.own_rank = config.config_version, config.digest
         self._config = config
         self._servers = {name: config.servers_of(name) for name in config.systems}
@@ -164,6 +167,7 @@ class ClusterView:
             self._candidates.clear()
         if change.member == self._roster.me:
             return []
+        self.version += 1
         if _rank(change.record) != _rank(change.record_before):
             self._followers.clear()
         if change.record is not None and change.member in self._newcomers:

@@ -27,6 +27,7 @@ class Succession:
         self._lost: set[ResourceSlot] = set()  # until no peer can be releasing them
         self._blocked: dict[Point, set[ResourceSlot]] = {}
         self._informed = False  # of the changes that preceded this run
+        self._examined: int | None = None  # the version of the cluster view
         cluster_view.hinder(self._obstacle, self._concerns)
 
     def switch(self, config: Config) -> None:
@@ -38,6 +39,9 @@ class Succession:
 
     def mark(self) -> None:
         """Queue the data points that are no longer blocked; call after the initial sync."""
+        if self._examined == self._cluster_view.version:
+            return  # a pass follows every hook, and thousands of data points may be waiting
+        self._examined = self._cluster_view.version
         if not self._informed:
             self._informed = not self._cluster_view.unknown()
             self._infer()

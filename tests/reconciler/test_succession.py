@@ -19,6 +19,7 @@ class View:
     def __init__(self):
         self.claims = {}
         self.behind = False
+        self.version = 0
         self.unreadable = set()
 
     def hinder(self, obstacle, concerns):
@@ -68,10 +69,18 @@ class SuccessionTests(SynchronousTestCase):
         self.view.claims["ip", "x"] = Phase.RELEASING
         assert_that(not self.view.blocks("ip", "y"))
 
+    def test_unchanged_view_is_not_examined_again(self):
+        self.changed(OLD, NEW)
+        self.view.claims["old", "x"] = Phase.RELEASING
+        self.succession.mark()
+        self.view.present_claimants = lambda *point: self.fail("examined again")
+        self.succession.mark()
+
     def test_former_name_that_is_learnt_late(self):
         self.changed(NEW)
         self.view.unreadable = {"peer"}
         self.succession.mark()
+        self.view.version += 1
         self.view.unreadable, self.view.claims = set(), {("old", "x"): Phase.RELEASING}
         self.succession.mark()
         assert_that(self.view.blocks("new", "x"))
