@@ -133,6 +133,7 @@ class Node(OrderedService):
         self.journal.open()
         if self.journal.locked:
             self._runner.end_former()
+        memories = self._ticket.memories if self._ticket else {}
         if self._ticket is not None and not self._ticket.valid(self.reactor.seconds()):
             self._ticket = None
         self.parts = parts = self._assemble()
@@ -146,8 +147,7 @@ class Node(OrderedService):
         self.restart = GracefulRestart(
             reactor, self._rng, membership, reconciler, parts.state_hooks, self.journal, scripts
         )
-        for component in self._components():
-            component.setServiceParent(self)
+        self.add(self._components(), memories, graceful=self._ticket is not None)
         super().startService()
         if parts.adopted and reconciler.ownership.held:
             membership.refusals.ready()
@@ -162,7 +162,6 @@ class Node(OrderedService):
         )
         reporter = ImpairmentReporter(lambda: self.parts)
         ticket = self._ticket or RestartTicket(deadline=0.0)
-        roles = self._ticket.roles if self._ticket else {}
         complete = bool(self._ticket and parts.adopted and not self._ticket.state_hooks_pending)
 
         def stop_addresses() -> None:
@@ -204,6 +203,7 @@ class Node(OrderedService):
                 start=lambda: parts.reconciler.start(self._ticket),
                 stop=parts.reconciler.stop,
                 switch=self._switch_systems,
+                remembers=parts.reconciler.remembering,
             ),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
             Component(
@@ -227,7 +227,7 @@ class Node(OrderedService):
             ),
             Component(
                 "notify scripts",
-                start=lambda: self._scripts.start(config, self._hooks, roles, self.journal),
+                start=lambda: self._scripts.start(config, self._hooks, ticket.roles, self.journal),
                 stop=self._scripts.abort,
                 switch=lambda: self._scripts.switch(self.config, self._hooks),
             ),
@@ -427,7 +427,7 @@ class Node(OrderedService):
         if addresses is not None:
             await addresses.extend(deadline)
         kept = (addresses.anchors, addresses.gate.leave_muted()) if addresses else ({}, None)
-        self.next_ticket = self.restart.ticket(deadline, *kept)
+        self.next_ticket = self.restart.ticket(deadline, *kept, self.memories())
 
     async def _kill_hooks(self) -> None:
         """Kill unfinished hooks, which would undo the work of the next run."""

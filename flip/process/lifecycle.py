@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import partial
 
+from msgspec import Raw
 from twisted.application.service import MultiService, Service
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.log import Logger
+from flip.process.memories import Memories, Parts, resume, save
 
 _log = Logger()
 
@@ -21,6 +24,8 @@ class Component(Service):
 
     :param stop: may return a Deferred or a coroutine.
     :param switch: activates the node's current configuration.
+    :param remembers: returns the parts whose state survives a restart, by a name that is unique in
+        the node and never changes. Each resumes just before this component starts.
     """
 
     def __init__(
@@ -30,13 +35,17 @@ class Component(Service):
         start: Callable[[], object] = _nothing,
         stop: Callable[[], object] = _nothing,
         switch: Callable[[], object] = _nothing,
+        remembers: Callable[[], Parts] = dict,
     ) -> None:
         self.setName(name)
         self._start = start
         self._stop = stop
         self.switch = switch
+        self.remembers = remembers
+        self.resume: Callable[[Parts], None] = lambda parts: None
 
     def startService(self) -> None:
+        self.resume(self.remembers())
         self._start()
         super().startService()
 
@@ -51,6 +60,16 @@ class OrderedService(MultiService):
     MultiService stops its children concurrently. This class waits for each child to stop before
     it stops the preceding one.
     """
+
+    def add(self, components: Iterable[Component], memories: Memories, *, graceful: bool) -> None:
+        """Append components, which resume from the previous run's memories when they start."""
+        for component in components:
+            component.resume = partial(resume, memories=memories, graceful=graceful)
+            component.setServiceParent(self)
+
+    def memories(self) -> dict[str, Raw]:
+        """Return what the components remember, for the next run."""
+        return save({name: part for child in self for name, part in child.remembers().items()})
 
     def startService(self) -> None:
         """Start the children in order. If one raises, stop those that have started."""

@@ -20,6 +20,7 @@ from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import Change
 from flip.membership.service import Membership
+from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
@@ -112,7 +113,7 @@ class Reconciler:
             self.systems, self.cluster_view, clock, answered, config, monitored
         )
         self._ending: frozenset[str] = frozenset()  # systems that `prepare` found not yet empty
-        self._vacated: Callable[[], None] = _nothing
+        self._vacated: Callable[[], None] = lambda: None
 
     def _create_system(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
         """Create the reconciler for one system."""
@@ -206,6 +207,10 @@ class Reconciler:
         self._membership.quorum_tracker.on_reached(self._reached)
         self._grants.on_changed(self._lease_changed)
         self.readiness.update()
+
+    def remembering(self) -> Parts:
+        """Return the parts whose state survives a restart; they resume before `start`."""
+        return {}
 
     def claim_added(self, before: Config) -> None:
         """Claim as unsure the data points that an earlier configuration did not have."""
@@ -443,7 +448,3 @@ class Reconciler:
     def _answered(self, verdict: object, member: str, question: Question) -> None:
         if heard := self._conflict_check.answered(member, question):
             self._claims_changed(heard)
-
-
-def _nothing() -> None:
-    """Do nothing; the default for the `vacated` callback."""

@@ -18,6 +18,7 @@ from flip.errors import CannotRestart
 from flip.journal.journal import Journal
 from flip.log import few
 from flip.membership.service import Membership
+from flip.process.memories import Memories
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import RetryPolicy, awaited_releases
@@ -111,7 +112,11 @@ class GracefulRestart:
             self._sleep.cancel()
 
     def ticket(
-        self, deadline: float, anchors: Mapping[str, str], muted: MutedVips | None = None
+        self,
+        deadline: float,
+        anchors: Mapping[str, str],
+        muted: MutedVips | None = None,
+        memories: Memories | None = None,
     ) -> RestartTicket:
         """Return the node's current state, for its next run."""
         systems, standing = self._reconciler.systems, self._reconciler.eligibility.standing
@@ -127,6 +132,7 @@ class GracefulRestart:
             penalized={name: self._reconciler.eligibility.penalized(name) for name in systems},
             roles=self._notify_scripts.reported,
             muted=muted,
+            memories=dict(memories or {}),
         )
 
     def _peers(self) -> list[str]:

@@ -36,6 +36,8 @@ class RestartTicket(msgspec.Struct, frozen=True):
     :ivar roles: the role that the notify scripts of each system were last told.
     :ivar muted: the muted VIPs of the address provider; this applies even after the deadline.
     :ivar muted_hooked: those of `ip_up`.
+    :ivar memories: the state of the node's parts; see `flip.process.memories`. New state belongs
+        here. The fields above are what versions without memories read and write.
     """
 
     deadline: float
@@ -48,6 +50,7 @@ class RestartTicket(msgspec.Struct, frozen=True):
     roles: dict[str, str] = {}
     muted: MutedVips | None = None
     muted_hooked: MutedVips | None = None
+    memories: dict[str, msgspec.Raw] = {}
 
     @property
     def descriptors(self) -> list[int]:
