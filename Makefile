@@ -55,11 +55,12 @@ test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt
 test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 5 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios
 
-schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus and restarts
+schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts and penalties
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 1000000
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 2000000
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 3000000
+	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 4000000
 
 fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
 	PYTHONPATH=. $(BIN)/python -m tests.importer.fuzz --seconds $(FUZZ_SECONDS)

@@ -202,6 +202,18 @@ class ReconfigurationTests(PenaltyCase):
         self.change([CHECKS[0]])
         self.expect_owners("n0")
 
+    def test_removed_check_takes_its_penalty_along(self):
+        world = self.begin()
+        self.break_checks(n0="cache db")
+        self.change([CHECKS[0], CHECKS[1]])
+        assert_that(self.status("n1")["members"]["n0"]["systems"]["ip"], has_entries(penalty=10))
+        description = self.describe()
+        del description["cluster"]["system"]["ip"]["check"]
+        self.reload(world, description)
+        world.run(QUIET)
+        assert_that(self.status("n0")["systems"]["ip"], has_entries(penalty=0))
+        self.expect_owners("n0")
+
     def test_kind_changes(self):
         world = self.begin()
         world["n0"].stack.set_link("eth1", up=False)
