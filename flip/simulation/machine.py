@@ -392,8 +392,7 @@ class Machine:
             self.serve(point)
 
     def vanished(self, address: Address) -> None:
-        point = self.placement.point_of(address)
-        if point is not None and self.placement.gone(point):
+        if (point := self.placement.vacate(address)) is not None and self.placement.gone(point):
             self.cease(point)
 
     def link_changed(self, name: str, link: Link | None) -> None:

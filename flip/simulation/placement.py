@@ -91,18 +91,22 @@ class Placement:
     def __init__(self, config: Config, stack: Stack) -> None:
         self._stack = stack
         self._points: dict[Address, Point] = {}  # accumulated over all configurations
+        self._configured: dict[Address, Point] = {}
         self._places: dict[Point, set[Address]] = {}
         self.adopt(config)
 
     def adopt(self, config: Config) -> None:
-        """Index the addresses of a configuration."""
+        """Index the addresses of a configuration; an assigned one keeps its data point for now."""
+        self._configured = {}
         self._addresses: dict[Point, list[Address]] = {}
         self._interfaces: dict[str, set[str]] = {}
         for point, configured in addresses_in(config):
             virtual_mac = config.systems[point[0]].points[point[1]].config.get("virtual_mac")
             macvlan = macvlan_of(configured.interface, virtual_mac)
             address = configured._replace(interface=macvlan.name) if macvlan else configured
-            if self._points.setdefault(address, point) == point:
+            if self._configured.setdefault(address, point) == point:
+                if address not in self._stack:
+                    self._points[address] = point
                 self._places.setdefault(point, set()).add(address)
                 self._addresses.setdefault(point, []).append(address)
                 self._interfaces.setdefault(point[0], set()).add(configured.interface)
@@ -112,6 +116,13 @@ class Placement:
     def point_of(self, address: Address) -> Point | None:
         """Return the data point that an address belongs to, if any."""
         return self._points.get(address)
+
+    def vacate(self, address: Address) -> Point | None:
+        """Give a removed address to the data point that lists it now; return its former one."""
+        former = self._points.get(address)
+        if address in self._configured:
+            self._points[address] = self._configured[address]
+        return former
 
     def addresses_of(self, point: Point) -> list[Address]:
         """Return a data point's addresses; the list is empty if hooks manage the data point."""
@@ -123,7 +134,8 @@ class Placement:
 
     def gone(self, point: Point) -> bool:
         """Return whether none of a data point's current or former addresses is assigned."""
-        return not any(address in self._stack for address in self._places.get(point, ()))
+        places = self._places.get(point, ())
+        return not any(one in self._stack and self._points.get(one) == point for one in places)
 
     def connected(self, system: str) -> bool:
         """Return whether all interfaces used by a system's addresses are up."""

@@ -5,12 +5,7 @@ The resources are judged by name, as on a real host: any `down` stops what any `
 python -m tests.cluster.change_sequences --count 500
 """
 
-import argparse
 import random
-import traceback
-from multiprocessing import Pool
-
-from twisted.logger import globalLogBeginner
 
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
@@ -19,6 +14,7 @@ from flip.simulation.method import Method
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
 from tests.cluster.case import larger
+from tests.laws.campaign import main
 
 RESOURCES = "uvwxy"
 CHANGES = 3
@@ -116,28 +112,5 @@ def is_calm(world):
     )
 
 
-def play_or_report(seed):
-    try:
-        return play(seed)
-    except Exception:  # noqa: BLE001
-        return [traceback.format_exc()]
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--first", type=int, default=0)
-    parser.add_argument("--count", type=int, default=500)
-    options = parser.parse_args()
-    globalLogBeginner.beginLoggingTo([], redirectStandardIO=False)  # discard the nodes' logs
-    seeds, failed = range(options.first, options.first + options.count), 0
-    with Pool() as pool:
-        for seed, faults in zip(seeds, pool.imap(play_or_report, seeds), strict=True):
-            if faults:
-                failed += 1
-                print(f"seed {seed}:", *faults, sep="\n    ", flush=True)
-    print(f"seeds {seeds[0]} to {seeds[-1]}: {len(seeds) - failed} passed, {failed} failed")
-    return bool(failed)
-
-
 if __name__ == "__main__":
-    raise SystemExit(main())
+    raise SystemExit(main(play, __doc__, 500))

@@ -5,7 +5,6 @@ python -m tests.cluster.stable_states --count 2000
 
 import argparse
 import copy
-import os
 import random
 import traceback
 from collections import Counter
@@ -18,6 +17,7 @@ from flip.monitoring.status import status
 from flip.simulation.faults import schedule_faults
 from flip.simulation.observer import WorldObserver
 from flip.simulation.schedules.schedule import Schedule
+from tests.laws.campaign import forked
 
 FAULTS = 10  # seconds after the start at which faults begin; none of them ends
 STABLE = 50  # seconds after the start at which the nodes are asked
@@ -100,7 +100,7 @@ def changed(rng, config):
     else:
         for priority, one in enumerate(rng.sample(list(servers.values()), len(servers))):
             one["priority"] = priority
-    if kind == "name" and "provider" not in systems["s"]:  # a simulated VIP keeps its first name
+    if kind == "name":
         systems["renamed"] = systems.pop("s")
         for one in servers.values():
             one["systems"] = ["renamed" if name == "s" else name for name in one["systems"]]
@@ -155,25 +155,11 @@ class AliveResults(WorldObserver):
 
 
 def after_power_off(world, results, file, id):
-    """Return what is misplaced after a host has lost power. A child process takes the damage."""
-    reading, writing = os.pipe()
-    if (pid := os.fork()) == 0:
-        try:
-            try:
-                world[id].reboot()
-                world[id].retired = True
-                world.run(FAILOVER)
-                text = "\n".join(misplaced(world, results, file, lost=id))
-            except BaseException:  # noqa: BLE001
-                text = traceback.format_exc()
-            os.write(writing, text.encode())
-        finally:
-            os._exit(0)
-    os.close(writing)
-    with open(reading) as pipe:
-        text = pipe.read()
-    assert os.waitpid(pid, 0)[1] == 0
-    return [f"without {id}: {line}" for line in text.splitlines()]
+    """Return what is misplaced after a host has lost power."""
+    world[id].reboot()
+    world[id].retired = True
+    world.run(FAILOVER)
+    return [f"without {id}: {line}" for line in misplaced(world, results, file, lost=id)]
 
 
 def judge(seed):
@@ -212,7 +198,7 @@ def consequences(world, results, file):
             machine.failing.clear()  # no node can know that a hook would fail before it has run
     found = misplaced(world, results, file)
     for id in list(world.machines):
-        found += after_power_off(world, results, file, id)
+        found += forked(after_power_off, world, results, file, id)
     return found
 
 
