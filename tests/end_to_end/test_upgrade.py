@@ -1,13 +1,14 @@
-"""A cluster of an earlier release is upgraded node by node."""
+"""A cluster of an earlier release is upgraded node by node, and downgraded again."""
 
 import json
 import subprocess
 from pathlib import Path
 from signal import SIGTERM
 
-from hamcrest import assert_that, contains_string, empty, equal_to, not_
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, not_
 from twisted.trial.unittest import SkipTest
 
+import flip
 from flip.demo import records
 from flip.demo.scenario import ALL_ACTIVE, DATA, IDS
 from flip.demo.workspace import TRACEBACK
@@ -16,30 +17,59 @@ from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
 from tests.end_to_end.processes import BIN
 from tests.required import require
 
-RELEASE = "8b399aa"
 FORCE = ("--yes", "--force")
 ROOT = Path(__file__).resolve().parent.parent.parent
 
 
 class ReleaseTestCase(DaemonTestCase):
-    """A cluster in which each node runs either `RELEASE` or this checkout."""
+    """A cluster in which each node runs either the commit `release` or this checkout."""
+
+    release = "8b399aa"
 
     def prepare(self, cluster):
         require("git")
         self.nodes = cluster
-        self.old = self.nodes.root / RELEASE
+        self.old = self.nodes.root / self.release
         self.old.mkdir()
-        words = ["git", "-C", ROOT, "archive", RELEASE, "flip", "twisted"]
+        words = ["git", "-C", ROOT, "archive", self.release, "flip", "twisted"]
         archive = subprocess.run(words, capture_output=True, check=False)
         if archive.returncode:
-            raise SkipTest(f"this checkout does not have commit {RELEASE}")
+            raise SkipTest(f"this checkout does not have commit {self.release}")
         subprocess.run(["tar", "-x", "-C", self.old], input=archive.stdout, check=True)
+        (self.old / "PKG-INFO").write_text(f"Name: flip\nVersion: {self.release}\n")
         self.path = self.nodes.write()
 
     def start(self, id, *, old):
         cluster, environ = self.nodes, {"PYTHONPATH": str(self.old)} if old else {}
         words = cluster.command(id, self.path)
         cluster.nodes[id] = cluster.spawn(words, log=cluster.workplace.log(id), environ=environ)
+
+    def flip(self, id, *words, old=False):
+        """Run a command that must succeed; return its output."""
+        control = str(self.nodes.root / id / "control")
+        done = subprocess.run(
+            [BIN / "flip", *words, "--socket", control],
+            env={"PYTHONPATH": str(self.old if old else ROOT)},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert_that(done.returncode, equal_to(0), f"{words}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def await_agreement(self, *data):
+        """Wait until all nodes are ready, run one revision, and serve these data points."""
+        cluster = self.nodes
+
+        def agreed():
+            statuses = [cluster.status(id) for id in IDS]
+            if not all(status and status["settled"] for status in statuses):
+                return False
+            known = {one["revision"] for each in statuses for one in each["members"].values()}
+            served = [datum for id in IDS for datum in cluster.workplace.files(id)]
+            return len(known) == 1 and all(served.count(datum) == 1 for datum in data)
+
+        cluster.wait(agreed, 10, f"all agree, and serve {data}")
 
 
 class HandoverTests(ReleaseTestCase):
@@ -114,33 +144,6 @@ class UpgradeTests(ReleaseTestCase):
     def setUp(self):
         self.prepare(self.cluster())
 
-    def flip(self, id, *words, old=False):
-        """Run a command that must succeed; return its output."""
-        control = str(self.nodes.root / id / "control")
-        done = subprocess.run(
-            [BIN / "flip", *words, "--socket", control],
-            env={"PYTHONPATH": str(self.old if old else ROOT)},
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        assert_that(done.returncode, equal_to(0), f"{words}: {done.stdout}{done.stderr}")
-        return done.stdout
-
-    def await_agreement(self, *data):
-        """Wait until all nodes are ready, run one revision, and serve these data points."""
-        cluster = self.nodes
-
-        def agreed():
-            statuses = [cluster.status(id) for id in IDS]
-            if not all(status and status["settled"] for status in statuses):
-                return False
-            known = {one["revision"] for each in statuses for one in each["members"].values()}
-            served = [datum for id in IDS for datum in cluster.workplace.files(id)]
-            return len(known) == 1 and all(served.count(datum) == 1 for datum in data)
-
-        cluster.wait(agreed, 10, f"all agree, and serve {data}")
-
     def test_upgrade(self):
         """Old and new nodes commit changes at each stage, and a revoked key stays revoked."""
         cluster, first_key = self.nodes, self.nodes.configuration["key"]
@@ -210,3 +213,119 @@ class UpgradeTests(ReleaseTestCase):
             "flip reports the older node",
         )
         assert_that(cluster.logged("flip2"), not_(contains_string(TRACEBACK)))
+
+
+class RestartTests(ReleaseTestCase):
+    """``flip restart`` replaces each process with a different release, and nothing moves.
+
+    All three nodes have the system, and flip2 is drained, so that a lost drain would move a data
+    point.
+    """
+
+    release = "7c2254b"
+
+    def setUp(self):
+        cluster = self.cluster(gossip_interval=300, ping_timeout=3000)  # no false failover
+        cluster.servers["flip2"]["systems"] = ["ip"]
+        self.data = [*DATA, "192.168.0.3"]
+        cluster.system["data"] = [*self.data]
+        self.prepare(cluster)
+
+    def install(self, id, *, old):
+        """Replace the code under a node, as a package manager does; return its directory."""
+        installed = self.nodes.root / f"{id}-installed"
+        link = installed.with_suffix(".new")
+        link.symlink_to(self.old if old else ROOT)
+        return link.replace(installed)
+
+    def begin(self, *, old):
+        cluster = self.nodes
+        for id in IDS:
+            environ = {"PYTHONPATH": str(self.install(id, old=old))}
+            words = cluster.command(id, self.path)
+            cluster.nodes[id] = cluster.spawn(words, cluster.workplace.log(id), environ=environ)
+        cluster.wait(lambda: all(self.placement().values()), 20, "every node serves")
+        self.await_agreement(*self.data)
+
+    def placement(self):
+        return {id: self.nodes.workplace.files(id) for id in IDS}
+
+    def await_rest(self):
+        """Wait until the nodes agree, and each holds what all of them assign to it."""
+
+        def at_rest():
+            seen, placement = self.nodes.observe(), self.placement()
+            return not placement["flip2"] and all(seen.held(id) == placement[id] for id in IDS)
+
+        self.await_agreement(*self.data)
+        self.nodes.wait(at_rest, 10, "the drained node serves nothing")
+        self.await_agreement(*self.data)
+
+    def drain(self, *, old):
+        self.flip("flip2", "drain", old=old)
+        self.await_rest()
+
+    def change(self, *, old):
+        """Add a data point with a live change."""
+        self.data.append(f"192.168.1.{len(self.data)}")
+        self.flip("flip1", "data", "add", "ip", self.data[-1], "--yes", old=old)
+        self.await_rest()
+
+    def restart_all(self, *, old):
+        """Restart one node after the other as the given release; only an owner may run `alive`."""
+        cluster, placement, since = self.nodes, self.placement(), len(self.nodes.runs())
+        version = self.release if old else flip.__version__
+        for id in IDS:
+            self.install(id, old=old)
+            assert_that(self.flip(id, "restart", old=old), not_(contains_string("Handing over")))
+            assert_that(cluster.status(id), has_entries(version=version, adopted=True))
+            self.await_agreement(*self.data)
+        for id in IDS:
+            drained = cluster.status(id)["members"]["flip2"]["systems"]["ip"]
+            assert_that(drained, has_entries(standing="drained"), f"as seen by {id}")
+        moves = [
+            run
+            for run in cluster.runs()[since:]
+            if run.event != "alive" or run.datum not in placement[run.node]
+        ]
+        assert_that(moves, empty())
+        assert_that(self.placement(), equal_to(placement))
+
+    def undrain(self, *, old):
+        self.flip("flip2", "undrain", old=old)
+        self.nodes.wait(lambda: self.placement()["flip2"], 10, "flip2 serves again")
+        self.await_agreement(*self.data)
+
+    def test_upgrade_without_revisions(self):
+        self.begin(old=True)
+        self.drain(old=True)
+        assert_that(self.nodes.status("flip")["config"], has_entries(revision=0))
+        self.restart_all(old=False)
+        self.change(old=False)
+        self.undrain(old=False)
+
+    def test_upgrade_with_revisions(self):
+        self.begin(old=True)
+        self.drain(old=True)
+        self.change(old=True)
+        self.restart_all(old=False)
+        self.change(old=False)
+        self.undrain(old=False)
+
+    def test_way_back(self):
+        """An upgrade is taken back before any change."""
+        self.begin(old=True)
+        self.drain(old=True)
+        self.restart_all(old=False)
+        self.restart_all(old=True)
+        self.change(old=True)
+        self.undrain(old=True)
+
+    def test_downgrade(self):
+        """The earlier release takes over a drain and revisions that this checkout has stored."""
+        self.begin(old=False)
+        self.drain(old=False)
+        self.change(old=False)
+        self.restart_all(old=True)
+        self.change(old=True)
+        self.undrain(old=True)
