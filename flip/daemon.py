@@ -158,6 +158,7 @@ class Daemon(MultiService):
                 {
                     "apply": config_commands.apply,
                     "config": config_commands.config,
+                    "first-revision": config_commands.first_revision,
                     "revisions": history.answer,
                     "drop-key": config_commands.drop_key,
                     "restart": restart,

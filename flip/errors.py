@@ -178,6 +178,10 @@ class NoFirstRevision(CannotAgree):
     """The first revision cannot be committed."""
 
 
+class NoMajority(CannotAgree):
+    """Nothing was changed: too few nodes responded."""
+
+
 class EditConflict(CannotAgree):
     """Nothing was changed: the file's edits conflict with changes made in the cluster.
 

@@ -42,8 +42,8 @@ def add(subparsers: Any) -> None:
         help="apply a configuration file to all nodes",
         description="Apply FILE to all nodes of the cluster, through a running node. The command"
         " first shows the changes and the resources that would move. Unaffected resources are not"
-        " disturbed, and nothing is restarted. The first change to a cluster requires all nodes to"
-        " be online; later changes require a majority.",
+        " disturbed, and nothing is restarted. A change requires a majority of the nodes, once all"
+        " of them have run the same file.",
         notes=[
             "exit status: 0 committed, 1 refused or not committed, 2 invalid file, 3 outcome"
             " unknown, 4 conflict with a concurrent change"

@@ -5,16 +5,16 @@ from __future__ import annotations
 import argparse
 import copy
 import sys
-from contextlib import redirect_stdout
+from contextlib import redirect_stdout, suppress
 from typing import Any
 
 from flip.cli import invitation
-from flip.cli.apply import propose
+from flip.cli.apply import PATIENCE, propose
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.edit_commands import add_server, with_server
 from flip.cli.help_text import add_command
 from flip.config.locations import shown
-from flip.errors import BAD_CONFIGURATION
+from flip.errors import BAD_CONFIGURATION, FlipError
 
 MOST_SERVERS = 20  # peers listed in an invitation; terminals limit a line to 4,095 characters
 
@@ -59,6 +59,9 @@ def run(args: argparse.Namespace) -> int:
         if status:
             return status
     answer = request(path, "config")  # the key may have changed in the meantime
+    if not answer["revision"]:
+        with suppress(FlipError):  # a node that joins can fetch only a revision
+            answer["revision"] = request(path, "first-revision", timeout=PATIENCE)
     if not answer["revision"]:
         print(
             f"flip invite: the cluster has no revision yet, and {args.server} is already in this"

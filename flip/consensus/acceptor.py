@@ -110,6 +110,7 @@ class Acceptor:
             accepted=None,
             proposal=b"",
             base=self._base(page, document),
+            founders={},
         )
         written.addErrback(unwritten)  # if the write fails, a restarted node fetches it again
         self._acceptor_store.keep(number, document)

@@ -32,6 +32,9 @@ class AcceptorState(msgspec.Struct, frozen=True):
         JSON; empty if they are unknown.
     :ivar promised: the highest ballot promised for the next revision.
     :ivar accepted: the ballot with which `proposal` was accepted as the next revision, if any.
+    :ivar founders: before the first revision, the storage identity of each node that ran the file
+        with the fingerprint `founded`; see `flip.consensus.founders`.
+    :ivar precedence: before the first revision, the lowest `config_version` that the node uses.
     """
 
     disk: str
@@ -43,6 +46,9 @@ class AcceptorState(msgspec.Struct, frozen=True):
     proposal: bytes = b""
     own_file: str = ""
     base: bytes = b""
+    founders: dict[str, str] = {}
+    founded: str = ""
+    precedence: int = 0
 
 
 class AcceptorStore:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple
@@ -179,7 +180,7 @@ def starting(host: HostAccess, document: Document, id: str, page: AcceptorState)
     file = document.value
     if not page.number:
         loaded = resolve(host, host.configure(document, id), file, file)
-        return _holding_back(host, loaded, page.base)
+        return with_precedence(_holding_back(host, loaded, page.base), page.precedence)
     revision = decode(page.document)
     try:
         host.configure(document, id)
@@ -190,6 +191,13 @@ def starting(host: HostAccess, document: Document, id: str, page: AcceptorState)
             raise
         return build(host, id, local(file), revision)._replace(invalid=error)
     return build(host, id, file, revision)
+
+
+def with_precedence(loaded: ActiveConfig, precedence: int) -> ActiveConfig:
+    """Raise the `config_version` of a node's own file; see `AcceptorState.precedence`."""
+    if precedence <= loaded.config.config_version:
+        return loaded
+    return loaded._replace(config=replace(loaded.config, config_version=precedence))
 
 
 def _holding_back(host: HostAccess, loaded: ActiveConfig, base: bytes) -> ActiveConfig:

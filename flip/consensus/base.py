@@ -26,10 +26,15 @@ def carried_over(page: AcceptorState, document: bytes) -> bytes:
     base = base_of(page)
     if base is None:
         return b""
+    revision = decode(document)
     if page.number:
-        return page.base if file_digest(base) in decode(document).files else b""
-    founded = page.proposal and "cluster" in base and equivalent(base, decode(page.proposal).file)
-    return page.base if founded else b""
+        return page.base if file_digest(base) in revision.files else b""
+    if "cluster" not in base:
+        return b""
+    voted = page.proposal and equivalent(base, decode(page.proposal).file)
+    # A founder may have been away when a majority committed the first revision.
+    ran = page.founders and (file_digest(base) in revision.files or equivalent(base, revision.file))
+    return page.base if voted or ran else b""
 
 
 def legacy_base(page: AcceptorState, file: Values) -> Values | None:

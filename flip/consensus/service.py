@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -24,8 +25,9 @@ from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
 from flip.consensus.applier import Configurable, RevisionApplier
 from flip.consensus.base import base_of, carried_over
-from flip.consensus.bootstrap import firewalled, first_revision
+from flip.consensus.bootstrap import diagnose, first_revision
 from flip.consensus.catch_up import RevisionCatchUp
+from flip.consensus.founders import Founders
 from flip.consensus.paxos import Paxos
 from flip.consensus.proposer import Decision, Members, Outcome, silent
 from flip.consensus.revision import (
@@ -40,6 +42,7 @@ from flip.consensus.revision import (
 from flip.consensus.steps import FenceWatch, Step, next_step
 from flip.consensus.successors import without_fences
 from flip.errors import CannotAgree, NoFirstRevision
+from flip.exclusive.lease import majority
 from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change
@@ -84,7 +87,7 @@ class ConsensusService:
         self._membership = membership
         self._host = host
         self._warn = isolated(warn)
-        self._initial_members: Mapping[str, str] = {}
+        self._initial_members = Members({}, 0, b"")
         self._document = acceptor_store.page.document
         self.acceptor_set = acceptor_set = AcceptorSet(me, acceptor_store, membership.roster)
         self.discarded: str | None = None
@@ -116,6 +119,7 @@ class ConsensusService:
             rng, acceptor_store, membership, acceptor_set, applier, paxos.learn, self._met
         )
         self._fences = FenceWatch(acceptor_set, clock.seconds, paxos.poll)
+        self.founders = Founders(acceptor_store, membership.roster, paxos.poll, self._own_answer)
         self._loop: LoopingCall = repeating(clock, self._tick, "consensus maintenance")
 
     def start(self) -> None:
@@ -187,9 +191,14 @@ class ConsensusService:
         """A snapshot of the node's consensus state."""
         return self._acceptor_store.page
 
-    def accept(self, file: Values) -> Deferred[None]:
-        """Make cluster-wide settings the base; fires when that is durable or has failed."""
-        return self._acceptor_store.write(base=encode(file), own_file="").addErrback(unwritten)
+    def accept(self, file: Values, precedence: int = 0) -> Deferred[None]:
+        """Make cluster-wide settings the base; fires when that is durable or has failed.
+
+        :param precedence: raises `AcceptorState.precedence`.
+        """
+        return self._acceptor_store.write(
+            base=encode(file), own_file="", precedence=max(precedence, self.page.precedence)
+        ).addErrback(unwritten)
 
     @property
     def without_vote(self) -> list[str]:
@@ -215,9 +224,9 @@ class ConsensusService:
 
         :raises NoFirstRevision: there is no revision, and not all nodes run this node's file.
         """
-        if not self.number and await first_revision(self._paxos, self._membership, self.shared):
+        if not self.number and await self._first_revision():
             return Decision(Outcome.DECIDED)
-        return self._explained(await self._paxos.confirm())
+        return await self._explained(await self._paxos.confirm())
 
     async def examine(self, revision: Revision) -> dict[str, ConsensusResponse]:
         """Ask every present member to check a revision against its host."""
@@ -233,8 +242,7 @@ class ConsensusService:
         :param force: do not ask the members whether they can use it.
         :raises CannotAgree: with the reason.
         """
-        if not self.number:
-            await self._bootstrap()
+        await self.found()
         decision = None
         while decision is None:
             base = self.predecessor
@@ -247,12 +255,13 @@ class ConsensusService:
             if not force and (found := complaints(await self.examine(wanted))):
                 raise CannotAgree("\n".join(("These nodes cannot apply it:", *found)))
             decision = await self._propose(base, wanted)
-        return self._explained(decision)
+        return await self._explained(decision)
 
-    def _explained(self, decision: Decision) -> Decision:
+    async def _explained(self, decision: Decision) -> Decision:
         """Add a firewall hint for acceptors that are alive but did not respond."""
         silent_ones = [id for id in decision.missing if id not in self.without_vote]
-        decision.complaints = firewalled(self._membership, silent_ones) | {**decision.complaints}
+        hints = await diagnose(self._membership, self._clock, silent_ones)
+        decision.complaints = hints | {**decision.complaints}
         return decision
 
     async def _propose(self, base: bytes, wanted: Revision) -> Decision | None:
@@ -268,24 +277,39 @@ class ConsensusService:
         except _Overtaken:
             return None
 
-    async def _bootstrap(self) -> None:
-        revision = await first_revision(self._paxos, self._membership, self.shared)
+    async def _first_revision(self) -> Revision | None:
+        founders = self.founders.disks
+        return await first_revision(
+            self._paxos, self._membership, self.shared, founders, self._clock
+        )
+
+    async def found(self) -> None:
+        """Commit the file that the nodes run as the first revision, unless there is one.
+
+        :raises CannotAgree: with the reason.
+        """
+        revision = None if self.number else await self._first_revision()
         if revision is None:
             return
-        self._initial_members = revision.members
+        count, founded = len(revision.members), revision.members == self.founders.disks
+        self._initial_members = Members(
+            revision.members, majority(count) if founded else count, b""
+        )
         decision = await self._paxos.decide(lambda page: None if page else encode(revision))
         if not self.number:
             reasons = (
                 f"{id}: {decision.complaints.get(id, 'no response')}" for id in decision.missing
             )
             # A first revision that may still be chosen would override a local reload.
-            error = NoFirstRevision if decision.outcome is Outcome.UNCHANGED else CannotAgree
+            final = decision.outcome is Outcome.UNCHANGED and not founded
+            error = NoFirstRevision if final else CannotAgree
             raise error("; ".join(reasons) or "A concurrent change is in progress; try again.")
 
     def _members(self, document: bytes) -> Members:
-        if not document:
-            return Members(self._initial_members, len(self._initial_members), document)
-        return self.acceptor_set.deciding(document)
+        return self.acceptor_set.deciding(document) if document else self._initial_members
+
+    def _own_answer(self) -> ConsensusResponse:
+        return self._host.annotate(ConsensusResponse(0, 0, self.page.disk, self.number, NO_BALLOT))
 
     def _answer(self, sender: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
         if question.disk:
@@ -318,6 +342,8 @@ class ConsensusService:
 
     def _heard(self, change: Change) -> None:
         record = change.record
+        if self._loop.running:
+            self.founders.heard(change.member)
         if record is not None and record.revision > self.number + 1 and not self._fetching:
             self._fetching = True
             self._clock.callLater(self._rng.uniform(0, HASTE), self._fetch, change.member)
@@ -341,11 +367,19 @@ class ConsensusService:
     def _tick(self) -> None:
         self._applier.catch_up()
         self._catch_up.beat(self.revision)
+        self.founders.tick()
+        if self.founders.has_outdated and self._membership.settled and not self._stepping:
+            self._begin(self._protect_file())
         before, self._accepted = self._accepted, self._acceptor_store.page.accepted
         if before is not None and before == self._accepted and self._may_step():
             # The proposal may be chosen, and the only node that knows it may be dead.
             self._begin(self._paxos.decide(lambda _: None))
         self._advance()
+
+    async def _protect_file(self) -> None:
+        """Commit a file that the nodes were restarted with, so that it outranks an absent one's."""
+        with suppress(CannotAgree):  # the next tick tries again
+            await self.found()
 
     def _may_step(self) -> bool:
         revision = self.revision

@@ -138,6 +138,8 @@ def _unsure(now: Situation) -> Step:
         return Step.RELEASE
     if not now.wanted:
         return Step.RELEASE if now.heir_ready else Step.REST
+    if not now.planning:
+        return Step.REST  # the newer configuration may have removed the resource
     if now.contested:
         return Step.CLAIM if now.outranking else Step.REST
     # Keeping the resource requires running `alive` again, because a reboot removes it.

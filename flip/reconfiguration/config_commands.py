@@ -281,6 +281,11 @@ class ConfigCommands:
             return False
         return not (revision.sealing and acceptor_set.all_follow(revision.wanted))
 
+    def first_revision(self, request: Mapping[str, Any]) -> Deferred[int]:
+        """Commit the first revision unless there is one; fires with the committed number."""
+        found = Deferred.fromCoroutine(self.consensus.found())
+        return found.addCallback(lambda _: self.consensus.number)
+
     def config(self, request: Mapping[str, Any]) -> Answer:
         """Return the committed cluster-wide settings, which may not be active on this node yet.
 

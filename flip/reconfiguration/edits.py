@@ -126,10 +126,11 @@ class FileEdits:
             outages = []  # `take` applies the rules for a local reload
         if outages:
             raise refusal(outages)
-        changes = await self._node.take(file)
+        precedence = self._node.precedence_for(file)
+        changes = await self._node.take(file, precedence=precedence)
         if self._consensus.number:
             raise CannotAgree("The first revision was committed in the meantime; reload again.")
-        await self._consensus.accept(shared(file))
+        await self._consensus.accept(shared(file), precedence)
         _log.warn("the file was applied to this node only: {why}", why=why.details)
         return [*changes, f"applied to this node only; reload the other nodes as well. {why}"]
 

@@ -12,7 +12,7 @@ from flip.consensus import older_nodes
 from flip.consensus.base import legacy_base
 from flip.consensus.revision import Values, fingerprint, local, shared
 from flip.consensus.service import ConsensusService
-from flip.errors import ConfigError, EditConflict, FlipError, NoFirstRevision
+from flip.errors import ConfigError, EditConflict, FlipError, NoFirstRevision, NoMajority
 from flip.exclusive.lease import majority
 from flip.log import Logger, few
 from flip.monitoring.parts import NodeParts
@@ -253,7 +253,7 @@ class FileWatch:
             if not locally:
                 try:
                     await self._edits.commit(file, overrule=True)
-                except (NoFirstRevision, ConfigError):
+                except (NoFirstRevision, NoMajority, ConfigError):
                     if consensus.number:
                         raise
                     locally = True

@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 
 from flip.checks.prober import Prober
 from flip.config import Config
+from flip.config.build import ABOVE_FILES
 from flip.config.canonical import equivalent
 from flip.config.change_rules import (
     changes,
@@ -22,7 +23,14 @@ from flip.config.change_rules import (
 from flip.config.document import Document
 from flip.config.locations import ValidationIssue
 from flip.consensus import older_nodes
-from flip.consensus.active_config import ActiveConfig, build, committed, configure, resolve
+from flip.consensus.active_config import (
+    ActiveConfig,
+    build,
+    committed,
+    configure,
+    resolve,
+    with_precedence,
+)
 from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.revision import Revision, Values, fingerprint, local
 from flip.consensus.voters import blockers, follows
@@ -202,15 +210,20 @@ class Reload:
         """Read the file and `take` it."""
         return self.read().addCallback(self.take)
 
-    def take(self, file: Values, *, restarting: bool = False) -> Deferred[list[str]]:
+    def take(
+        self, file: Values, *, restarting: bool = False, precedence: int = 0
+    ) -> Deferred[list[str]]:
         """Activate a file's node-local settings, or before the first revision all of it.
 
         :param restarting: accept whatever a start would accept.
+        :param precedence: before the first revision, the lowest `config_version` to use.
         :returns: the changes.
         :raises ConfigError: it cannot be used, or not without a restart.
         :raises CannotListen: an address that it names cannot be bound.
         """
-        return self._lock.run(lambda: Deferred.fromCoroutine(self._take(file, restarting)))
+        return self._lock.run(
+            lambda: Deferred.fromCoroutine(self._take(file, restarting, precedence))
+        )
 
     @property
     def _id(self) -> str:
@@ -225,13 +238,30 @@ class Reload:
         consensus = self._running().consensus
         return None if consensus is None else consensus.revision
 
+    def precedence_for(self, file: Values) -> int:
+        """Return the `config_version` that a local reload needs to outrank the other files.
+
+        It is 0 if the file has raised its own, or if every peer can be reloaded now, and none could
+        commit the previous file as a founder.
+        """
+        parts, before = self._running(), self.loaded.config.config_version
+        roster, reachable = parts.membership.roster, parts.membership.quorum_tracker.reachable
+        away = any(id in file["servers"] and not reachable.get(id) for id in roster.others)
+        founded = parts.consensus is not None and bool(parts.consensus.founders.disks)
+        if file.get("config_version", 0) > before or not (away or founded):
+            return 0
+        versions = (one.record.config_version for one in roster if one.record is not None)
+        return max((one for one in versions if one < ABOVE_FILES), default=before) + 1
+
     def _build(self, file: Values, revision: Revision | None) -> ActiveConfig:
         if revision is not None:
             return build(self.host, self._id, file, revision)
         return resolve(self.host, configure(self.host, file, self._id), file, file)
 
-    async def _take(self, file: Values, restarting: bool) -> list[str]:
+    async def _take(self, file: Values, restarting: bool, precedence: int) -> list[str]:
         loaded = await self.elsewhere(self._build, file, self._revision)
+        if (consensus := self._running().consensus) is not None and not loaded.config.revision:
+            loaded = with_precedence(loaded, max(precedence, consensus.page.precedence))
         return await self.admit(loaded, restarting=restarting)
 
     async def admit(self, loaded: ActiveConfig, *, restarting: bool = False) -> list[str]:

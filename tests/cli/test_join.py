@@ -30,6 +30,7 @@ import flip.control.client
 from flip.cli import invitation
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.revision import encode, first
+from flip.errors import NoFirstRevision
 from tests.cli.case import CommandCase
 from tests.config.case import GOOD
 
@@ -150,13 +151,17 @@ class InviteTests(CommandCase):
     def setUp(self) -> None:
         super().setUp()
         self.file = copy.deepcopy(GOOD)
-        self.revision = 3
+        self.revision, self.founded = 3, False
         self.witness: Any = None
         self.patch(flip.control.client, "request", self.answer)
 
     def answer(self, path: object, command: str, **request: Any) -> Any:
         if command == "config":
             return {"revision": self.revision, "file": self.file, "former": None}
+        if command == "first-revision":
+            if not self.founded:
+                raise NoFirstRevision("flip1: unreachable")
+            return 1
         if command == "status":
             return {"witness": self.witness}
         outcome = "in force" if request["file"] == self.file else "not asked"
@@ -210,6 +215,11 @@ class InviteTests(CommandCase):
         assert_that(self.invite("web4"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("specify its IP address too"))
         assert_that(self.out.getvalue(), empty())
+
+    def test_first_revision(self) -> None:
+        """It is committed, so that the replacement of a host can fetch it."""
+        self.revision, self.founded = 0, True
+        assert_that(self.invite("flip1"), equal_to(0))
 
     def test_by_files(self) -> None:
         """Who go by their own files have nothing that they could tell it."""

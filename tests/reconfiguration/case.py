@@ -100,6 +100,16 @@ class ReconfigurationCase(Operator, ClusterTestCase):
                 self.reload(id, self.file)
         return self.world
 
+    def incomplete(self, file=None):
+        """Start a cluster whose node n2 has never run."""
+        self.file = file or larger(3, 3)
+        self.world = world = self.cluster(self.file)
+        world.agree(self.file)
+        for id in sorted(world.machines.keys() - {"n2"}):
+            world[id].start()
+        world.run(SETTLING)
+        return world
+
     def unchecked(self, file):
         """Return a world without invariants, for a story in which nodes do not form one cluster."""
         world = World(file, 1)

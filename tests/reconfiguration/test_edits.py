@@ -162,11 +162,9 @@ class NewClusterTests(ReconfigurationCase):
         assert_that({id: held - {"new"} for id, held in holdings(world).items()}, equal_to(before))
         assert_that(self.committed("n2"), equal_to(world["n1"].file))
 
-    def test_node_down(self):
+    def test_node_never_started(self):
         """The reload is local and says why; an alarm lasts until the others follow."""
-        world = self.running(founded=False)
-        world["n2"].reboot()
-        world.run(5)
+        world = self.incomplete()
         edited = self.file | {"ping_timeout": 1600}
         report = self.reload("n0", edited)
         assert_that(
@@ -179,8 +177,8 @@ class NewClusterTests(ReconfigurationCase):
 
     def test_files_differ_by_host(self):
         """Then no first revision is forced on them."""
-        self.running(founded=False)
-        self.restart("n2", self.file | {"max_packet": 1000}, lose_state=True)
+        self.incomplete()
+        self.restart("n2", self.file | {"max_packet": 1000})
         report = self.reload("n0", self.file | {"ping_timeout": 1600})
         assert_that(report, contains_string("n2: runs a different file"))
         assert_that(self.node().committed, none())

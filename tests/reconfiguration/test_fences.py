@@ -92,7 +92,5 @@ class FenceTests(ReconfigurationCase):
 
     def test_local_reload(self):
         """Without a revision there is no fence, so the change is refused."""
-        world = self.running(FILE, founded=False)
-        world["n2"].reboot()
-        world.run(5)
+        self.incomplete(FILE)
         assert_that(self.refused(self.reload, "n0", renamed(FILE)), contains_string("two leases"))

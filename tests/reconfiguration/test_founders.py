@@ -1,0 +1,171 @@
+"""Changes to a cluster that has no revision yet."""
+
+from hamcrest import all_of, assert_that, contains_string, equal_to, has_key, is_not, none
+
+from tests.cluster.case import holdings, larger
+from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
+
+IDS = ("n0", "n1", "n2")
+
+
+def without(file, id):
+    return file | {"servers": {one: at for one, at in file["servers"].items() if one != id}}
+
+
+def replacements(file):
+    """Yield files in which a data point is replaced; their digests rank on both sides of its."""
+    for name in "uvwx":
+        yield with_data(file, "d0", "d1", name), ["d0", "d1", name]
+
+
+class FoundersCase(ReconfigurationCase):
+    def bereaved(self, file=None, *dead):
+        """Start a cluster, and then switch off some of its machines, by default the last."""
+        world = self.running(file, founded=False)
+        for id in dead or [*world.machines][-1:]:
+            world[id].reboot()
+        world.run(8)
+        return world
+
+
+class MajorityTests(FoundersCase):
+    def test_nothing_is_committed(self):
+        """Until a change, the state directory is one that every older release can use."""
+        self.running(founded=False)
+        for id in IDS:
+            consensus = self.node(id).parts.consensus
+            assert_that((consensus.number, {*consensus.founders.disks}), equal_to((0, {*IDS})))
+
+    def test_nothing_moves(self):
+        """The first revision has the placement of the file, also when the dead node returns."""
+        world = self.running(larger(3, 7), founded=False)
+        complete = holdings(world)
+        world["n2"].reboot()
+        world.run(8)
+        before = holdings(world)
+        assert_that(self.result(self.node().config_commands.first_revision({})), equal_to(1))
+        world.run(3)
+        assert_that(holdings(world), equal_to(before))
+        self.restart("n2")
+        assert_that(holdings(world), equal_to(complete))
+
+    def test_remove_the_dead(self):
+        """That also holds with an exclusive system, and after the survivors have restarted."""
+        for exclusive in (False, True):
+            self.bereaved(with_system(larger(3, 3), exclusive=exclusive))
+            for id in IDS[:2]:
+                self.restart(id)
+            self.world.run(8)
+            assert_that(self.apply(without(self.file, "n2"))["outcome"], equal_to("decided"))
+            self.world.run_until(lambda: len(self.node().committed.members) == 2, 20)
+
+    def test_reload(self):
+        """The node that returns follows it, and its file still has a base."""
+        self.bereaved()
+        report = self.reload("n0", with_data(self.file, "d0", "d1", "new"))
+        assert_that(report, contains_string("committed for all nodes"))
+        self.restart("n2")
+        self.reload("n2", self.file | {"ping_timeout": 1600})
+        assert_that(self.served(), equal_to(["d0", "d1", "new"]))
+
+    def test_just_died(self):
+        """No firewall is blamed for a peer that is not known to be down yet."""
+        for founded in (False, True):
+            world = self.running(larger(2, 2, ping_timeout=60_000), founded=founded)
+            world["n1"].kill()
+            changed = self.file | {"max_packet": 1000}
+            told = self.apply(changed, force=True) if founded else self.refused(self.apply, changed)
+            assert_that(
+                str(told), all_of(contains_string("n1"), is_not(contains_string("firewall")))
+            )
+
+    def test_minority(self):
+        """Its reload fails, because the others could commit a change without it."""
+        world = self.running(founded=False)
+        world.cut(["n0"], ["n1", "n2"])
+        world.run(8)
+        error = self.refused(self.reload, "n0", self.file | {"config_version": 1})
+        assert_that(error, contains_string("needs a majority"))
+
+    def test_lost_state(self):
+        """A node that has lost its state is no founder: it may have promised something."""
+        world = self.bereaved()
+        self.restart("n1", lose_state=True)
+        world.run(5)
+        for id in IDS[:2]:
+            self.refused(self.apply, self.file | {"ping_timeout": 1600}, id)
+
+    def test_replaced_host_with_another_file(self):
+        """It follows the majority."""
+        self.running(founded=False)
+        self.restart("n2", self.file | {"max_packet": 1000}, lose_state=True)
+        self.reload("n0", self.file | {"ping_timeout": 1600})
+        assert_that(self.committed("n2"), equal_to(self.file | {"ping_timeout": 1600}))
+
+    def test_restarted_with_an_edit(self):
+        """The old file of the node that was away does not undo it."""
+        self.bereaved()
+        for id in IDS[:2]:
+            self.restart(id, with_data(self.file, "d0", "d1", "new"))
+        self.restart("n2")
+        assert_that(self.committed("n2"), equal_to(self.world["n0"].file))
+        assert_that(self.served(), equal_to(["d0", "d1", "new"]))
+
+
+class FileByFileTests(FoundersCase):
+    def test_remove_by_restart(self):
+        """The others are restarted with a file that lacks the dead server, even the last of two."""
+        for count, exclusive in ((3, False), (3, True), (2, False), (2, True)):
+            file = with_system(larger(count, 3), exclusive=exclusive)
+            world = self.bereaved(file)
+            *alive, dead = world.machines
+            for id in alive:
+                self.restart(id, without(file, dead))
+            world.run(20)
+            assert_that([*self.node().config.servers], equal_to(alive))
+            assert_that(self.served(), equal_to(["d0", "d1", "d2"]))
+
+    def test_absent_node_is_outranked(self):
+        """A local reload stands against the old file, whatever its digest, even after a restart."""
+        for file, data in replacements(larger(3, 3)):
+            self.incomplete()
+            for id in IDS[:2]:
+                assert_that(self.reload(id, file), contains_string("this node only"))
+            self.restart("n0")
+            self.restart("n2")
+            assert_that(self.node("n2").parts.reconciler.cluster_view.planning(), equal_to(False))
+            assert_that(self.served(), equal_to(data))
+
+    def test_pair(self):
+        """The survivor of two is no minority: its peer can commit nothing alone."""
+        self.bereaved(larger(2, 2))
+        report = self.reload("n0", self.file | {"ping_timeout": 1600})
+        assert_that(report, contains_string("this node only"))
+
+    def test_oldest_release(self):
+        """Beside a node without consensus, files are rolled out, and no majority undoes that."""
+        world = self.running(larger(5, 3), founded=False)
+        self.patch(self.node("n4").parts.membership.sync, "answers", None)
+        self.node("n4").parts.membership.amend(revision=0)
+        self.node("n4").parts.membership.amend = lambda **fields: None
+        world.run(3)
+        report = self.reload("n0", self.file | {"ping_timeout": 1600})
+        assert_that(report, contains_string("this node only"))
+        for id in ("n0", "n4"):
+            world[id].reboot()
+        world.run(8)
+        self.refused(self.apply, self.file | {"max_packet": 1000}, "n1")
+        assert_that(self.node("n1").committed, none())
+
+    def test_deliberately_different(self):
+        """A founder that was restarted alone with a different file ends the founding."""
+        world = self.running(founded=False)
+        world.cut(["n2"], ["n0", "n1"])
+        self.restart("n2", self.file | {"max_packet": 1000})
+        world.run(15)
+        world.heal()
+        world.run(10)
+        assert_that(self.node().parts.consensus.founders.disks, equal_to({}))
+        self.reload("n2", self.file)
+        world.run(10)
+        assert_that(self.node().parts.consensus.founders.disks, has_key("n2"))
