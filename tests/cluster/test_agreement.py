@@ -21,6 +21,7 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from flip.config.values import ERA
 from flip.consensus import default_owners, successors
 from flip.consensus.acceptor_store import AGREEMENT, read
+from flip.consensus.founders import Founders
 from flip.consensus.paxos import Decision, Outcome
 from flip.consensus.revision import Revision, first, shared
 from flip.consensus.service import ConsensusService
@@ -174,7 +175,8 @@ class ChangeTests(AgreementCase):
         self.decided(world, self.apply(world, "n0", larger(3, 10)))
 
     def test_all_accept_the_first(self) -> None:
-        """A majority is not enough for the first revision: the others could begin with another."""
+        """Without founders a majority is not enough: the others could begin with another."""
+        self.patch(Founders, "disks", {})
         world = self.running(larger(3, 6))
         world["n2"].disk.writable = False
         asked = self.apply(world, "n0", larger(3, 7))

@@ -236,6 +236,7 @@ class LeftBehindTests(DecisionTestCase):
                 and now.wanted
                 and now.permitted
                 and now.acting
+                and now.planning
                 and not now.contested
                 and not now.ending
                 and not now.outdated
@@ -262,7 +263,8 @@ class ConfigurationTests(DecisionTestCase):
 
     def test_nothing_new(self) -> None:
         """A node that does not plan starts nothing new."""
-        self.never(lambda now: not now.planning and now.phase is None, Step.TAKE, Step.CLAIM)
+        unowned = None, Phase.UNSURE
+        self.never(lambda now: not now.planning and now.phase in unowned, Step.TAKE, Step.CLAIM)
 
     def test_yields(self) -> None:
         """What a member that plans claims is given up by who serves it here."""
