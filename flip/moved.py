@@ -283,6 +283,7 @@ RENAMED = {
     "flip.reconciler.quarantine.FAILING": "flip.adapters.eligibility.FAILING",
     "flip.reconciler.quarantine.VANISHING": "flip.adapters.eligibility.VANISHING",
     "flip.reconciler.readiness.CANNOT_SETTLE": "flip.adapters.eligibility.CANNOT_SETTLE",
+    "flip.reconciler.resource_table.PLACE": "flip.reconciler.acquisitions.PLACE",
     "flip.reconciler.restart.RESTARTING": "flip.adapters.eligibility.RESTARTING",
     "flip.wire.eligibility.UnhealthyReason": "ExclusionCause",
     "flip.addresses.addresses.Addresses": "AddressService",

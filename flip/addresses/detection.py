@@ -115,7 +115,7 @@ class InterfaceDetector:
 
     :param systems: the systems that use this provider, by name.
     :param changed: called after `systems` or `problems` has changed because of the network, with
-        the held data points whose subnet has moved to a different interface.
+        the held data points that now belong on a different interface.
     :ivar systems: the systems with the detected interfaces filled in.
     :ivar problems: why this node cannot serve a system, by name.
     """
@@ -136,12 +136,20 @@ class InterfaceDetector:
         self._changed = changed
         self._subnets: Subnets | None = None  # None until the kernel is available
         self._detected: dict[Point, str] = {}
+        self._named: dict[Point, str] = {}  # what the last change gave held, detected data points
+        self._configured: Mapping[str, System] = {}
         self._check: IDelayedCall | None = None
         self._grace: IDelayedCall | None = None
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the caller must call `look` afterwards."""
+        self._named = {
+            (name, point.id): now.config["interface"]
+            for name in self._configured.keys() & systems.keys()
+            for point in without_interface(self._configured[name])
+            if (now := systems[name].points.get(point.id)) and "interface" in now.config
+        }
         self._configured = systems
         self._vips = vips_of(systems.values())
         self._adopt(None if self._subnets is None else self._current())
@@ -221,7 +229,9 @@ class InterfaceDetector:
         if not same:
             self._adopt(subnets)
         if not (same and patient):
-            self._changed([at for at, on in self._detected.items() if on != self._interface(at)])
+            wanted, self._named = self._detected | self._named, {}
+            held = (at for at in wanted if at in self._managed)
+            self._changed([at for at in held if wanted[at] != self._interface(at)])
 
     def _has_new_problem(self, subnets: Subnets) -> bool:
         sound = (one for name, one in self._configured.items() if name not in self.problems)

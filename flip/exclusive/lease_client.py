@@ -122,6 +122,7 @@ class LeaseClient:
     def retire(self, system: str) -> None:
         """Forget a system whose resources have all been released."""
         self.rights.pop(system, None)
+        self._hashes.pop(system, None)
 
     def on_changed(self, observer: Callable[[str, Sequence[str]], None]) -> None:
         """Call `observer` with a system and the data points whose lease was gained or lost."""

@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
-from typing import Any
 
 from twisted.internet.interfaces import IDelayedCall
 
 from flip.config import System
-from flip.config.address_settings import OWN
 from flip.journal.journal import Held, Journal
 from flip.programs.call import Hook, HookCall
+from flip.reconciler.acquisitions import Acquisition, as_json, carries_over
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.wire.claims import Phase, Phases
 
 CREDIBLE = 3  # consecutive `down` failures that are not considered transient
-PLACE = frozenset(setting.name for setting in OWN)  # settings that locate an address
 
 
 class ResourceTable:
@@ -42,7 +38,7 @@ class ResourceTable:
         self.hooks = hooks
         self.holdings: dict[str, Holding] = {}
         self._me = me
-        self._config = _as_json(system.config)  # the default for data points without their own
+        self._config = as_json(system.config)  # the default for data points without their own
         self._journal = journal
         self._down = hooks["down"].recorded
         self._claims = Phases(system.data)
@@ -129,9 +125,7 @@ class ResourceTable:
         made = {datum: self.present(datum) for datum in self.holdings}
         before, down = self.system, self._down
         alike = self.hooks == hooks and _lease(before) == _lease(system)
-        # The built-in provider maintains its resources until their `down` runs.
-        leaves_provider = self.hooks["down"].provided and not hooks["down"].provided
-        self.system, self.hooks, self._config = system, hooks, _as_json(system.config)
+        self.system, self.hooks, self._config = system, hooks, as_json(system.config)
         self._down, self._claims = hooks["down"].recorded, Phases(system.data).amended(self._claims)
         known, configured = frozenset(before.data), frozenset(system.data)
         for datum, holding in list(self.holdings.items()):
@@ -148,12 +142,12 @@ class ResourceTable:
                         old = Held(system.name, datum, Phase.UNSURE, down, config, members)
                         holding.outdated = old
             elif holding.outdated is not None:
-                if stays and self._is_present(holding.outdated) and not leaves_provider:
+                if stays and self._is_present(holding.outdated):
                     holding.outdated = None  # the change was reverted
                     self._changed[datum] = holding.published
             elif holding.phase is Phase.TAKING and not holding.started:
                 pass  # no hook has run yet
-            elif not stays or leaves_provider or not self._is_alike(datum, down, *made[datum]):
+            elif not stays or not self._is_alike(datum, down, *made[datum]):
                 members, config = made[datum]
                 holding.outdated = Held(system.name, datum, holding.phase, down, config, members)
                 self._changed[datum] = holding.published
@@ -177,14 +171,9 @@ class ResourceTable:
     def _is_alike(
         self, datum: str, down: tuple[str, ...], members: tuple[str, ...], config: str
     ) -> bool:
-        """Return whether recorded members and config match the active configuration.
-
-        For built-in addresses only the location counts, not how they are renewed or announced.
-        """
-        now = self.present(datum)
-        if self.hooks["down"].provided and Hook.of_record(down).provided:
-            return (members, _place(config)) == (now[0], _place(now[1]))
-        return (members, config) == now
+        """Return whether a resource that was acquired like this can stay active."""
+        old = Acquisition(members, config, Hook.of_record(down).provided)
+        return carries_over(old, Acquisition(*self.present(datum), self.hooks["down"].provided))
 
     def claim(self, datum: str, holding: Holding, phase: Phase) -> None:
         """Create a claim or change its phase, and reset its failure count."""
@@ -244,7 +233,7 @@ class ResourceTable:
         point = self.system.special.get(datum)
         if point is None:
             return (datum,), self._config
-        return point.members, _as_json(point.config)
+        return point.members, as_json(point.config)
 
     def alive(self, datum: str) -> HookCall:
         """Return the hook call that acquires a data point."""
@@ -289,15 +278,6 @@ class ResourceTable:
 def _lease(system: System) -> int:
     """Return the kernel lifetime of a system's addresses; 0 if unlimited or not applicable."""
     return system.addressing.kernel_lease if system.addressing is not None else 0
-
-
-@lru_cache(maxsize=256)
-def _place(config: str) -> str:
-    return _as_json({name: value for name, value in json.loads(config).items() if name in PLACE})
-
-
-def _as_json(config: Mapping[str, Any]) -> str:
-    return json.dumps(dict(config), sort_keys=True)
 
 
 @dataclass(slots=True)

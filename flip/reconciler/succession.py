@@ -2,6 +2,9 @@
 
 Claims name a system and a data point. After a rename, a move or a regrouping, the next owner's
 claim therefore does not conflict with that of the node which is still releasing the resource.
+
+When a system becomes replicated, new replicas wait too, because an owner that has yet to apply the
+change would yield to them (R7).
 """
 
 from __future__ import annotations
@@ -9,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from flip.config import Config
+from flip.config.declarations import ONE_OWNER
 from flip.config.resources import ResourceSlot, changed_slots, resource_of, slots
 from flip.reconciler.cluster_view import ClusterView, Point
 from flip.reconciler.system import SystemReconciler
@@ -26,9 +30,11 @@ class Succession:
         self._cluster_view = cluster_view
         self._lost: set[ResourceSlot] = set()  # until no peer can be releasing them
         self._blocked: dict[Point, set[ResourceSlot]] = {}
+        self._replicating: set[str] = set()  # until no peer runs an earlier configuration
         self._informed = False  # of the changes that preceded this run
         self._examined: int | None = None  # the version of the cluster view
         cluster_view.hinder(self._obstacle, self._concerns)
+        cluster_view.hinder(self._sole_owner, self._replicating.__contains__, always=True)
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration. A release can outlast several of them."""
@@ -36,6 +42,10 @@ class Succession:
         lost, gained = changed_slots(before.systems, config.systems)
         self._lost = (self._lost | lost) - gained
         self._block(gained)
+        for name in before.systems.keys() & self._systems.keys():
+            if before.systems[name].type in ONE_OWNER and not self._systems[name].single_owner:
+                self._replicating.add(name)
+        self._examined = None
 
     def mark(self) -> None:
         """Queue the data points that are no longer blocked; call after the initial sync."""
@@ -45,6 +55,8 @@ class Succession:
         if not self._informed:
             self._informed = not self._cluster_view.unknown()
             self._infer()
+        if self._replicating and not self._cluster_view.differing():
+            self._replicating.clear()
         self._lost = {one for one in self._lost if any(self._holders(one))}
         for system, datum in [one for one in self._blocked if self._obstacle(*one) is None]:
             del self._blocked[system, datum]
@@ -77,6 +89,13 @@ class Succession:
         for former in sorted(self._blocked.get((system, datum), ())):
             for id in self._holders(former) if former in self._lost else ():
                 return f"{id} must first release {former.datum} of {former.system}"
+        return None
+
+    def _sole_owner(self, system: str, datum: str) -> str | None:
+        view = self._cluster_view
+        for id in view.present_claimants(system, datum) if system in self._replicating else ():
+            if id in view.differing():
+                return f"{id} must first apply the configuration"
         return None
 
     def _holders(self, former: ResourceSlot) -> Iterator[str]:

@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from flip.config import Config, System
+from flip.config import Config
 from flip.programs.call import Hook
+from flip.reconciler.acquisitions import is_recreated
 from flip.reconciler.system import SystemReconciler
 
 Hooks = Mapping[str, Mapping[str, Hook]]  # by system and event
@@ -20,11 +21,7 @@ Hooks = Mapping[str, Mapping[str, Hook]]  # by system and event
 def outlives(reconciler: SystemReconciler, config: Config) -> bool:
     """Return whether a system's reconciler can continue under a new configuration."""
     before, name = reconciler.system, reconciler.system.name
-    if name not in config.me.systems:
-        return False
-    after = config.systems[name]
-    # The guard of an exclusive system holds the release calls for the resources it started.
-    return _guarded(before) == _guarded(after)
+    return name in config.me.systems and not is_recreated(before, config.systems[name])
 
 
 def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> tuple[Config, Hooks]:
@@ -44,7 +41,3 @@ def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> t
         ),
         {**hooks, **{one.system.name: one.hooks for one in left}},
     )
-
-
-def _guarded(system: System) -> tuple[bool, str | None]:
-    return system.exclusive, system.provider if system.exclusive else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from collections import Counter
 from dataclasses import replace
-from itertools import count, islice
+from itertools import count, islice, permutations
 from typing import Any
 
 from hamcrest import assert_that, equal_to
@@ -18,6 +18,8 @@ from flip.simulation.schedules.clusters import crowded
 from flip.simulation.schedules.generator import CHANGING, generate
 from flip.simulation.schedules.play import play
 from flip.simulation.world import World
+from tests.cluster.case import system
+from tests.laws import changes, states
 from tests.samples import sampled
 
 ADDRESSES = {"type": "shard", "provider": "address", "config": {"interface": "eth0"}}
@@ -70,3 +72,34 @@ class CrowdTests(SynchronousTestCase):
         for schedule in islice(provided, plays):
             play(replace(schedule, config=crowded(schedule.config)))
         assert_that(0 < 10 * calls["decided"] < calls["asked"], str(calls))
+
+
+class InterfaceTests(SynchronousTestCase):
+    """The `interface` of a held address is left to detection, which finds eth0, or is named."""
+
+    def changed(self, before, after):
+        """Return the interfaces that have the address afterwards, and the releases on its owner."""
+        files = [
+            system(provider="address", type="failover", data=["192.0.2.1"], config=config)
+            for config in (before, after)
+        ]
+        for file in files:
+            del file["cluster"]["system"]["ip"]["alive"], file["cluster"]["system"]["ip"]["down"]
+        world = states.State(0, files[0], ()).world()
+        self.addCleanup(world.close)
+        world.run(3)
+        owner = world["flip1"]
+        owner.runs.clear()
+        changes.apply(world, "flip", files[1])
+        world.run(3)
+        interfaces = [one.interface for one in owner.stack.dump() if one.ip == "192.0.2.1"]
+        return interfaces, [run for run in owner.runs if run[1] == "down"]
+
+    def test_same_interface(self):
+        for before, after in permutations([{"interface": "eth0"}, {}]):
+            assert_that(self.changed(before, after), equal_to((["eth0"], [])))
+
+    def test_different_interface(self):
+        """The address moves without a release."""
+        assert_that(self.changed({"interface": "eth1"}, {}), equal_to((["eth0"], [])))
+        assert_that(self.changed({}, {"interface": "eth1"}), equal_to((["eth1"], [])))

@@ -198,3 +198,18 @@ class SuccessionTests(VerdictCase):
         world.run(3)
         world["n1"].leave()
         world.run_until(lambda: world["n2"].held("db") == {"x"}, 5)
+
+
+class ReplicationTests(VerdictCase):
+    def test_owner_keeps_its_replica(self):
+        """The owner applies the change last, and does not yield to the new replicas."""
+        world = self.cluster(cluster([["x"]]))
+        world.start()
+        world.run_until(lambda: hosts(world) == ["n0"], 20)
+        world.run(1)
+        base = world.configure(cluster([["x"]], type="replicate") | {"config_version": 1})
+        for id in ("n1", "n2", "n3", "n0"):
+            world.offer(id, base)
+            world.run(1)
+        assert_that(hosts(world), equal_to(["n0", "n1", "n2", "n3"]))
+        assert_that([run for run in world["n0"].runs if run[1] == "down"], empty())

@@ -4,6 +4,7 @@ import random
 from typing import Any, NamedTuple
 
 from flip.simulation.faults import read, schedule_faults
+from flip.simulation.placement import SUBNETS
 from flip.simulation.world import World
 
 BEGIN = 4  # seconds after the start at which the history begins
@@ -23,6 +24,8 @@ class State(NamedTuple):
         """Return the started cluster at time 0, with the faults scheduled; close it afterwards."""
         world = World(self.file, self.seed)
         world.agree(self.file)
+        for machine in world.machines.values():
+            machine.stack.configure(*SUBNETS)  # a change may leave the interface to detection
         schedule_faults(world, map(read, self.faults))
         world.start()
         return world
@@ -60,8 +63,8 @@ def cluster(rng):
 
 
 def system(rng, number, *, leases):
-    """Return a system, whose data points are 198.18.NUMBER.1 and following."""
-    data = [f"198.18.{number}.{n + 1}" for n in range(rng.randint(1, 3))]
+    """Return a system, whose data points are 198.18.NUMBER.11 and following."""
+    data = [f"198.18.{number}.{n + 11}" for n in range(rng.randint(1, 3))]
     found = {"type": rng.choice(["shard", "shard", "failover", "replicate"]), "data": data}
     single = found["type"] != "replicate"
     if single and rng.random() < 0.4:

@@ -7,13 +7,14 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from hamcrest import assert_that, equal_to
+from hamcrest import assert_that, empty, equal_to, only_contains
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import System
 from flip.journal.journal import Held
 from flip.programs.hooks import Hook
+from flip.reconciler.acquisitions import outdated
 from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 from tests.addresses.case import ADDRESS, addresses
@@ -49,6 +50,16 @@ class BookTests(SynchronousTestCase):
             after = addresses("a", config=PLACE | other)
             assert_that(self.switched(before, after, PROVIDED), equal_to(MOVES), str(other))
 
+    def test_same_address(self) -> None:
+        """A default that is spelled out, or an interface that is left to detection, is no move."""
+        before = addresses(["10.0.0.1"], config={"interface": "eth0"})
+        spelled = {"interface": "eth0", "prefix": 32, "label": "flip", "virtual_mac": False}
+        for config in ({}, spelled):
+            after = addresses(["10.0.0.1"], config=config)
+            assert_that((outdated(before, after), outdated(after, before)), only_contains(empty()))
+        after = addresses(["10.0.0.1"], config={"prefix": 24})
+        assert_that(outdated(before, after), equal_to({"10.0.0.1"}))
+
     def test_keeping(self) -> None:
         """How an address is kept and announced is no reason to take it away."""
         before = addresses("a", config=PLACE)
@@ -77,11 +88,11 @@ class BookTests(SynchronousTestCase):
 
     def test_restarted(self) -> None:
         """A restart takes another description in the same way."""
-        for other, outdated in (({"kernel_lease": 3000}, False), ({"label": "mail"}, True)):
+        for other, expected in (({"kernel_lease": 3000}, False), ({"label": "mail"}, True)):
             resource_table = self.resource_table(addresses("a", config=PLACE), PROVIDED)
             config = json.dumps(PLACE | other)
             resource_table.remember(
                 [Held("ip", "a", Phase.HELD, ADDRESS.recorded, config, ("a",))], complete=True
             )
             found = resource_table.holdings["a"].outdated is not None
-            assert_that(found, equal_to(outdated), str(other))
+            assert_that(found, equal_to(expected), str(other))

@@ -22,8 +22,9 @@ class View:
         self.version = 0
         self.unreadable = set()
 
-    def hinder(self, obstacle, concerns):
-        self.blocks = lambda name, datum: concerns(name) and obstacle(name, datum) is not None
+    def hinder(self, obstacle, concerns, *, always=False):
+        if not always:
+            self.blocks = lambda name, datum: concerns(name) and obstacle(name, datum) is not None
 
     def present_claimants(self, *point):
         return {"peer": self.claims[point]} if point in self.claims else {}

@@ -1,0 +1,96 @@
+"""Decides whether a resource that is active still matches a different configuration; pure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from flip.config import System
+from flip.config.address_settings import OWN
+from flip.config.declarations import value_of
+from flip.config.hosts import host
+
+PLACE = frozenset(setting.name for setting in OWN)  # settings that locate an address
+
+
+class Acquisition(NamedTuple):
+    """The arguments with which a data point is activated.
+
+    :ivar config: as JSON.
+    :ivar provided: whether the built-in provider activates it, rather than a hook.
+    """
+
+    members: tuple[str, ...]
+    config: str
+    provided: bool
+
+
+def acquisition(system: System, datum: str) -> Acquisition:
+    """Return how a system activates one of its data points."""
+    point = system.points[datum]
+    return Acquisition(point.members, as_json(point.config), system.provider is not None)
+
+
+def carries_over(old: Acquisition, new: Acquisition) -> bool:
+    """Return whether a resource can stay active although its configuration changes.
+
+    A hook may depend on anything in its config. For the provider only the resulting addresses
+    count, and it moves an address itself if the detected interface is not the named one.
+    """
+    if old.members != new.members or (old.provided and not new.provided):
+        return False  # the provider maintains an address until its own release
+    if old.config == new.config or not old.provided:
+        return old.config == new.config
+    before, after = _place(old.config), _place(new.config)
+    interfaces = {before["interface"], after["interface"]} - {None}
+    return len(interfaces) < 2 and all(
+        _address(member, before) == _address(member, after) for member in old.members
+    )
+
+
+def is_recreated(before: System, after: System) -> bool:
+    """Return whether a system must release everything before it follows a change.
+
+    The guard of an exclusive system holds the release calls for the resources that it started.
+    """
+    return before.exclusive != after.exclusive or (
+        before.exclusive and before.provider != after.provider
+    )
+
+
+def outdated(before: System, after: System | None) -> set[str]:
+    """Return the data points that their owner must release in order to follow a change.
+
+    :param before: the system as the owner sees it, as is `after`; None if it no longer lists it.
+    """
+    if after is None or is_recreated(before, after):
+        return set(before.data)
+    return {
+        datum
+        for datum in (before.data if before != after else ())
+        if datum not in after.points
+        or not carries_over(acquisition(before, datum), acquisition(after, datum))
+    }
+
+
+def as_json(config: Mapping[str, Any]) -> str:
+    """Return a hook config as the text that hooks receive and the state database stores."""
+    return json.dumps(dict(config), sort_keys=True)
+
+
+@lru_cache(maxsize=256)
+def _place(config: str) -> Mapping[str, Any]:
+    values = json.loads(config)
+    return {name: value_of(OWN, values, name) for name in PLACE}
+
+
+def _address(member: str, place: Mapping[str, Any]) -> object:
+    """Return the prefix length, label and virtual MAC that an address really has."""
+    address = host(member)
+    if address is None:
+        return place
+    bits = 8 * len(address.packed)
+    prefix = min(address.prefix or place["prefix"] or bits, bits)
+    return prefix, place["label"] if bits == 32 else None, str(place["virtual_mac"]).lower()

@@ -1,0 +1,231 @@
+"""After a change, a node behaves as if that configuration had always been in force.
+
+A cluster that was changed is compared with a twin that was started with the new file and has had
+the same history: at rest, and after one more fault.
+
+python -m tests.laws.test_changes --count 3000
+"""
+
+import random
+import re
+from contextlib import closing
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.monitoring.status import status
+from flip.simulation.distributions import Uniform
+from flip.simulation.faults import read, schedule_faults
+from flip.simulation.world import World
+from flip.wire.eligibility import EligibilityState, ExclusionCause
+from tests.laws import changes, derived, states
+from tests.laws.campaign import check, main
+from tests.laws.hosts import Resources, running, terms
+from tests.samples import sampled
+
+SETTLING = 10  # seconds for a change, or for a failover
+LEASED_SETTLING = 20  # the same if a lease has to expire
+DRAINED, RETURNED = ExclusionCause.DRAINED, ExclusionCause.RETURNED
+QUARANTINED = ExclusionCause.ALIVE_FAILED
+# Quarantine ends early if one of these changes, because the next attempt may then succeed.
+ATTEMPT = ("alive", "provider", "config", "data", "hook_timeout", "exclusive", "alive_attempts")
+
+
+def make(world, rng, file):
+    """Make a random change as an operator would; return it, or None if nothing has changed."""
+    change = changes.generate(rng, file)
+    if change.is_local:
+        results = [changes.reload(world, id, change.file) for id in running(world)]
+        made = all(isinstance(one, list) for one in results)
+    else:
+        result = changes.apply(world, rng.choice(sorted(running(world))), change.file)
+        made = isinstance(result, dict) and result["outcome"] == "decided"
+    if not made:
+        return None
+    for id in change.file["servers"].keys() - world.machines.keys():
+        world.install(id, world.configure(change.file))
+        world[id].file, world[id].retired = change.file, False
+        world[id].start()
+    world.agree(change.file)
+    settle(world)
+    for id in world.machines.keys() - change.file["servers"].keys():
+        world[id].reboot()
+        world[id].retired = True
+    return change
+
+
+def settle(world):
+    systems = world.base.systems.values()
+    leased = any(
+        one.exclusive or (one.addressing and one.addressing.kernel_lease) for one in systems
+    )
+    world.run(LEASED_SETTLING if leased else SETTLING)
+
+
+def exclusions(world):
+    """Return the exclusions that only time or an operator ends, with their node and system."""
+    return {
+        (id, name, cause)
+        for id, machine in running(world).items()
+        for name in machine.config.me.systems
+        for cause in (DRAINED, RETURNED, QUARANTINED)
+        if machine.node.parts.reconciler.eligibility.has(cause, name)
+    }
+
+
+def names(before, after):
+    """Return the name that each system has after a change."""
+    old, new = (file["cluster"]["system"] for file in (before, after))
+    added = new.keys() - old.keys()
+    return {
+        name: next((one for one in added if name not in new and old[name] == new[one]), name)
+        for name in old
+    }
+
+
+def twin_of(state, world, file):
+    """Return a started cluster with the new file, the recorded placement and the same faults."""
+    twin, renamed = World(file, state.seed), names(state.file, file)
+    revision = next(iter(running(world).values())).node.committed
+    twin.found(revision.homes if revision else {})
+    for text in state.faults:
+        kind, id, name = re.match(r"(\S+) (\w+)/?(\w*)", text).groups()
+        if id not in twin.machines or kind == "fail-hook":
+            continue
+        if kind == "drain" and name:
+            text = text.replace(f"/{name}@", f"/{renamed[name]}@")
+            if renamed[name] not in twin[id].config.me.systems:
+                continue
+        schedule_faults(twin, [read(text)])
+    twin.start()
+    return twin
+
+
+def at_start(file, seed, id):
+    """Return the snapshot of a node that has just started with a file."""
+    with closing(World(file, seed)) as world:
+        world.agree(file)
+        world.start(id)
+        return derived.snapshot(world[id].node)
+
+
+def end_waits(world, excluded):
+    """End each quarantine, and each wait for a failback that was not pending at the change."""
+    for machine in running(world).values():
+        machine.node.parts.reconciler.retry()
+    world.run(1)
+    found = exclusions(world)
+    for id, name, cause in sorted(found):
+        pending = (id, name, RETURNED) in excluded and (id, name, QUARANTINED) not in excluded
+        if cause is RETURNED and not pending and (id, name, DRAINED) not in found:
+            world[id].node.parts.reconciler.failback.undrain([name])
+    world.run(4)
+
+
+def next_event(rng, world):
+    """Return one more event, without its time, to which both clusters must react alike."""
+    if dead := [id for id, one in world.machines.items() if not one.running and not one.retired]:
+        return f"start {dead[0]}"
+    kind = rng.choice(["reboot", "kill", "cut", "leave", "fail-check"])
+    return f"{kind} {rng.choice(sorted(running(world)))}"
+
+
+def undergo(world, event):
+    kind, id = event.split()
+    if kind == "start":
+        world[id].start()
+    else:
+        schedule_faults(world, [read(f"{event}@{world.now + 0.01:.2f}")])
+    settle(world)
+
+
+def behaviour(world):
+    """Return what users see: the eligibility of each node, what it serves, and its problems."""
+    found, nodes = {}, running(world)
+    for name, system in world.base.systems.items():
+        servers = [one for one in nodes.values() if name in one.config.me.systems]
+        found |= {(one.id, name): one.standing(name).name for one in servers}
+        able = any(one.standing(name) < EligibilityState.FAILING for one in servers)
+        for datum in system.data:
+            owners = [id for id, one in nodes.items() if (name, datum) in one.served]
+            found[name, datum] = owners if able or system.all_unfit != "stay" else bool(owners)
+    for id, machine in nodes.items():
+        troubles = status(machine.node.parts)["troubles"]
+        found[id, "problems"] = sorted({one["code"] for one in troubles})
+    return found
+
+
+def differences(world, twin, when):
+    these, those = behaviour(world), behaviour(twin)
+    return [
+        f"after {when}, {key} is {these.get(key)}, but {those.get(key)} in the twin"
+        for key in sorted({*these, *those})
+        if these.get(key) != those.get(key)
+    ]
+
+
+def disturbances(world, resources, before):
+    """Yield each second owner, and each release that the change did not require.
+
+    :param before: the `terms` of each machine before the change.
+    """
+    yield from (f"{one} had two owners" for one in sorted(resources.doubled))
+    for id, one in sorted(resources.released):
+        if id in resources.hosts[one] and before.get(id, {}).get(one) == terms(world[id]).get(one):
+            yield f"{id} released {one} and acquired it again"
+
+
+def forgotten(world, excluded, before, after):
+    """Yield each quarantine that has ended although the change does not concern it."""
+    old, new = (file["cluster"]["system"] for file in (before, after))
+    shared = [{**file, "cluster": {**file["cluster"], "system": {}}} for file in (before, after)]
+    for id, name, cause in sorted(excluded - exclusions(world)):
+        if cause is QUARANTINED and name in new and shared[0] == shared[1]:
+            settings = [(old[name].get(one), new[name].get(one)) for one in ATTEMPT]
+            if all(was == now for was, now in settings):
+                yield f"the quarantine of {name} on {id} has ended"
+
+
+def play(seed):
+    """Return the faults that a change shows, followed by a description of the case."""
+    rng, state = random.Random(f"change {seed}"), states.generate(seed)
+    with closing(state.world()) as world:
+        resources, watched = Resources(world), rng.choice(sorted(world.machines))
+        node = world[watched].node
+        started = derived.snapshot(node)
+        world.run(states.STABLE)
+        before, excluded = derived.snapshot(node), exclusions(world)
+        old_terms = {id: terms(one) for id, one in running(world).items()}
+        resources.forget()
+        for machine in world.machines.values():
+            machine.failing.clear()
+            machine.hook_time = Uniform(0.01, rng.choice([0.02, 0.2]))
+        if (change := make(world, rng, state.file)) is None:
+            return []
+        faults = [*disturbances(world, resources, old_terms)]
+        faults += forgotten(world, excluded, state.file, change.file)
+        if world[watched].node is node:
+            fresh = at_start(change.file, seed, watched)
+            faults += derived.stale(started, before, derived.snapshot(node), fresh)
+        renamed = names(state.file, change.file)
+        excluded = {(id, renamed[name], cause) for id, name, cause in excluded}
+        with closing(twin_of(state, world, change.file)) as twin:
+            twin.run(world.now)
+            for one in world, twin:
+                end_waits(one, excluded)
+            faults += differences(world, twin, "the change")
+            if not faults:
+                event = next_event(rng, world)
+                for one in world, twin:
+                    undergo(one, event)
+                faults += differences(world, twin, event)
+        return [*faults, f"{change.setting}; {state.faults}"] if faults else []
+
+
+class ChangeTests(SynchronousTestCase):
+    @sampled(range(100), range(4))
+    def test_as_if_always_in_force(self, seeds):
+        check(play, seeds)
+
+
+if __name__ == "__main__":
+    raise SystemExit(main(play, __doc__))
