@@ -271,6 +271,7 @@ RENAMED = {
     "flip.addresses.service.UNREACHED": "flip.adapters.eligibility.UNREACHED",
     "flip.checks.health.FAILS": "flip.adapters.eligibility.FAILS",
     "flip.checks.health.UNKNOWN": "flip.adapters.eligibility.UNKNOWN",
+    "flip.config.per_server.restrict_order": "flip.adapters.server_references.restrict_order",
     "flip.monitoring.move_causes.AILMENTS": "flip.adapters.eligibility.AILMENTS",
     "flip.reconciler.eligibility.Eligibility.admit": "flip.adapters.eligibility.admit",
     "flip.reconciler.eligibility.Eligibility.exclude": "flip.adapters.eligibility.exclude",

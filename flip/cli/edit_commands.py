@@ -199,13 +199,14 @@ def _described(server: File) -> str:
 
 
 def _remove_server(args: argparse.Namespace, file: File) -> str | None:
-    from flip.config.per_server import restrict_order
+    from flip.config.server_references import restricted
 
     count = len(file["servers"])
     if file["servers"].pop(args.server, None) is None:
         _note_missing(args, "server", args.server, file["servers"])
-    for system in file.get("cluster", {}).get("system", {}).values():
-        restrict_order(system, file["servers"])
+    kept = restricted(file, file["servers"])
+    file.clear()
+    file.update(kept)
     _recount(file, count)
     return None
 

@@ -32,7 +32,8 @@ NAME = {
     "not": {"pattern": rf"{_CONTROL}|^\s|\s$"},
     "description": "1 to 64 characters, without control characters or surrounding whitespace",
 }
-# IDs appear in file paths and in comma-separated lists on the command line.
+# Declare every reference to a server with this very schema: `flip.config.server_references` finds
+# them by it. IDs appear in file paths and in comma-separated lists on the command line.
 ID = {
     "type": "string",
     "minLength": 1,
@@ -78,6 +79,13 @@ SYSTEMS = {
     "items": NAME,
     "uniqueItems": True,
     "description": "a list of system names",
+}
+SCOPE = {  # the servers to which the enclosing object applies
+    "type": "array",
+    "items": ID,
+    "uniqueItems": True,
+    "minItems": 1,
+    "description": "a non-empty list of unique server IDs",
 }
 VOTERS = {
     "type": "array",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.config.declarations import HOOK, ID, REQUIRED, Setting, one_of, structure, whole
+from flip.config.declarations import HOOK, ID, REQUIRED, SCOPE, Setting, one_of, structure, whole
 from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
 from flip.config.partial import PartialDocument, Section
 from flip.config.programs import program
@@ -31,6 +31,7 @@ ENTRY = (
         "priority",
         {
             "type": "object",
+            "propertyNames": ID,
             "additionalProperties": whole(0, 255),
             "description": "an object with a priority for each server ID",
         },
@@ -41,13 +42,7 @@ ENTRY = (
     ),
     Setting(
         "servers",
-        {
-            "type": "array",
-            "items": ID,
-            "uniqueItems": True,
-            "minItems": 1,
-            "description": "a non-empty list of unique server IDs",
-        },
+        SCOPE,
         None,
         "Lists the servers that run these programs.",
         "all servers of the system",

@@ -15,17 +15,22 @@ LONGEST = 200  # characters of a value in a report
 
 
 class MergeConflict(NamedTuple):
-    """A value that the file and the cluster have changed in different ways."""
+    """A value that the file and the cluster have changed in different ways.
+
+    :ivar undone: the revision that gave up the file's value, if the cluster once had it.
+    """
 
     path: JsonPath
     edited: Any
     committed: Any
+    undone: int = 0
 
     def __str__(self) -> str:
+        undone = f" (revision {self.undone} has undone this edit)" if self.undone else ""
         if self.path == ("key",):
-            return "key: the file and the cluster have different new keys"
+            return f"key: the file and the cluster have different new keys{undone}"
         edited, committed = _shown(self.path, self.edited), _shown(self.path, self.committed)
-        return f"{place(self.path)}: {edited} in the file, {committed} in the cluster"
+        return f"{place(self.path)}: {edited} in the file, {committed} in the cluster{undone}"
 
 
 class Merged(NamedTuple):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from flip.config.declarations import TYPES
@@ -66,14 +66,6 @@ def variants(parts: PartialDocument, name: str) -> Iterator[MergedConfig]:
         if any(layers) and name in listed(server) and (text := json.dumps(layers)) not in seen:
             seen.add(text)
             yield merged(parts, name, id)
-
-
-def restrict_order(system: dict[str, Any], servers: Container[str]) -> None:
-    """Remove all but `servers` from a system's `order`, and the setting itself if none remains."""
-    if order := [id for id in system.get("order", ()) if id in servers]:
-        system["order"] = order
-    else:
-        system.pop("order", None)
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:

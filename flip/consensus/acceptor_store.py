@@ -30,6 +30,7 @@ class AcceptorState(msgspec.Struct, frozen=True):
     :ivar own_file: written by earlier versions, which kept only a digest of the base.
     :ivar base: the cluster-wide settings of this node's file when it last accepted that file, as
         JSON; empty if they are unknown.
+    :ivar base_revision: the latest revision whose change is reflected in `base`.
     :ivar promised: the highest ballot promised for the next revision.
     :ivar accepted: the ballot with which `proposal` was accepted as the next revision, if any.
     :ivar founders: before the first revision, the storage identity of each node that ran the file
@@ -46,6 +47,7 @@ class AcceptorState(msgspec.Struct, frozen=True):
     proposal: bytes = b""
     own_file: str = ""
     base: bytes = b""
+    base_revision: int = 0
     founders: dict[str, str] = {}
     founded: str = ""
     precedence: int = 0

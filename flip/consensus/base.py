@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from flip.config.canonical import equivalent
+from flip.config.withdrawn import given_up
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.divergence import has_diverged
 from flip.consensus.revision import Values, decode, file_digest
@@ -13,6 +14,24 @@ from flip.consensus.revision import Values, decode, file_digest
 def base_of(page: AcceptorState) -> Values | None:
     """Return the stored base, or None if it is unknown."""
     return msgspec.json.decode(page.base, type=dict) if page.base else None
+
+
+def reflected(page: AcceptorState, file: Values) -> int:
+    """Return the `AcceptorState.base_revision` for a file that replaces the base.
+
+    A file that arrives late is no more recent than the changes that it contains.
+    """
+    base = base_of(page)
+    if not page.number or base is None or "cluster" not in base:
+        return page.number
+    withdrawn = decode(page.document).withdrawn
+    return max(page.base_revision, 0, *(withdrawn.get(one, 0) for one in given_up(base, file)))
+
+
+def withdrawn_since_base(page: AcceptorState) -> dict[str, int]:
+    """Return the values that the cluster has given up since the base; see `Revision.withdrawn`."""
+    withdrawn = decode(page.document).withdrawn if page.number else {}
+    return {one: number for one, number in withdrawn.items() if number > page.base_revision}
 
 
 def carried_over(page: AcceptorState, document: bytes) -> bytes:

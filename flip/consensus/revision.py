@@ -11,8 +11,7 @@ import msgspec
 
 from flip.config.canonical import canonical
 from flip.config.partial import PartialDocument, listed
-from flip.config.per_server import restrict_order
-from flip.config.points import Written
+from flip.config.server_references import restricted
 from flip.errors import CannotAgree
 
 # The node-local settings, which each node takes from its own file. All others are cluster-wide.
@@ -22,6 +21,7 @@ OWN = (
 )  # fmt: skip
 LARGEST = 15 * 1024 * 1024  # bytes; a revision must fit into one TCP exchange
 REMEMBERED = 100  # the number of ancestors, and of their files, that a revision lists
+WITHDRAWN = 20_000  # the number of values that a revision lists as given up
 
 Values = Mapping[str, Any]  # a file's JSON
 
@@ -63,6 +63,8 @@ class Revision(msgspec.Struct, frozen=True):
     :ivar revoked: every key that the cluster has stopped accepting, oldest first.
     :ivar lost: the addresses of members that a forced reconfiguration has excluded. They may have
         continued on their own, so the cluster keeps looking for them.
+    :ivar withdrawn: by digest, the values that the cluster has given up, each with the revision
+        that last did so; see `flip.config.withdrawn`. Older nodes drop it.
     """
 
     number: int
@@ -79,6 +81,7 @@ class Revision(msgspec.Struct, frozen=True):
     revoked: tuple[str, ...] = ()
     lost: dict[str, tuple[str, int]] = {}
     fences: tuple[Fence, ...] = ()
+    withdrawn: dict[str, int] = {}
 
     @property
     def wanted(self) -> dict[str, Any]:
@@ -124,28 +127,17 @@ class Revision(msgspec.Struct, frozen=True):
         servers |= self.leaving
         settings["servers"] = servers
         if servers.keys() != wanted.keys():
-            settings["cluster"] = _restricted(PartialDocument(self.file), servers)
+            settings = _restricted(settings)
             settings.pop("quorum", None)  # it is meant for the complete cluster
         return settings
 
 
-def _restricted(parts: PartialDocument, servers: Values) -> dict[str, Any]:
-    """Return the `cluster` setting without references to servers other than these."""
-    used = {name for server in servers.values() for name in listed(server)}
-    systems = {}
-    for name, system in parts.systems.items():
-        if name in used:
-            systems[name] = {**system, "data": [_point(one, servers) for one in system["data"]]}
-            if voters := [id for id in system.get("voters", ()) if id in servers]:
-                systems[name]["voters"] = voters
-            restrict_order(systems[name], servers)
-    return {**parts.cluster, "system": systems}
-
-
-def _point(written: Written, servers: Values) -> Written:
-    if isinstance(written, str | list) or written.get("prefer") in servers:
-        return written
-    return {name: value for name, value in written.items() if name != "prefer"}
+def _restricted(settings: Values) -> dict[str, Any]:
+    """Return settings without the systems and the references that none of their servers has."""
+    parts = PartialDocument(settings)
+    used = {name for server in parts.servers.values() for name in listed(server)}
+    systems = {name: system for name, system in parts.systems.items() if name in used}
+    return restricted({**settings, "cluster": {**parts.cluster, "system": systems}}, parts.servers)
 
 
 def shared(file: Values) -> dict[str, Any]:

@@ -24,7 +24,7 @@ from flip.consensus.acceptor import unwritten
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
 from flip.consensus.applier import Configurable, RevisionApplier
-from flip.consensus.base import base_of, carried_over
+from flip.consensus.base import base_of, carried_over, reflected
 from flip.consensus.bootstrap import diagnose, first_revision
 from flip.consensus.catch_up import RevisionCatchUp
 from flip.consensus.founders import Founders
@@ -197,7 +197,10 @@ class ConsensusService:
         :param precedence: raises `AcceptorState.precedence`.
         """
         return self._acceptor_store.write(
-            base=encode(file), own_file="", precedence=max(precedence, self.page.precedence)
+            base=encode(file),
+            base_revision=reflected(self.page, file),
+            own_file="",
+            precedence=max(precedence, self.page.precedence),
         ).addErrback(unwritten)
 
     @property

@@ -9,10 +9,12 @@ import msgspec
 
 from flip.config.build import layout
 from flip.config.values import ERA
+from flip.config.withdrawn import given_up
 from flip.consensus.default_owners import at_home
 from flip.consensus.fences import fences_after
 from flip.consensus.revision import (
     REMEMBERED,
+    WITHDRAWN,
     Fence,
     Revision,
     Values,
@@ -29,7 +31,14 @@ def after(before: Revision, document: bytes, **changes: Any) -> Revision:
     """
     earlier = (*before.earlier, digest(document))[-REMEMBERED:]
     now = msgspec.structs.replace(before, number=before.number + 1, earlier=earlier, **changes)
+    if now.file is not before.file:
+        now = msgspec.structs.replace(now, withdrawn=_withdrawn(before, now))
     return with_revoked(msgspec.structs.replace(now, homes=at_home(before, now)), before.keys)
+
+
+def _withdrawn(before: Revision, now: Revision) -> dict[str, int]:
+    values = before.withdrawn | dict.fromkeys(given_up(before.file, now.file), now.number)
+    return dict(sorted(values.items(), key=lambda item: item[1])[-WITHDRAWN:])
 
 
 def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.config.canonical import equivalent
 from flip.config.change_rules import differences, own_obstacles
 from flip.config.locations import place
 from flip.config.merge import merge
+from flip.config.server_references import restricted
+from flip.config.withdrawn import restored
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.active_config import configure
-from flip.consensus.base import base_of
+from flip.consensus.base import base_of, withdrawn_since_base
 from flip.consensus.host import HostAccess
 from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Values, decode, file_digest, shared
@@ -82,7 +85,7 @@ class FileEdits:
     async def commit(self, wanted: Values, *, overrule: bool = False) -> list[str]:
         """Commit the edits in a file's cluster-wide settings, and make these the base.
 
-        :param overrule: let the edits win conflicts.
+        :param overrule: let the edits win conflicts, except those that the cluster has undone.
         :returns: the lines of a report; none if the file has no edits.
         :raises FlipError: they were not committed.
         """
@@ -112,7 +115,8 @@ class FileEdits:
     async def _submit(self, wanted: Values, overrule: bool) -> Answer:
         def target(committed: Values) -> Values:
             # The base is looked up late, because learning a revision can invalidate it.
-            result = edited(self._consensus.base, wanted, committed, overrule)
+            page = self._consensus.page
+            result = edited(base_of(page), wanted, committed, overrule, withdrawn_since_base(page))
             if result is not wanted and result is not committed:
                 _check_combination(self._node.host, result)
             return result
@@ -153,7 +157,8 @@ def compare(file: Values, page: AcceptorState) -> Comparison:
     """Compare the cluster-wide settings of a valid file with a node's state; may block."""
     base, revision = base_of(page), decode(page.document)
     try:
-        outstanding = differences(revision.file, edited(base, file, revision.file))
+        merged = edited(base, file, revision.file, withdrawn=withdrawn_since_base(page))
+        outstanding = differences(revision.file, merged)
     except EditConflict as conflict:
         outstanding = [*conflict.places]
     behind = differences(file, revision.file) if "cluster" in file else []
@@ -166,17 +171,31 @@ def _is_unedited(base: Values | None, wanted: Values) -> bool:
 
 
 def edited(
-    base: Values | None, wanted: Values, committed: Values, overrule: bool = False
+    base: Values | None,
+    wanted: Values,
+    committed: Values,
+    overrule: bool = False,
+    withdrawn: Mapping[str, int] = MappingProxyType({}),
 ) -> Values:
     """Return the committed settings with the edits between `base` and `wanted`.
 
+    :param withdrawn: the values that the cluster has given up since the base.
     :raises EditConflict: the cluster has changed the same values, or the base is unknown.
     """
     if base is not None and ("cluster" in base) == ("cluster" in wanted):
-        merged = merge(base, wanted, committed)
-        if merged.conflicts and not overrule:
-            lines = [f"  {conflict}" for conflict in merged.conflicts[:LISTED]]
-            places = tuple(place(conflict.path) for conflict in merged.conflicts)
+        theirs, removed = committed, base["servers"].keys() - wanted["servers"].keys()
+        if not removed.isdisjoint(committed["servers"]):
+            # The file cannot remove references to a server that only the cluster has.
+            base, theirs = (
+                restricted(one, one["servers"].keys() - removed) for one in (base, theirs)
+            )
+        merged = merge(base, wanted, theirs)
+        conflicts = () if overrule else merged.conflicts
+        if withdrawn and not conflicts and merged.file is not theirs:
+            conflicts = tuple(restored(merged.file, theirs, withdrawn))
+        if conflicts:
+            lines = [f"  {conflict}" for conflict in conflicts[:LISTED]]
+            places = tuple(place(conflict.path) for conflict in conflicts)
             raise EditConflict("\n".join(("", *lines, RESOLVE)), places)
         return merged.file
     found = differences(committed, wanted)

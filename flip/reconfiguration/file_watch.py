@@ -50,7 +50,6 @@ class FileWatch:
         self._requested = False  # a start or reload has asked for a file that is not in effect
         self._reason = ""  # why the last attempt failed
         self._retry_at = 0.0
-        self._was_committed = False  # a startup file that was committed cannot undo later changes
         self._compared: tuple[object, Comparison] | None = None
         self._replaced = ""  # the fingerprint of the file before a local reload
         self._unreloaded: list[str] = []  # the peers that may still run that file
@@ -155,7 +154,6 @@ class FileWatch:
         file = await self._node.read()
         found, started_with_it = await self._compare(file), file == loaded.file
         if not found.outstanding and not found.is_base:
-            self._was_committed |= started_with_it
             # This node's revision may be outdated until it has heard from a quorum.
             if not (self._running().membership.settled and consensus.acceptor_set.is_latest()):
                 self._schedule(PAUSE)
@@ -227,7 +225,7 @@ class FileWatch:
 
     def _is_due(self) -> bool:
         now = self._running().clock.seconds()
-        return bool(self._node.pending) and not self._was_committed and now >= self._retry_at
+        return bool(self._node.pending) and now >= self._retry_at
 
     async def _all_restarted(self, file: Values) -> bool:
         """Return whether all members that the file keeps were restarted with this file."""

@@ -48,6 +48,11 @@ class MergeTests(SynchronousTestCase):
         assert_that(data_of(merge(file(), file("eacb"), file("abd"))), equal_to([*"eacbd"]))
         assert_that(data_of(merge(file(), file("ba"), file("adb"))), equal_to([*"bda"]))
 
+    def test_order_of_the_cluster(self):
+        """It is kept unless the file has changed the order too, whatever else the file edits."""
+        assert_that(data_of(merge(file("abc"), file("abcd"), file("cba"))), equal_to([*"cdba"]))
+        assert_that(data_of(merge(file("abc"), file("ab"), file("cba"))), equal_to([*"ba"]))
+
     def test_conflict(self):
         """A conflict shows both values."""
         (conflict,) = merge(file(), file(ping_timeout=1), file(ping_timeout=2)).conflicts

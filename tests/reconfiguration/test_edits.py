@@ -13,6 +13,7 @@ from hamcrest import (
 )
 
 from flip.consensus.acceptor_store import AGREEMENT, read
+from flip.consensus.history import MOST
 from flip.consensus.revision import file_digest
 from flip.monitoring.status import status
 from tests.cluster.case import holdings, larger
@@ -103,8 +104,7 @@ class ReloadTests(ReconfigurationCase):
         assert_that(self.refused(self.reload, "n2", more), contains_string("no quorum"))
         world.heal()
         world.run(10)
-        self.reload("n2")
-        assert_that(self.served(), equal_to(MORE))
+        assert_that(self.refused(self.reload, "n2"), contains_string("has undone"))
 
     def test_lost_state(self):
         """Without a base, a differing file is refused until it matches the cluster."""
@@ -151,6 +151,80 @@ class ReloadTests(ReconfigurationCase):
         world.cut_all()
         self.reload("n1")
         assert_that(self.node("n1").config.log_level, equal_to("debug"))
+
+
+class UndoneTests(ReconfigurationCase):
+    """An edit that the cluster has had and given up is not committed again by a late host."""
+
+    def undone(self, edited):
+        self.reload("n0", edited)
+        self.apply(self.file, force=True)
+
+    def test_every_kind_of_edit(self):
+        """The late reload is a conflict, also together with a new edit, and changes nothing."""
+        self.running()
+        system = self.file["cluster"]["system"]["ip"]
+        second = self.file | {"cluster": {"system": {"ip": system, "web": system | {"data": []}}}}
+        second["servers"] = {
+            id: one | {"systems": ["ip", "web"]} for id, one in self.file["servers"].items()
+        }
+        for edited in (
+            with_data(self.file, *MORE),
+            with_data(self.file, "d0", "d1"),
+            with_data(self.file, "d2", "d1", "d0"),
+            with_data(self.file, "d0", "d1", {"id": "d2", "prefer": "n0"}),
+            self.file | {"ping_timeout": 1600},
+            second,
+        ):
+            self.undone(edited)
+            for late in (edited, edited | {"max_packet": 1000}):
+                assert_that(self.refused(self.reload, "n1", late), contains_string("has undone"))
+            assert_that(self.committed(), equal_to(self.file))
+            for id in IDS:
+                self.reload(id, self.file)
+
+    def test_long_ago_and_while_away(self):
+        """The node has seen neither revision, and the history no longer has them."""
+        world = self.running()
+        world["n2"].reboot()
+        world.run(5)
+        self.apply(with_data(self.file, *MORE))
+        for size in range(1000, 1000 + MOST + 1):
+            self.apply(self.file | {"max_packet": size})
+        self.restart("n2")
+        error = self.refused(self.reload, "n2", with_data(self.file, *MORE))
+        assert_that(error, contains_string("revision 4 has undone"))
+
+    def test_restart(self):
+        """Restarting every node with the edit does not overrule the rollback."""
+        self.running()
+        self.apply(with_data(self.file, *MORE))
+        self.apply(self.file)
+        for id in IDS:
+            self.restart(id, with_data(self.file, *MORE))
+        assert_that(self.committed(), equal_to(self.file))
+        assert_that(self.alarms("n0"), has_key("config-uncommitted"))
+
+    def test_late_by_two_files(self):
+        """Accepting an earlier file after the rollback does not make a host up to date."""
+        self.running()
+        first = self.file = self.file | {"ping_timeout": 1600}
+        self.reload("n0", first)
+        self.undone(with_data(first, *MORE))
+        self.reload("n1", first)
+        self.refused(self.reload, "n1", with_data(first, *MORE))
+
+    def test_made_again(self):
+        """A host whose file has followed the rollback may repeat the edit; any may make another."""
+        self.running()
+        edited = self.file | {"ping_timeout": 1600}
+        for file in (edited, self.file):
+            for id in IDS[:2]:
+                self.reload(id, file)
+        assert_that(self.reload("n1", edited), contains_string("committed for all nodes"))
+        self.apply(self.file)
+        self.reload("n2", self.file | {"ping_timeout": 1700})
+        assert_that(self.committed(), has_entry("ping_timeout", 1700))
 
 
 class NewClusterTests(ReconfigurationCase):

@@ -1,0 +1,96 @@
+"""Keeps the settings that name servers in step with the set of servers.
+
+A setting names servers wherever its declaration uses the schema `ID`: as a value, as the items of a
+list, or as the keys of an object. There is no list of such settings to maintain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterator, Mapping
+from functools import cache
+from typing import Any
+
+from flip.config.declarations import ID, SCOPE, VOTERS
+from flip.config.settings import schema
+
+Schema = Mapping[str, Any]
+Restrict = Callable[[Any, Container[str]], Any]
+
+_UNSET = object()  # the setting named no remaining server
+_OUT_OF_SCOPE = object()  # the object that contains the setting applies to no remaining server
+
+
+def restricted(file: Mapping[str, Any], servers: Container[str]) -> dict[str, Any]:
+    """Return a valid file without its references to servers other than these.
+
+    `servers` and `id` themselves are not changed. A setting that names no remaining server is
+    removed, and for a `SCOPE`, so is the object that contains it. `VOTERS` stay in that case, and
+    make the file invalid: no default could safely replace all of them at once.
+    """
+    result: dict[str, Any] = _for_file()(file, servers)
+    return result
+
+
+@cache
+def _for_file() -> Restrict:
+    top = schema()
+    del top["properties"]["id"], top["properties"]["servers"]["propertyNames"]
+    found = _compile(top)
+    assert found is not None
+    return found
+
+
+def _compile(form: Schema | bool) -> Restrict | None:
+    """Return the function that restricts values of a schema; None if they name no server."""
+    if form is ID:
+        return lambda id, servers: id if id in servers else _UNSET
+    if isinstance(form, bool):
+        return None
+    steps = [*_steps(form)]
+
+    def restrict(value: Any, servers: Container[str]) -> Any:
+        for step in steps:
+            value = step(value, servers)
+        return value
+
+    return restrict if steps else None
+
+
+def _steps(form: Schema) -> Iterator[Restrict]:
+    yield from filter(None, map(_compile, form.get("anyOf", ())))
+    if item := _compile(form.get("items", True)):
+        yield lambda value, servers: _list(form, item, value, servers)
+    named = {name: _compile(one) for name, one in form.get("properties", {}).items()}
+    other = _compile(form.get("additionalProperties", True))
+    if other or any(named.values()) or form.get("propertyNames") is ID:
+        yield lambda value, servers: _object(form, named, other, value, servers)
+
+
+def _list(form: Schema, item: Restrict, value: Any, servers: Container[str]) -> Any:
+    if not isinstance(value, list) or not value:
+        return value
+    if kept := [one for written in value if (one := item(written, servers)) is not _UNSET]:
+        return kept
+    return _OUT_OF_SCOPE if form is SCOPE else value if form is VOTERS else _UNSET
+
+
+def _object(
+    form: Schema,
+    named: Mapping[str, Restrict | None],
+    other: Restrict | None,
+    value: Any,
+    servers: Container[str],
+) -> Any:
+    if not isinstance(value, Mapping):
+        return value
+    kept = {}
+    for name, written in value.items():
+        if name not in servers and form.get("propertyNames") is ID:
+            continue
+        restrict = named.get(name, other)
+        one = written if restrict is None else restrict(written, servers)
+        if one is _OUT_OF_SCOPE:
+            return _UNSET
+        if one is not _UNSET:
+            kept[name] = one
+    return kept
