@@ -16,6 +16,7 @@ from tests.laws import states
 
 ABSENT = object()  # as a value: remove the setting
 ATTEMPTS = 8  # to make a change of one setting valid
+HOUR = 3_600_000  # milliseconds
 ANSWER_LIMIT = 30  # seconds
 DECLARED = {title: settings for title, _, settings in SECTIONS} | {"announce": ANNOUNCE}
 SETTINGS = [(title, setting) for title, settings in DECLARED.items() for setting in settings]
@@ -343,8 +344,11 @@ FREQUENT = {
 WEIGHTS = [1 + 4 * FREQUENT.get(title, ()).count(setting.name) for title, setting in SETTINGS]
 
 
-def change_setting(rng, file, title, setting):
-    """Return a valid change of one setting, or None if this file does not allow one."""
+def change_setting(rng, file, title, setting, *, slow=False):
+    """Return a valid change of one setting, or None if this file does not allow one.
+
+    :param slow: make a duration far longer than any run.
+    """
     for _ in range(ATTEMPTS):
         draft = Draft(rng, file)
         section = draft.section(title)
@@ -353,6 +357,8 @@ def change_setting(rng, file, title, setting):
             value = ABSENT
         else:
             value = GENERATORS[title][setting.name](draft, section)
+        if slow and value is not ABSENT and is_duration(setting):
+            value = HOUR
         if value is ABSENT:
             section.pop(setting.name, None)
         else:
@@ -360,6 +366,10 @@ def change_setting(rng, file, title, setting):
         if draft.file != file and is_usable(draft.file):
             return Change(f"{title}.{setting.name}", draft.file)
     return None
+
+
+def is_duration(setting):
+    return "milliseconds" in setting.schema.get("description", "")
 
 
 def is_usable(file):

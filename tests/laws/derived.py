@@ -19,9 +19,13 @@ HISTORY = {
     "contents",  # of the state database
     "_all_due",
     "_asked",
+    "_interfaces",  # detected after the start
+    "_held_down",
+    "_undecided",
     "_silent_until",  # a voter without stored grants is silent after its start
     "silence",
 }
+RANDOM = ("consensus", "_loop", "interval")
 
 
 @cache
@@ -88,7 +92,12 @@ def stale(started: Mapping, before: Mapping, after: Mapping, fresh: Mapping):
         if value == before.get(path, MISSING) == after.get(path, MISSING):
             # A part that is no longer needed may stay, but not an entry for something removed.
             expected = fresh.get(path, MISSING if fresh.get(path[:-1]) == "mapping" else value)
-            if expected != value and "object" not in (value, expected) and HISTORY.isdisjoint(path):
+            if (
+                expected != value
+                and "object" not in (value, expected)
+                and HISTORY.isdisjoint(path)
+                and path[-3:] != RANDOM
+            ):
                 name = ".".join(map(str, path))
                 found.append(f"stale {name}: {value!s:.60} instead of {expected!s:.60}")
     return found

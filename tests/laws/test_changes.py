@@ -26,13 +26,26 @@ SETTLING = 10  # seconds for a change, or for a failover
 LEASED_SETTLING = 20  # the same if a lease has to expire
 DRAINED, RETURNED = ExclusionCause.DRAINED, ExclusionCause.RETURNED
 QUARANTINED = ExclusionCause.ALIVE_FAILED
+# The history names these, or a simulated host cannot start with a different value.
+FIXED = ("servers", "cluster", "systems", "system", "check", "ip", "bind")
 # Quarantine ends early if one of these changes, because the next attempt may then succeed.
 ATTEMPT = ("alive", "provider", "config", "data", "hook_timeout", "exclusive", "alive_attempts")
 
 
-def make(world, rng, file):
-    """Make a random change as an operator would; return it, or None if nothing has changed."""
-    change = changes.generate(rng, file)
+def generate(rng, seed):
+    """Return a state and a change. In half of the states, the setting already has a value."""
+    state = states.generate(seed)
+    ((title, setting),) = rng.choices(changes.SETTINGS, changes.WEIGHTS)
+    if setting.name not in FIXED and rng.random() < 0.5:
+        slow = title != changes.TOP and rng.random() < 0.5
+        earlier = changes.change_setting(rng, state.file, title, setting, slow=slow)
+        state = state._replace(file=earlier.file) if earlier else state
+    change = changes.change_setting(rng, state.file, title, setting)
+    return state, change or changes.generate(rng, state.file)
+
+
+def make(world, rng, change):
+    """Make a change as an operator would; return whether it is in force."""
     if change.is_local:
         results = [changes.reload(world, id, change.file) for id in running(world)]
         made = all(isinstance(one, list) for one in results)
@@ -40,17 +53,20 @@ def make(world, rng, file):
         result = changes.apply(world, rng.choice(sorted(running(world))), change.file)
         made = isinstance(result, dict) and result["outcome"] == "decided"
     if not made:
-        return None
+        return False
     for id in change.file["servers"].keys() - world.machines.keys():
         world.install(id, world.configure(change.file))
         world[id].file, world[id].retired = change.file, False
         world[id].start()
     world.agree(change.file)
     settle(world)
-    for id in world.machines.keys() - change.file["servers"].keys():
+    removed = world.machines.keys() - change.file["servers"].keys()
+    if removed & world.base.servers.keys() and len(running(world)) < len(world.machines):
+        return False  # the removal waits, because the others would have no quorum
+    for id in removed:
         world[id].reboot()
         world[id].retired = True
-    return change
+    return True
 
 
 def settle(world):
@@ -87,6 +103,7 @@ def twin_of(state, world, file):
     twin, renamed = World(file, state.seed), names(state.file, file)
     revision = next(iter(running(world).values())).node.committed
     twin.found(revision.homes if revision else {})
+    faults = []
     for text in state.faults:
         kind, id, name = re.match(r"(\S+) (\w+)/?(\w*)", text).groups()
         if id not in twin.machines or kind == "fail-hook":
@@ -95,13 +112,14 @@ def twin_of(state, world, file):
             text = text.replace(f"/{name}@", f"/{renamed[name]}@")
             if renamed[name] not in twin[id].config.me.systems:
                 continue
-        schedule_faults(twin, [read(text)])
+        faults.append(read(text))
+    schedule_faults(twin, faults)
     twin.start()
     return twin
 
 
 def at_start(file, seed, id):
-    """Return the snapshot of a node that has just started with a file."""
+    """Return the snapshot of a node that has just started alone with a file."""
     with closing(World(file, seed)) as world:
         world.agree(file)
         world.start(id)
@@ -114,8 +132,9 @@ def end_waits(world, excluded):
         machine.node.parts.reconciler.retry()
     world.run(1)
     found = exclusions(world)
+    troubled = {name for _, name, cause in excluded if cause is QUARANTINED}  # not in the twin
     for id, name, cause in sorted(found):
-        pending = (id, name, RETURNED) in excluded and (id, name, QUARANTINED) not in excluded
+        pending = (id, name, RETURNED) in excluded and name not in troubled
         if cause is RETURNED and not pending and (id, name, DRAINED) not in found:
             world[id].node.parts.reconciler.failback.undrain([name])
     world.run(4)
@@ -163,6 +182,19 @@ def differences(world, twin, when):
     ]
 
 
+def outdated_timers(world, twin):
+    """Yield each timer that is due far later than all timers of the twin."""
+
+    def timers(cluster):
+        for one in running(cluster).values():
+            yield from one.reactor.getDelayedCalls()
+
+    latest = max((call.getTime() for call in timers(twin)), default=0)
+    for call in timers(world):
+        if call.getTime() > latest + changes.HOUR / 2000:
+            yield f"{call.func} is due at {call.getTime():.0f} s"
+
+
 def disturbances(world, resources, before):
     """Yield each second owner, and each release that the change did not require.
 
@@ -187,11 +219,11 @@ def forgotten(world, excluded, before, after):
 
 def play(seed):
     """Return the faults that a change shows, followed by a description of the case."""
-    rng, state = random.Random(f"change {seed}"), states.generate(seed)
+    rng = random.Random(f"change {seed}")
+    state, change = generate(rng, seed)
     with closing(state.world()) as world:
         resources, watched = Resources(world), rng.choice(sorted(world.machines))
         node = world[watched].node
-        started = derived.snapshot(node)
         world.run(states.STABLE)
         before, excluded = derived.snapshot(node), exclusions(world)
         old_terms = {id: terms(one) for id, one in running(world).items()}
@@ -199,17 +231,18 @@ def play(seed):
         for machine in world.machines.values():
             machine.failing.clear()
             machine.hook_time = Uniform(0.01, rng.choice([0.02, 0.2]))
-        if (change := make(world, rng, state.file)) is None:
+        if not make(world, rng, change):
             return []
         faults = [*disturbances(world, resources, old_terms)]
         faults += forgotten(world, excluded, state.file, change.file)
         if world[watched].node is node:
-            fresh = at_start(change.file, seed, watched)
+            started, fresh = (at_start(one.file, seed, watched) for one in (state, change))
             faults += derived.stale(started, before, derived.snapshot(node), fresh)
         renamed = names(state.file, change.file)
         excluded = {(id, renamed[name], cause) for id, name, cause in excluded}
         with closing(twin_of(state, world, change.file)) as twin:
             twin.run(world.now)
+            faults += outdated_timers(world, twin)
             for one in world, twin:
                 end_waits(one, excluded)
             faults += differences(world, twin, "the change")
