@@ -39,17 +39,17 @@ class LeaseWait:
         self.switch(config, systems)
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration."""
+        """Apply a new configuration, also to the waits that have begun."""
         self._waits: dict[str, float] = {}
         for name, system in systems.items():
             addressing = system.addressing
             if addressing is not None and addressing.wait_for_lease:
                 self._waits[name] = addressing.kernel_lease + LATENESS
         self._servers = {name: frozenset(config.servers_of(name)) for name in self._waits}
-        for member, name in list(self._calls):
-            if member not in self._servers.get(name, ()):
-                self._calls.pop((member, name)).cancel()
         self._down = {id: since for id, since in self._down.items() if id in self._roster}
+        self.stop()
+        for member in self._down:
+            self._schedule(member)
 
     def learn(self, change: Change) -> None:
         """Start the wait when a peer is declared down, and cancel it on any other state.
@@ -63,10 +63,13 @@ class LeaseWait:
         elif member not in self._down and member != self._roster.me:
             removing = sweep(sum(len((change.claims or {}).get(name, ())) for name in self._waits))
             self._down[member] = self._clock.seconds() + removing
-            for name, wait in self._waits.items():
-                if member in self._servers[name]:
-                    key = member, name
-                    self._calls[key] = self._clock.callLater(removing + wait, self._over, *key)
+            self._schedule(member)
+
+    def _schedule(self, member: str) -> None:
+        for name, wait in self._waits.items():
+            left = self._down[member] + wait - self._clock.seconds()
+            if left > 0 and member in self._servers[name]:
+                self._calls[member, name] = self._clock.callLater(left, self._over, member, name)
 
     def concerns(self, system: str) -> bool:
         """Return whether a system's data points may currently have to wait."""
@@ -78,12 +81,8 @@ class LeaseWait:
         if wait is None:
             return None
         for member, since in self._down.items():
-            left = since + wait - self._clock.seconds()
-            if (
-                left > 0
-                and member in self._servers[system]
-                and self._may_have(member, system, datum)
-            ):
+            if (member, system) in self._calls and self._may_have(member, system, datum):
+                left = max(0.0, since + wait - self._clock.seconds())
                 return (
                     f"{member} is down, and its kernel may keep the address for"
                     f" another {left:.1f} s (wait_for_lease)"
