@@ -315,9 +315,14 @@ class ClusterView:
         served = not phases.isdisjoint(SERVING)
         # The generators stop early, which matters when hundreds of new nodes claim everything.
         serving = (id for id, phase in claims.items() if phase in SERVING)
-        # A non-candidate with an unsure claim releases it for any node that wants it (R4).
+        # A non-candidate or an outdated node releases an unsure claim for any node that wants it
+        # (R4, R7), and never acquires it again by itself.
         servers = self.candidates(system).servers
-        lasting = (id for id, phase in claims.items() if id in servers or phase is not Phase.UNSURE)
+        lasting = (
+            id
+            for id, phase in claims.items()
+            if phase is not Phase.UNSURE or (id in servers and (self.rank_of(id) or mine) >= mine)
+        )
         rival = next(lasting, None)
         return RivalClaims(
             contested=True,

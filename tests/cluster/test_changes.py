@@ -154,6 +154,11 @@ class DisagreementTests(ClusterTestCase):
         for machine in world.machines.values():
             assert_that(machine.running_node.parts.reconciler.difference.alarm, equal_to(""))
 
+    def test_leftover_of_an_outdated_owner(self) -> None:
+        """An up-to-date node serves what the intended owner is unsure of and may not acquire."""
+        world = self.disagreeing("flip1", config_version=1, data=[TWO])
+        self.await_holdings(world, {"flip": {TWO}, "flip1": set(), "flip2": set()})
+
     def test_no_fight(self) -> None:
         """Two orders name two owners for one data point: it has one all the same (K3)."""
         for forgotten in ("flip", "flip1", "flip2"):
