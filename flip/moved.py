@@ -556,13 +556,18 @@ RENAMED = {
     "flip.simulation.invariants.addresses.Regained": "RegainAfterStall",
     "flip.simulation.invariants.addresses.Waited": "WaitForLease",
     "flip.simulation.invariants.claims.Remembered": "ClaimsPersisted",
+    "flip.simulation.invariants.eligibility.FailbackRespected": (
+        "flip.simulation.invariants.failback.FailbackRespected"
+    ),
     "flip.simulation.invariants.isolation.Heirs": "LiveNextOwner",
     "flip.simulation.invariants.leases.Undisturbed": "LeaseStability",
     "flip.simulation.invariants.rest.Patience": "ConvergenceLimit",
     "flip.simulation.invariants.rest.Rest": "Convergence",
     "flip.simulation.invariants.standings.Diagnosed": "FailureDetected",
     "flip.simulation.invariants.standings.Obeyed": "DrainHonoured",
-    "flip.simulation.invariants.standings.Returned": "FailbackRespected",
+    "flip.simulation.invariants.standings.Returned": (
+        "flip.simulation.invariants.failback.FailbackRespected"
+    ),
     "flip.simulation.invariants.standings.Spared": "HealthyOwnerKept",
     "flip.simulation.invariants.standings.Stays": "NoNeedlessMove",
     "flip.simulation.invariants.truth.Truth": "GroundTruth",

@@ -53,7 +53,6 @@ class Environment(Generic[M]):
         self.last_acquirer: dict[tuple[str, str], str] = {}  # by system and member
         self.state_hooks_flaky_until = 0.0  # state hooks are slow and unreliable until this time
         self.daemon = daemon
-        self.restarted = False  # whether any node has attempted a graceful restart
         self.machines: dict[str, M] = {}
         self.strangers: dict[str, str] = {}
         self.observers: Observers[M] = Observers()

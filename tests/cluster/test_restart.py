@@ -74,7 +74,6 @@ class RestartTestCase(ClusterTestCase):
         return {event.kind for event in journal.events_after(self.events[id], 1000)}
 
     def prepare(self, id):
-        self.world.restarted = True
         return Deferred.fromCoroutine(self.world[id].running_node.restart.prepare())
 
 

@@ -36,7 +36,7 @@ class ConfigurationsTests(ClusterTestCase):
         return world, [configurations, base]
 
     def test_times(self) -> None:
-        """The longest of all count for good: what was begun with them is still on its way."""
+        """The longest timings count until the timers that used them have run out."""
         world, (found, base) = self.changing(
             larger(3, 3, ping_timeout=2000, gossip_interval=300),
             larger(3, 3, ping_timeout=500, gossip_interval=700),
@@ -46,15 +46,15 @@ class ConfigurationsTests(ClusterTestCase):
             found.update()
         assert_that((found.slowest.ping_timeout, found.slowest.gossip_interval), equal_to((2, 0.7)))
         assert_that(found.patience, equal_to(0.5))
+        world.run(20)
+        assert_that(self.invariants.truth.configs.slowest.ping_timeout, equal_to(0.5))
 
     def test_rules_of_a_system(self) -> None:
-        """A data point belongs to one node, and never to two, where all files say so."""
-        world, (found, base) = self.changing(of_type(type="replicate"), of_type(exclusive=True))
-        assert_that((found.single, found.exclusive, found.alike), equal_to((set(), set(), False)))
-        for id in ("n1", "n2"):
-            world.reload(id, base)
-        found.update()
-        assert_that((found.single, found.exclusive, found.alike), equal_to(({"ip"}, {"ip"}, True)))
+        """A data point has a single owner for exactly the machines whose own file says so."""
+        world, _ = self.changing(of_type(type="replicate"), of_type(exclusive=True))
+        single, point = self.invariants.truth.single, ("ip", "d0")
+        found = single(point, world["n0"]), single(point, world["n1"]), single(point)
+        assert_that(found, equal_to((True, False, False)))
 
     def test_servers(self) -> None:
         """Who is not listed is not heard."""

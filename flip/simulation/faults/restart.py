@@ -50,7 +50,6 @@ class Upgrade(NodeFault):
 
     async def _restart(self, machine: Machine) -> None:
         node, world = machine.running_node, machine.world
-        world.restarted = True
         try:
             reason = await node.restart.prepare()
         except CannotRestart:

@@ -16,15 +16,16 @@ from flip.simulation.invariants.claims import BreakBeforeMake, ClaimsPersisted, 
 from flip.simulation.invariants.detection import FalseDown, MissedDown
 from flip.simulation.invariants.eligibility import (
     DrainHonoured,
-    FailbackRespected,
     FailureDetected,
     HealthyOwnerKept,
     NoNeedlessMove,
 )
+from flip.simulation.invariants.failback import FailbackRespected
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
 from flip.simulation.invariants.leases import LeaseStability
 from flip.simulation.invariants.owners import Exclusive, Neighbours, Overlaps
 from flip.simulation.invariants.served import Served
+from flip.simulation.invariants.state_hooks import UnpairedCalls
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.world import World
 
@@ -39,12 +40,14 @@ class Invariants:
         self.neighbours = Neighbours()
         for observer in (
             truth,  # first, because the invariants query it
+            truth.leases,
             Minority(world, truth),
             BreakBeforeMake(world, truth),
             ClaimsPersisted(world, truth),
             self.overlaps,
             self.exclusive,
             self.neighbours,
+            UnpairedCalls(truth),
             FalseDown(world, truth),
             MissedDown(world, truth),
             Isolated(world, truth),

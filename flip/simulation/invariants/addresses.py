@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from functools import partial
 
-from flip.config import Config
-from flip.config.values import System
 from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.kernel_leases import holds
+from flip.simulation.invariants.kernel_leases import lease_of as lease_of
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.lifetimes import LATEST
 from flip.simulation.machine import Machine
@@ -19,39 +20,25 @@ SLACK = 0.1  # seconds allowed for scheduling delays
 PUT_BACK = 2.5  # seconds within which an externally removed address must be restored
 
 
-def lease_of(system: System) -> float:
-    """Return the seconds until the kernel removes an unrenewed address; infinite if never."""
-    if system.addressing is None:
-        return math.inf
-    if system.exclusive:
-        return system.lease
-    return system.addressing.kernel_lease or math.inf
-
-
 class LeaseExpiry(Invariant):
     """An address expires within its lease without flip, and does not expire while flip runs.
 
     A machine has no address of a system once its daemon has been dead or frozen for the lease
-    (`kernel_lease`, or the lease of an exclusive system) plus the kernel's maximum delay, measured
-    by the machine's own clock. Conversely, an address held in a non-exclusive system never expires
-    if the node has run for longer than the lease and the kernel has rejected no request.
+    (`kernel_lease`, or the lease of an exclusive system; see `PromisedLeases`) plus the kernel's
+    maximum delay, measured by the machine's own clock. In a non-exclusive system, the lease lasts
+    at least until a restart that this machine announced is due. Conversely, an address held in a
+    non-exclusive system never expires if the node has run for longer than the lease and the kernel
+    has rejected no request.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._leases: dict[str, float] = {}
-        self._apply_config(world.base)
         self._stopped: dict[str, float] = {}  # when each daemon stopped, by its machine's clock
         self._changed: dict[str, float] = {}  # when each process or its configuration last changed
         self._refused = 0.0  # the last time a kernel may have rejected a request
 
-    def _apply_config(self, config: Config) -> None:
-        for name, system in config.systems.items():
-            self._leases[name] = max(lease_of(system), self._leases.get(name, 0.0))
-
     def reconfigured(self, machine: Machine) -> None:
-        """Keep the longest lease, because an address added with it may remain that long."""
-        self._apply_config(machine.config)
+        """Allow one lease for the renewals to follow the new configuration."""
         self._changed[machine.id] = self.world.now
 
     def fault(self, text: str, began: bool) -> None:
@@ -65,8 +52,14 @@ class LeaseExpiry(Invariant):
             since = max(self._changed.get(machine.id, 0.0), self._refused)
             claims = machine.running_node.parts.membership.own.claims.get(point[0], {})
             held = claims.get(point[1]) is Phase.HELD
-            if held and self.world.now - since > self._leases[point[0]]:
+            if held and self.world.now - since > self._last_lease(machine, point[0]):
                 raise self.violated(f"{machine.id} holds {point[1]} but did not renew it")
+
+    def _last_lease(self, machine: Machine, name: str) -> float:
+        """Return a system's lease on a machine, or the last that it had if it has none now."""
+        configs = (one.config for one in reversed(self.truth.configs.periods(machine)))
+        leases = (lease_of(one.systems[name]) for one in configs if name in one.systems)
+        return next((lease for lease in leases if lease < math.inf), math.inf)
 
     def process_changed(self, machine: Machine) -> None:
         """Schedule a check for remaining addresses one lease after a daemon stops."""
@@ -75,27 +68,29 @@ class LeaseExpiry(Invariant):
             self._stopped.pop(machine.id, None)
         elif machine.id not in self._stopped:
             self._stopped[machine.id] = since = machine.clock.seconds()
-            for name, lease in self._leases.items():
-                if lease < math.inf:
-                    if not machine.exclusive(name):
-                        lease = max(lease, self.truth.grace)
-                    self._await(machine, name, since, since + lease + LATEST + SLACK)
+            ending: defaultdict[float, set[Point]] = defaultdict(set)
+            for point in sorted(machine.served):
+                end = since + self.truth.leases.lease(machine, point)
+                if not machine.exclusive(point[0]):
+                    end = max(end, self.truth.restarts.deadline(machine))
+                ending[end].add(point)
+            for end in sorted(ending.keys() - {math.inf}):
+                self._await(machine, ending[end], since, end + LATEST + SLACK)
 
-    def _await(self, machine: Machine, name: str, since: float, due: float) -> None:
-        verify = partial(self._verify, machine, name, since, due)
+    def _await(self, machine: Machine, points: set[Point], since: float, due: float) -> None:
+        verify = partial(self._verify, machine, points, since, due)
         self.world.agenda.at(machine.clock.when(due), verify)
 
-    def _verify(self, machine: Machine, name: str, since: float, due: float) -> bool:
+    def _verify(self, machine: Machine, points: set[Point], since: float, due: float) -> bool:
         if self._stopped.get(machine.id) != since:
             return False
         # the clock's rate has changed in the meantime
         if machine.clock.seconds() < due - SLACK / 2:
-            self._await(machine, name, since, due)
-        elif machine.held(name):
+            self._await(machine, points, since, due)
+        elif left := sorted(datum for _, datum in points & machine.served):
             stopped = machine.clock.seconds() - since
             raise self.violated(
-                f"{machine.id} still has {sorted(machine.held(name))} {stopped:.3f} s after its"
-                " daemon stopped"
+                f"{machine.id} still has {left} {stopped:.3f} s after its daemon stopped"
             )
         return False
 
@@ -103,9 +98,10 @@ class LeaseExpiry(Invariant):
 class WaitForLease(Invariant):
     """With `wait_for_lease`, a failed node's address is not acquired until it has expired.
 
-    When a machine adds an address of such a system, no other machine whose daemon is dead or frozen
-    still has it. The other machine is exempt if:
+    When a machine whose configuration has this setting adds an address, no other server of the
+    system whose daemon is dead or frozen still has it. The other machine is exempt if:
 
+    - that address has a longer lease, from an earlier configuration (`PromisedLeases`);
     - the new owner saw it as down before it stopped (it was partitioned, so the wait elapsed while
       it was still running);
     - it acquired the address while partitioned, so that no peer knows of its claim;
@@ -114,28 +110,13 @@ class WaitForLease(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._systems: set[str] = set()
-        self._apply_config()
         self._stopped: dict[str, set[str]] = {}  # by stopped machine: the nodes exempt from waiting
-
-    def _apply_config(self) -> None:
-        configs = self.truth.configs
-        self._systems = {
-            name
-            for name in configs.single - configs.altered
-            if (addressing := configs.systems[name].addressing) is not None
-            and addressing.wait_for_lease
-        }
-
-    def reconfigured(self, machine: Machine) -> None:
-        """Check only systems whose settings never changed; otherwise the wait is unknown."""
-        self._apply_config()
 
     def process_changed(self, machine: Machine) -> None:
         """Record a stopped machine, and the peers that already saw it as down."""
         if machine.running:
             self._stopped.pop(machine.id, None)
-        elif self._systems and machine.id not in self._stopped:
+        elif machine.id not in self._stopped:
             machines = self.world.machines
             running = [other for other in self.truth.running() if other is not machine]
             self._stopped[machine.id] = (
@@ -154,11 +135,22 @@ class WaitForLease(Invariant):
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         """Check that no stopped machine still has a newly added address."""
-        if serves and point[0] in self._systems:
-            for id, exempt in self._stopped.items():
-                others = id != machine.id and machine.id not in exempt
-                if others and point in self.world[id].served and self._known(id, point):
-                    raise self.violated(f"{machine.id} acquires {point[1]} while {id} still has it")
+        system = machine.config.systems.get(point[0])
+        addressing = system.addressing if serves and system is not None else None
+        if addressing is None or not addressing.wait_for_lease:
+            return
+        for id, exempt in self._stopped.items():
+            other = self.world[id]
+            if (
+                other is not machine
+                and machine.id not in exempt
+                and point in other.served
+                and id in machine.config.servers_of(point[0])
+                and self.truth.single(point, machine)
+                and self.truth.leases.lease(other, point) <= addressing.kernel_lease
+                and self._known(id, point)
+            ):
+                raise self.violated(f"{machine.id} acquires {point[1]} while {id} still has it")
 
     def _known(self, id: str, point: Point) -> bool:
         """Return whether any running node knows of a machine's claim on a data point."""
@@ -232,7 +224,7 @@ class AddressRestored(Invariant):
         """Schedule a check if a held address has disappeared."""
         if serves:
             self._gone.pop((machine.id, point), None)
-        elif machine.placement.addresses_of(point) and self._holds(machine, point):
+        elif machine.placement.addresses_of(point) and holds(machine, point):
             gone = self._gone[machine.id, point] = self.world.now
             self._verify_later(machine, point, gone, since=gone)
 
@@ -240,19 +232,10 @@ class AddressRestored(Invariant):
         verify = partial(self._verify, machine, point, gone, since)
         self.world.schedule(since + PUT_BACK - self.world.now, verify)
 
-    def _holds(self, machine: Machine, point: Point) -> bool:
-        if not machine.running:
-            return False
-        parts = machine.running_node.parts
-        phase = parts.membership.own.claims.get(point[0], {}).get(point[1])
-        reconciler = parts.reconciler.systems.get(point[0])
-        holding = reconciler.holdings.get(point[1]) if reconciler is not None else None
-        return phase is Phase.HELD and holding is not None and holding.running is None
-
     def _verify(self, machine: Machine, point: Point, gone: float, since: float) -> bool:
         if self._gone.get((machine.id, point)) != gone:
             return False  # the address came back in the meantime
-        if not self._holds(machine, point):
+        if not holds(machine, point):
             return False
         refused = max(self._refused.get(machine.id, 0.0), self._disturbed.get(machine.id, 0.0))
         if machine.failing or not machine.placement.connected(point[0]):

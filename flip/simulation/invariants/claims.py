@@ -34,7 +34,7 @@ class Minority(Invariant):
     The node must also be right about having quorum. It must not have reached the same minority
     (itself included, directly or by indirect probe) for more than `rotation + 4 * ping_timeout`
     seconds: one rotation finds the missing peers, and a probe takes four timeouts at the worst
-    local health score.
+    local health score. That time begins only when restarting peers no longer make up its quorum.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -70,8 +70,8 @@ class Minority(Invariant):
         if not parts.membership.settled:
             raise self.violated(f"{machine.id} acquires {call.datum} although it is not ready")
         config = self.truth.configs.slowest
-        alone = self.truth.alone(machine.id)
-        if alone > rotation(config) + STRETCH * config.ping_timeout + self.truth.grace:
+        alone = self.truth.noticeably_alone(machine.id)
+        if alone > rotation(config) + STRETCH * config.ping_timeout:
             raise self.violated(
                 f"{machine.id} acquires {call.datum} although it has had no quorum"
                 f" for {alone:.3f} s"
@@ -105,7 +105,8 @@ class BreakBeforeMake(Invariant):
         begun = self._processes.get((machine.id, point)) is machine.node
         self._processes[machine.id, point] = machine.node
         adopted = _adopted(machine, point)
-        fresh = not ((begun or adopted) and point in machine.served) and self.truth.single(point)
+        kept = (begun or adopted) and point in machine.served
+        fresh = not kept and self.truth.single(point, machine)
         if fresh and not machine.exclusive(call.system):
             self._check_known_claims(machine, point)
         if fresh:
@@ -125,6 +126,7 @@ class BreakBeforeMake(Invariant):
             if (
                 machine is not taker
                 and point in machine.served
+                and self.truth.single(point, machine)
                 and self.truth.together(taker.id, machine.id) > CALM
             ):
                 raise self.violated(f"{taker.id} acquires {point[1]} while {machine.id} serves it")

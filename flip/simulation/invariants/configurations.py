@@ -1,54 +1,82 @@
-"""The active configurations of a world: one, or several during a change."""
+"""The configurations that are in force in a world, and those that each machine ran before."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import replace
+import math
+from dataclasses import dataclass, replace
 
-from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
+from flip.config.resources import resource_of
+from flip.membership.detector import rotation
+from flip.membership.health import WORST
+from flip.simulation.machine import Machine
 from flip.simulation.world import World
 
 
+@dataclass
+class Period:
+    """The time in which a configuration was in force on one machine."""
+
+    config: Config
+    since: float
+    until: float = math.inf
+
+    @property
+    def expires(self) -> float:
+        """When its longest timers have run out, and so has a bound that began in the meantime."""
+        config = self.config
+        longest = rotation(config) + (1 + WORST) * config.ping_timeout + _delay(config)
+        return self.until + 2 * longest
+
+
 class Configurations:
-    """Combined settings for the invariants that involve more than one machine.
+    """Each machine's configurations, and the timings for bounds that involve several machines.
 
-    An invariant about a single machine uses that machine's own configuration.
+    A timing counts while it is in force on any machine, and then until `Period.expires`, because a
+    node that has just switched may still be waiting on an old timer.
 
-    :ivar slowest: the newest configuration, with the longest timings that were ever active, because
-        a node that has just switched may still be waiting on an old timer.
-    :ivar patience: the shortest `ping_timeout` ever active, in seconds.
-    :ivar delay: the longest `delay` ever active, in seconds.
-    :ivar systems: every system that was ever configured, in its latest version.
-    :ivar altered: the names of the systems in which a setting other than `data` has ever changed.
-    :ivar single: the systems that are single-owner in every active configuration that has them.
-    :ivar exclusive: the systems that are exclusive in every active configuration that has them.
-    :ivar alike: whether all machines run the newest configuration, or one with the same digest.
+    :ivar slowest: the newest configuration, with the longest timings that count.
+    :ivar patience: the shortest `ping_timeout` that counts, in seconds.
+    :ivar delay: the longest `delay` that counts, in seconds.
     :ivar apart: by machine, the machines it cannot talk to because either does not list the other.
+    :ivar expires: when `update` must be called, even if no machine has switched.
     """
 
     def __init__(self, world: World) -> None:
         self._world = world
-        base = self.slowest = world.base
-        self.patience = base.ping_timeout
-        self.delay = _delay(base)
-        self.systems: Mapping[str, System] = base.systems
-        self.altered: frozenset[str] = frozenset()
-        self.apart: Mapping[str, frozenset[str]] = {}
-        self.alike = True
-        self._classify((base,))
+        self._periods: dict[Machine, list[Period]] = {}
+        self.update()
 
     def update(self) -> None:
-        """Recompute the settings after a machine has switched configuration."""
-        base, machines = self._world.base, self._world.machines
-        configs = [*(machine.config for machine in machines.values()), base]
-        for config in configs:
-            self._merge(config)
-        self.systems = {**self.systems, **base.systems}
-        active = [machine.config for id, machine in machines.items() if id in base.servers]
-        self.alike = all(config.digest == base.digest for config in active)
-        self._classify(active)
-        self.apart = {}
+        """Recompute the timings after a machine has switched configuration."""
+        world, machines = self._world, self._world.machines
+        for machine in machines.values():
+            periods = self.periods(machine)
+            if periods[-1].config is not machine.config:
+                periods[-1].until = world.now
+                periods.append(Period(machine.config, world.now))
+        ended = [one for periods in self._periods.values() for one in periods[:-1]]
+        recent = [one for one in ended if one.expires > world.now]
+        self.expires = min((one.expires for one in recent), default=math.inf)
+        configs = [*(machine.config for machine in machines.values()), world.base]
+        self._combine([*configs, *(one.config for one in recent)])
+        self.apart: dict[str, frozenset[str]] = {}
+        if ended or len(machines) != len(world.base.servers):  # too slow for a large, static world
+            self._separate(configs)
+
+    def _combine(self, configs: list[Config]) -> None:
+        self.slowest = replace(
+            self._world.base,
+            gossip_interval=max(one.gossip_interval for one in configs),
+            ping_timeout=max(one.ping_timeout for one in configs),
+            ping_per_interval=min(one.ping_per_interval for one in configs),
+            servers=max((one.servers for one in configs), key=len),
+        )
+        self.patience = min(one.ping_timeout for one in configs)
+        self.delay = max(map(_delay, configs))
+
+    def _separate(self, configs: list[Config]) -> None:
+        machines = self._world.machines
         if any(config.servers.keys() != machines.keys() for config in configs):
             self.apart = {
                 id: frozenset(
@@ -59,35 +87,32 @@ class Configurations:
                 for id, machine in machines.items()
             }
 
-    def _merge(self, config: Config) -> None:
-        before = self.slowest
-        self.slowest = replace(
-            self._world.base,
-            gossip_interval=max(before.gossip_interval, config.gossip_interval),
-            ping_timeout=max(before.ping_timeout, config.ping_timeout),
-            ping_per_interval=min(before.ping_per_interval, config.ping_per_interval),
-            servers=max(before.servers, config.servers, key=len),
-        )
-        self.patience = min(self.patience, config.ping_timeout)
-        self.delay = max(self.delay, _delay(config))
-        self.altered |= {
-            name
-            for name, system in config.systems.items()
-            if name in self.systems and _without_data(system) != _without_data(self.systems[name])
-        }
-        self.systems = {**config.systems, **self.systems}
+    def periods(self, machine: Machine) -> list[Period]:
+        """Return a machine's configurations, oldest first; the last one is in force."""
+        if machine not in self._periods:
+            self._periods[machine] = [Period(machine.config, self._world.now)]
+        return self._periods[machine]
 
-    def _classify(self, active: Iterable[Config]) -> None:
-        found = [system for config in active for system in config.systems.items()]
-        shared = {name for name, system in found if not TOPOLOGIES[system.type].single_owner}
-        ordinary = {name for name, system in found if not system.exclusive}
-        self.single = frozenset(name for name, _ in found) - shared
-        self.exclusive = frozenset(name for name, _ in found) - ordinary
+    def previous(self, machine: Machine) -> Config:
+        """Return a machine's configuration before its last switch, or its only one."""
+        return self.periods(machine)[-2:][0].config
+
+    def system(self, machine: Machine, name: str) -> System | None:
+        """Return the settings that govern a machine's resources of a system, if it ever had any.
+
+        The resources of a removed system stay under its last settings until they are released.
+        """
+        if name in machine.config.systems:
+            return machine.config.systems[name]
+        configs = (one.config for one in reversed(self.periods(machine)))
+        return next((one.systems[name] for one in configs if name in one.systems), None)
+
+
+def resources(system: System | None, datum: str) -> frozenset[str]:
+    """Return the identities of a data point's members, which outlast renaming and regrouping."""
+    point = None if system is None else system.special.get(datum)
+    return frozenset(map(resource_of, (datum,) if point is None else point.members))
 
 
 def _delay(config: Config) -> float:
     return max((system.delay for system in config.systems.values()), default=0.0)
-
-
-def _without_data(system: System) -> System:
-    return replace(system, data=(), special={})

@@ -101,7 +101,7 @@ class FalseDown(Invariant):
 
     def _check_unprovoked(self, machine: Machine, member: str) -> None:
         truth, confirmed = self.truth, machine.running_node.parts.membership.roster.confirmed
-        calm = self.world.now - max(truth.changed, truth.arrived) - truth.grace
+        calm = self.world.now - max(truth.changed, truth.arrived, truth.restarts.until(member))
         stable = calm > missed_bound(truth.configs.slowest, truth.stretch) and not truth.lossy
         if stable and member not in confirmed and self._must_know(machine.id, member):
             raise self.violated(
@@ -128,7 +128,7 @@ class MissedDown(Invariant):
     started or ended for `rotation + detection_bound`, using their largest probe stretch. The first
     rotation lets nodes that were partitioned themselves regain quorum. The check is suspended
     during random packet loss, and until the last delayed packet has arrived, because that packet
-    may revive the node.
+    may revive the node. For a node that announced a restart, it begins after the grace period.
 
     This bound always holds. `flip.simulation.bounds` measures the time within which a killed node
     is declared down in 99 of 100 runs.
@@ -145,7 +145,7 @@ class MissedDown(Invariant):
         if self._epoch != self.truth.epoch:
             self._epoch = self.truth.epoch
             self._stretch = self.truth.stretch
-            begun = max(self.truth.changed, self.truth.arrived) + self.truth.grace
+            begun = max(self.truth.changed, self.truth.arrived)
             self._due = begun + missed_bound(self.truth.configs.slowest, self._stretch)
         elif now > self._due:
             self._check_all()
@@ -158,9 +158,15 @@ class MissedDown(Invariant):
             return
         self._due = math.inf
         side = self.truth.quorum_side()
+        bound = missed_bound(self.truth.configs.slowest, stretch)
         for member in self.world.machines:
             if member not in side and all(self._gone(member, id) for id in side):
-                self._check(member, side)
+                waits = (self.truth.restarts.waits(self.world.machines[id]) for id in side)
+                due = max((one.get(member, 0.0) for one in waits), default=0.0) + bound
+                if self.world.now > due:
+                    self._check(member, side)
+                else:
+                    self._due = min(self._due, due)
 
     def _gone(self, member: str, id: str) -> bool:
         truth = self.truth

@@ -6,9 +6,8 @@ from functools import partial
 
 from flip.config import Config
 from flip.config.values import Check
-from flip.node import Node
 from flip.programs.runner import HookCall
-from flip.simulation.health import advertised_penalty, misjudged_penalty, true_health, unimpaired
+from flip.simulation.health import misjudged_penalty, true_health, unimpaired
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
@@ -172,175 +171,6 @@ class NoNeedlessMove(Invariant):
                 )
 
 
-class FailbackRespected(Invariant):
-    """`failback`: a data point does not fail back automatically, or not before the delay.
-
-    A peer returns when it starts, becomes healthy again, lowers its penalty, or resumes and learns
-    that it was voted down. An owner that has held the data point, been active and been eligible
-    without a penalty since before that must not start `down` in favour of the peer within
-    `failback` of its return. The exceptions are:
-
-    - either node has processed an operator's command in the meantime;
-    - packets were lost before the peer had time to learn of the owner (`GroundTruth.settling`), or
-      before its failback wait ended;
-    - the owner has not yet learned of the peer's current incarnation.
-
-    A command counts from when a process handles it, not from when it is typed: a dead or frozen
-    node returns first, and only then receives the command to serve immediately.
-
-    A node that has not acted yet in this run, because it is waiting for its peers, is unsure what
-    its previous run held, so a peer that arrives then counts as starting with it. A node that
-    resumes may refute the first failure vote it sees and never learn that there was a quorum of
-    votes; in its own view it was never down.
-    """
-
-    def __init__(self, world: World, truth: GroundTruth) -> None:
-        super().__init__(world, truth)
-        self._waits: dict[str, float] = {}
-        self._apply_config()
-        self._back: dict[tuple[str, str], float] = {}  # (node, system): when the node returned
-        self._processes: dict[str, Node] = {}
-        self._acts: dict[str, float] = {}  # since when each node has been active in this run
-        self._thawed: dict[str, tuple[float, int]] = {}  # when, and its known down count then
-        self._since: dict[tuple[str, Point], float] = {}  # (node, point): held since when
-        self._advertised: dict[tuple[str, str], EligibilityState] = {}
-        self._wait_ended: dict[tuple[str, str], float] = {}  # when each node's failback wait ended
-        self._penalties: dict[tuple[str, str], int] = {}  # as last advertised
-        self._last_loss = 0.0  # the last time packets may have been lost
-
-    def _apply_config(self) -> None:
-        configs = self.truth.configs
-        self._waits = {
-            name: configs.systems[name].failback
-            for name in configs.single - configs.altered
-            if configs.systems[name].failback
-        }
-        self._penalizing = [
-            name for name in self._waits if any(one.penalty for one in configs.systems[name].checks)
-        ]
-
-    def reconfigured(self, machine: Machine) -> None:
-        """Check only systems whose settings have never changed."""
-        self._apply_config()
-
-    def process_changed(self, machine: Machine) -> None:
-        """Record a start as a return, and a resume as a possible return."""
-        node = machine.node
-        if not self._waits or node is None or not machine.running:
-            return
-        if self._processes.get(machine.id) is not node:
-            self._processes[machine.id] = node
-            self._acts.pop(machine.id, None)
-            self._thawed.pop(machine.id, None)
-            for name in self._waits:
-                self._back[machine.id, name] = self.world.now
-                self._advertised.pop((machine.id, name), None)
-        else:
-            known = node.parts.membership.roster.buried
-            self._thawed[machine.id] = self.world.now, known
-
-    def stepped(self, now: float) -> None:
-        """Record when each node becomes active, and when its penalty falls."""
-        for name in self._penalizing:
-            for machine in self.world.machines.values():
-                penalty = advertised_penalty(machine, name)
-                if penalty < self._penalties.get((machine.id, name), 0):
-                    self._back[machine.id, name] = now
-                self._penalties[machine.id, name] = penalty
-        if self._waits and len(self._acts) < len(self.world.machines):
-            for machine in self.world.machines.values():
-                node = machine.node
-                if (
-                    node is not None
-                    and machine.id not in self._acts
-                    and node.parts.reconciler.readiness.open
-                ):
-                    self._acts[machine.id] = now
-
-    def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
-        """Record a recovery as a return; the end of a failback wait is not a new return."""
-        before = self._advertised.get((machine.id, system), EligibilityState.FIT)
-        self._advertised[machine.id, system] = standing
-        if before is EligibilityState.RETURNED and standing is EligibilityState.FIT:
-            self._wait_ended[machine.id, system] = self.world.now
-        if system in self._waits and before >= EligibilityState.UNFIT > standing:
-            self._back[machine.id, system] = self.world.now
-
-    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Record since when each machine has held each data point."""
-        if point[0] in self._waits:
-            if serves:
-                self._since[machine.id, point] = self.world.now
-            else:
-                self._since.pop((machine.id, point), None)
-
-    def fault(self, text: str, began: bool) -> None:
-        """Record when packets may have been lost."""
-        if self._waits and (self.truth.lossy or not self.world.network.whole):
-            self._last_loss = self.world.now
-
-    def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Check that a release is not a premature failback."""
-        point, failback = (call.system, call.datum), self._waits.get(call.system)
-        held = self._since.get((machine.id, point))
-        if failback is None or held is None or call.event != "down" or not begins(machine, call):
-            return
-        if not releases_alone(machine, point):
-            return
-        next_owner = machine.running_node.parts.reconciler.systems[call.system].owners.get(
-            call.datum
-        )
-        if next_owner is None or next_owner == machine.id:
-            return
-        if not _knows_incarnation(machine, self.world.machines[next_owner]):
-            return
-        if not unimpaired(machine, call.system):
-            return
-        acts = self._acts.get(machine.id, self.world.now)
-        thawed, _ = self._thawed.get(machine.id, (0.0, 0))
-        came = self._back[machine.id, call.system]
-        nodes = machine, self.world.machines[next_owner]
-        commanded = max(one.obeyed.get(call.system, 0.0) for one in nodes)
-        back = self._came_back(next_owner, call.system)
-        here = (
-            max(
-                held,
-                acts,
-                thawed,
-                came,
-                commanded,
-                self._masking_loss(next_owner, call.system, back),
-            )
-            + SLACK
-        )
-        if here < back and self.world.now < back + failback - SLACK:
-            raise self.violated(
-                f"{machine.id} releases {call.datum} to {next_owner}, which returned only"
-                f" {self.world.now - back:.3f} s ago"
-            )
-
-    def _masking_loss(self, next_owner: str, system: str, back: float) -> float:
-        """Return the time of the last packet loss if it may have hidden the owner, otherwise 0.
-
-        Later loss is irrelevant: by then the next owner knows the current one and is waiting for
-        failback, unless that wait has ended since.
-        """
-        knew = self._last_loss > back + self.truth.settling
-        return (
-            0.0
-            if knew and self._wait_ended.get((next_owner, system), 0.0) < back
-            else self._last_loss
-        )
-
-    def _came_back(self, next_owner: str, system: str) -> float:
-        back = self._back.get((next_owner, system), 0.0)
-        thawed, known = self._thawed.get(next_owner, (0.0, 0))
-        node = self.world.machines[next_owner].node
-        if node is not None and node.parts.membership.roster.buried > known:
-            return max(back, thawed)
-        return back
-
-
 class HealthyOwnerKept(Invariant):
     """A working owner does not keep handing over to a node that cannot serve.
 
@@ -384,7 +214,11 @@ class HealthyOwnerKept(Invariant):
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the next owner of a released data point has not failed too often."""
         point = call.system, call.datum
-        if call.event != "down" or not self.truth.single(point) or not begins(machine, call):
+        if (
+            call.event != "down"
+            or not self.truth.single(point, machine)
+            or not begins(machine, call)
+        ):
             return
         if machine.node is None:
             return  # the guard is releasing on its own
@@ -439,11 +273,3 @@ def releases_alone(machine: Machine, point: Point) -> bool:
         and not parts.reconciler.cluster_view.claims(*point)
         and not (permit is not None and permit.lapsed(point[1]))
     )
-
-
-def _knows_incarnation(machine: Machine, other: Machine) -> bool:
-    """Return whether a node knows the current incarnation of another node."""
-    if other.node is None:
-        return True
-    known = machine.running_node.parts.membership.roster[other.id].heard
-    return known >= other.node.parts.membership.own.record.incarnation

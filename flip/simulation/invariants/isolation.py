@@ -24,6 +24,7 @@ class Isolated(Invariant):
     arrive, by its own clock. After a further `ping_timeout` and two `down` hooks per concurrency
     slot, its machine must serve nothing of a system that releases on isolation, unless `down` fails
     there. The bounds use the largest probe stretch and the slowest clock since the isolation began.
+    They begin only when restarting peers no longer make up its quorum.
 
     Acks may still arrive because an earlier probe can succeed: packets sent before a partition are
     delivered, and an ack does not show what has happened since. This lasts `2 * ping_timeout`, or
@@ -55,7 +56,8 @@ class Isolated(Invariant):
         self._due = math.inf
         for id, machine in self.world.machines.items():
             if machine.running and self.truth.isolated(id) and not machine.leaving:
-                self._check(machine, min(self.truth.alone(id), self._lasting(machine)))
+                alone = self.truth.noticeably_alone(id)
+                self._check(machine, min(alone, self._lasting(machine)))
 
     def _lasting(self, machine: Machine) -> float:
         return self.world.now - self._since.get(machine.id, 0.0)
@@ -70,7 +72,7 @@ class Isolated(Invariant):
         self._stretch[machine.id], self._pace[machine.id] = stretch, pace
         probe = config.ping_timeout * stretch * pace
         answered = max(2 * config.ping_timeout * pace, min(self._answer, probe))
-        knows = rotation(config) * pace + probe + answered + self.truth.grace + SLACK
+        knows = rotation(config) * pace + probe + answered + SLACK
         if alone > knows and membership.in_touch:
             raise self.violated(
                 f"{machine.id} reports quorum although it has been isolated for {alone:.3f} s"
@@ -114,7 +116,9 @@ class LiveNextOwner(Invariant):
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the next owner of a released data point is alive."""
         point = call.system, call.datum
-        if call.event != "down" or point not in machine.served or not self.truth.single(point):
+        if call.event != "down" or point not in machine.served:
+            return
+        if not self.truth.single(point, machine):
             return
         node = machine.node
         reconciler = node.parts.reconciler.systems.get(call.system) if node is not None else None

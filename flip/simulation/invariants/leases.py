@@ -15,12 +15,13 @@ class LeaseStability(Invariant):
     """A lease does not expire while nothing disturbs its renewal (E8).
 
     A system that kept acquiring and releasing would be safe but useless. An owner is undisturbed if
-    no fault has started or ended anywhere for a whole lease, all nodes run the same configuration
-    (nodes with different voter lists grant each other nothing), no packet can be lost or late, and
-    neither its machine nor a voter's is slow (queued calls could delay a response too long).
+    no fault has started or ended anywhere and no node has switched configuration for a whole lease,
+    no packet can be lost or late, and neither its machine nor a voter's is slow (queued calls could
+    delay a response too long).
 
-    Earlier faults have taken effect by then: an owner that reaches no quorum of voters, or only
-    voters in hold-down (E4), releases within one lease. A retry of `down` is not a new release.
+    Earlier faults and changes have taken effect by then: an owner that reaches no quorum of voters,
+    or only voters in hold-down (E4) or with a different voter list, releases within one lease. A
+    retry of `down` is not a new release.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -44,10 +45,11 @@ class LeaseStability(Invariant):
         permit = machine.node.parts.grants.rights.get(call.system)
         if permit is None or not permit.lapsed(call.datum):
             return
-        if not (self.truth.configs.alike and machine.exclusive(call.system)):
+        if not machine.exclusive(call.system):
             return
-        calm, system = self.truth.calm, self.truth.configs.systems[call.system]
-        involved = (machine, *(self.world.machines[voter] for voter in system.voters))
+        calm, system = self.truth.calm, machine.config.systems[call.system]
+        machines = self.world.machines.values()
+        involved = (one for one in machines if one is machine or one.id in system.voters)
         quick = all(one.slowness <= WORK for one in involved)
         if calm > system.lease and not self.truth.lossy and quick:
             raise self.violated(

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
 from functools import partial
 from itertools import combinations
 
+from flip.config import System
 from flip.exclusive.lease import DRIFT
 from flip.guard.takeover import EVICTION
 from flip.membership.probe import TRIES
 from flip.programs.runner import HookCall
+from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, STRETCH, GroundTruth
 from flip.simulation.machine import Machine
@@ -20,12 +21,14 @@ from flip.simulation.world import World
 
 # A data point and two machines that both serve it.
 _Pair = tuple[Point, str, str]
+_Holding = tuple[str, Point]  # a machine and a data point that it serves
 
 
 class Overlaps(Invariant):
     """Invariant 5: two nodes that know of each other share a data point only briefly.
 
-    Two running, connected machines may both serve a single-owner data point for at most the sum of:
+    Two running, connected machines may both serve a data point that has a single owner in the
+    configuration of each for at most the sum of:
 
     - one round trip;
     - one `down` hook (the longest well-behaved hook, times the number of rounds that
@@ -75,7 +78,8 @@ class Overlaps(Invariant):
         """Track the owners of each data point."""
         owners = self._owners[point]
         (owners.add if serves else owners.discard)(machine.id)
-        if len(owners) > 1 and self.truth.single(point):
+        # Not the many owners of a replicated data point, which would be slow to pair.
+        if len(owners) > 1 and (point in self._shared or self.truth.single(point, machine)):
             self._shared.add(point)
         else:
             self._shared.discard(point)
@@ -83,13 +87,9 @@ class Overlaps(Invariant):
 
     def reconfigured(self, machine: Machine) -> None:
         """Recompute the overlaps, because a replicated system may have become single-owner."""
-        self._aware.clear()
+        self._aware = {pair: one for pair, one in self._aware.items() if machine.id not in pair}
+        self._shared |= {point for point in machine.served if len(self._rivals(point)) > 1}
         self._changed = True
-        self._shared = {
-            point
-            for point, owners in self._owners.items()
-            if len(owners) > 1 and self.truth.single(point)
-        }
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Record the hook's start time."""
@@ -122,12 +122,16 @@ class Overlaps(Invariant):
         self._pairs = {
             (point, one, two): before.get((point, one, two), self.world.now)
             for point in sorted(self._shared)
-            for one, two in combinations(sorted(self._owners[point]), 2)
+            for one, two in combinations(self._rivals(point), 2)
             if self._both_run(one, two) and self.truth.mutual(one, two)
         }
         for pair in before.keys() - self._pairs.keys():
             self.total += self.world.now - before[pair]
             self._aware.pop(pair, None)
+
+    def _rivals(self, point: Point) -> list[str]:
+        """Return the owners whose own configuration allows no second one."""
+        return sorted(id for id in self._owners[point] if self.truth.single(point, self.world[id]))
 
     def _both_run(self, one: str, two: str) -> bool:
         both = self.world.machines[one], self.world.machines[two]
@@ -198,10 +202,12 @@ class Overlaps(Invariant):
 
     def _bound(self, pair: _Pair) -> float:
         (name, _), one, two = pair
-        system = self.truth.configs.systems[name]
-        rounds = 1 + len(system.data) // system.hook_concurrency
-        longest = max(self.world.machines[id].hook_time.longest for id in (one, two))
-        return self.truth.round_trip + 2 * rounds * longest + system.delay + SCHEDULING
+        both = self.world.machines[one], self.world.machines[two]
+        systems = [machine.config.systems[name] for machine in both]
+        rounds = max(1 + len(system.data) // system.hook_concurrency for system in systems)
+        longest = max(machine.hook_time.longest for machine in both)
+        delay = max(system.delay for system in systems)
+        return self.truth.round_trip + 2 * rounds * longest + delay + SCHEDULING
 
 
 SLACK = 1.0  # seconds allowed for a guard to start and receive its state
@@ -243,40 +249,53 @@ class Exclusive(Invariant):
     under this exemption is `unguarded`. For addresses that flip manages itself, the kernel enforces
     the lease and there is no exemption.
 
-    A system is checked while it is exclusive in every active configuration that has it. Data points
-    acquired before that are exempt.
+    Each machine is judged by its own configuration, and a resource keeps its identity when a change
+    renames or regroups it. A data point that a machine held when its system became exclusive there
+    is exempt until it is released, or until the node has run for a lease and long enough for every
+    `down` hook.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._owners: defaultdict[Point, set[str]] = defaultdict(set)
-        self._exempt: set[tuple[str, Point]] = set()
-        self._ungranted: set[tuple[str, Point]] = set()  # acquired before the system was exclusive
+        self._owners: defaultdict[Point, set[str]] = defaultdict(set)  # in an exclusive system
+        self._names: defaultdict[str, set[_Holding]] = defaultdict(set)  # those, by resource
+        self._resources: dict[_Holding, frozenset[str]] = {}  # and the reverse
+        self._kernels: set[_Holding] = set()  # those whose lease the kernel enforces
+        self._exempt: set[_Holding] = set()
+        self._ungranted: dict[_Holding, float] = {}  # since when its node has had time to react
         self._guarded: dict[str, float] = {}  # since when each exempt machine is guarded again
         self._unguarded_since: dict[Point, float] = {}
         self._unguarded = 0.0
-        self._systems: frozenset[str] = frozenset()
-        self._kernels: set[str] = set()
-        self._apply_config()
-
-    def _apply_config(self) -> None:
-        configs = self.truth.configs
-        self._systems = configs.exclusive
-        self._kernels = {name for name in self._systems if provided(configs.systems[name])}
 
     def reconfigured(self, machine: Machine) -> None:
-        """Exempt the data points that were acquired without grants and await release."""
-        before = self._systems
-        self._apply_config()
-        for one in self.world.machines.values():
-            for point in one.served:
-                if point[0] in self._systems - before:
-                    self._owners[point].add(one.id)
-                    self._ungranted.add((one.id, point))
-        for point, owners in self._owners.items():
-            if point[0] not in self._systems:
-                owners.clear()
+        """Follow the machine's data points into and out of exclusive systems."""
+        for point in sorted(machine.served):
+            system = self.truth.configs.system(machine, point[0])
+            if system is None or not system.exclusive:
+                self._drop(machine, point)
+            elif (machine.id, point) not in self._resources:
+                self._add(machine, point, system)
+                self._await_grant(machine, point)
+
+    def _await_grant(self, machine: Machine, point: Point) -> None:
+        self._ungranted[machine.id, point] = since = self.world.now
+        system = self._system(machine, point[0])
+        allowed = system.lease / (1 - DRIFT) + self._cleanup_time(machine, point[0])
+        self.world.schedule(allowed, partial(self._require_grant, machine, point, since))
+
+    def _require_grant(self, machine: Machine, point: Point, since: float) -> bool:
+        if self._ungranted.get((machine.id, point)) == since and machine.running:
+            if machine.failing or machine.hanging or machine.guards_starve:
+                self._await_grant(machine, point)
+            else:
+                del self._ungranted[machine.id, point]
                 self._check(point)
+        return False
+
+    def _system(self, machine: Machine, name: str) -> System:
+        system = self.truth.configs.system(machine, name)
+        assert system is not None
+        return system
 
     @property
     def unguarded(self) -> float:
@@ -286,21 +305,55 @@ class Exclusive(Invariant):
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         """Check the owners immediately, not at the end of the step."""
-        if point[0] not in self._systems:
-            return
-        owners = self._owners[point]
-        (owners.add if serves else owners.discard)(machine.id)
-        if serves and not self._promised(machine, point):
-            self._exempt.add((machine.id, point))
+        system = self.truth.configs.system(machine, point[0])
         if not serves:
-            self._exempt.discard((machine.id, point))
-            self._ungranted.discard((machine.id, point))
-        self._check(point)
+            self._drop(machine, point)
+        elif system is not None and system.exclusive:
+            self._add(machine, point, system)
+            self._check(point)
+            self._check_other_names(machine, point)
+
+    def _add(self, machine: Machine, point: Point, system: System) -> None:
+        holding = machine.id, point
+        self._owners[point].add(machine.id)
+        self._resources[holding] = resources(system, point[1])
+        for resource in self._resources[holding]:
+            self._names[resource].add(holding)
+        if provided(system):
+            self._kernels.add(holding)
+        if not self._promised(machine, point):
+            self._exempt.add(holding)
+
+    def _drop(self, machine: Machine, point: Point) -> None:
+        holding = machine.id, point
+        if holding in self._resources:
+            self._owners[point].discard(machine.id)
+            for resource in self._resources.pop(holding):
+                self._names[resource].discard(holding)
+            self._kernels.discard(holding)
+            self._exempt.discard(holding)
+            self._ungranted.pop(holding, None)
+            self._check(point)
+
+    def _check_other_names(self, machine: Machine, point: Point) -> None:
+        """Check that no machine holds a new owner's resource under a former or later name."""
+        for resource in sorted(self._resources[machine.id, point]):
+            for id, (name, datum) in sorted(self._names[resource]):
+                system = machine.config.systems.get(name)
+                listed = system is not None and datum in system.points
+                if id == machine.id or (listed and resource in resources(system, datum)):
+                    continue
+                if self._is_bound(id, (name, datum)) and self._is_bound(machine.id, point):
+                    raise self.violated(
+                        f"split brain: {machine.id} holds {point[1]} of {point[0]} while {id} holds"
+                        f" it as {datum} of {name}"
+                    )
 
     def process_changed(self, machine: Machine) -> None:
         """Exempt a machine's data points for as long as neither flip nor its guard runs."""
-        if not self._systems:
-            return
+        for id, point in list(self._ungranted):
+            if id == machine.id:
+                self._await_grant(machine, point)
         if machine.guarded:
             exempt = {point for id, point in self._exempt if id == machine.id}
             if exempt and machine.id not in self._guarded:
@@ -311,13 +364,13 @@ class Exclusive(Invariant):
             return
         self._guarded.pop(machine.id, None)
         for point in sorted(machine.served):
-            if point[0] in self._systems and not self._promised(machine, point):
+            if (machine.id, point) in self._resources and not self._promised(machine, point):
                 self._exempt.add((machine.id, point))
                 self._check(point)
 
     def _cleanup_time(self, machine: Machine, name: str) -> float:
         """Return the seconds that a guard needs to release everything, by the slowest clock."""
-        system = self.truth.configs.systems[name]
+        system = self._system(machine, name)
         rounds = 1 + len(system.data) // system.hook_concurrency
         hooks = 2 * rounds * system.hook_timeout  # a hook of an earlier run may still be running
         # to evict that run's guard if it is starved of CPU
@@ -334,11 +387,11 @@ class Exclusive(Invariant):
         return False
 
     def _promised(self, machine: Machine, point: Point) -> bool:
-        return machine.guarded or point[0] in self._kernels
+        return machine.guarded or (machine.id, point) in self._kernels
 
     def _check(self, point: Point) -> None:
         owners = self._owners[point]
-        bound = list(self._bound_by(point))
+        bound = [id for id in sorted(owners) if self._is_bound(id, point)]
         if len(bound) > 1:
             raise self.violated(f"split brain: {' and '.join(bound)} hold {point[1]} of {point[0]}")
         if len(owners) > 1:
@@ -347,6 +400,5 @@ class Exclusive(Invariant):
             since = self._unguarded_since.pop(point, self.world.now)
             self._unguarded += self.world.now - since
 
-    def _bound_by(self, point: Point) -> Iterator[str]:
-        exempt = self._exempt | self._ungranted
-        return (id for id in sorted(self._owners[point]) if (id, point) not in exempt)
+    def _is_bound(self, id: str, point: Point) -> bool:
+        return (id, point) not in self._exempt and (id, point) not in self._ungranted

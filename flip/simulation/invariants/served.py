@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from flip.config.values import System
+from flip.config.values import Config, System
 from flip.exclusive.lease import kept
 from flip.programs.runner import HookCall
 from flip.simulation.blind_view import BlindView
 from flip.simulation.health import advertised_penalty
+from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.queues import queueing
 from flip.simulation.invariants.truth import PACE, GroundTruth
@@ -28,6 +29,10 @@ class Served(Invariant):
     no node that is unhealthy, drained or waiting for failback may serve one, and no two nodes may
     serve the same one, whatever they know of each other (`Overlaps` is stricter when they know).
 
+    The configuration that counts is the one that prevails among those nodes (R7). While one of them
+    runs a different one, it is not expected to acquire or release anything for the others, and a
+    resource that it serves under a former name counts as served.
+
     The time allowed is `GroundTruth.settling`, plus the hooks' queueing delay (`queueing`), plus
     one lease if the system is exclusive or uses `wait_for_lease`, plus one check interval if a
     `verify` hook has to detect the loss.
@@ -37,28 +42,32 @@ class Served(Invariant):
     - packets are lost, or late ones are still arriving (those of a dead owner renew its grants);
     - a hook of the system fails, hangs or is waiting for a retry;
     - a lease voter is in hold-down or cannot write, or a guard is stalled;
-    - a node considers all its peers dead, or runs a different configuration from the world's (R7);
+    - a node considers all its peers dead;
+    - a running node changes the system's settings or the placement;
+    - the nodes' configurations differ in who grants the system's leases, or they differ at all
+      while TCP, which a node needs to read the other's claims, is blocked;
     - a fence blocks the system.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._points: dict[str, frozenset[Point]] = {}
+        self._prevailing = world.base  # the configuration that counts
+        self._points = _points(world.base)
         self._since: dict[tuple[Point, str], float] = {}  # start time of each of `_problems`
         self._hooks: dict[tuple[str, Point], float] = {}  # start time of each running hook
         self._next = 0.0
-        self._apply_config()
-
-    def _apply_config(self) -> None:
-        self._points = {
-            name: frozenset((name, datum) for datum in system.points)
-            for name, system in self.world.base.systems.items()
-        }
 
     def reconfigured(self, machine: Machine) -> None:
-        """Restart the timers for the new configuration."""
-        self._apply_config()
-        self._since.clear()
+        """Restart the timers of the systems that a running node's change concerns."""
+        if machine.node is None:
+            return
+        before, after = self.truth.configs.previous(machine), machine.config
+        same = {name for name, one in after.systems.items() if before.systems.get(name) == one}
+        self._since = {
+            (point, problem): since
+            for (point, problem), since in self._since.items()
+            if point[0] in same and before.digest == after.digest
+        }
 
     def process_changed(self, machine: Machine) -> None:
         """Restart the timers on exit: a restart between two checks also interrupts the quorum."""
@@ -83,7 +92,13 @@ class Served(Invariant):
         now = self.world.now
         side = [] if self.truth.lossy or now < self.truth.arrived else self._side()
         before, self._since = self._since, {}
-        for name, system in self.world.base.systems.items():
+        if not side:
+            return
+        config = max((one.config for one in side), key=lambda one: (one.config_version, one.digest))
+        if config.digest != self._prevailing.digest:
+            self._points, before = _points(config), {}
+        self._prevailing = config
+        for name, system in config.systems.items():
             problems = set(self._problems(side, name))
             if problems and self._can_serve(side, system):
                 for one in problems:
@@ -96,10 +111,11 @@ class Served(Invariant):
 
     def _problems(self, side: Collection[Machine], name: str) -> Iterator[tuple[Point, str]]:
         """Yield each unserved, doubly served or misplaced data point, with a description."""
+        outdated = [one for one in side if not self._is_current(one)]
         for point in self._points[name].difference(*(machine.served for machine in side)):
-            if not self._answered(point, side):
+            if not self._answered(point, side) and not self._has_former_name(point, outdated):
                 yield point, "unserved"
-        if not self.truth.single((name, "")):
+        if not self.truth.single((name, ""), *side):
             return
         owners: dict[str, str] = {}
         penalties = {
@@ -112,7 +128,9 @@ class Served(Invariant):
         lowest = min(penalties.values(), default=0)
         for machine in side:
             for datum in machine.held(name):
-                if machine.standing(name) is not EligibilityState.FIT:
+                if outdated:
+                    pass  # the next owner may be one of them
+                elif machine.standing(name) is not EligibilityState.FIT:
                     yield (name, datum), f"on ineligible node {machine.id}"
                 elif penalties.get(machine.id, 0) > lowest:
                     yield (name, datum), f"on demoted node {machine.id}"
@@ -120,9 +138,21 @@ class Served(Invariant):
                     yield (name, datum), f"on both {owners[datum]} and {machine.id}"
                 owners[datum] = machine.id
 
+    def _is_current(self, machine: Machine) -> bool:
+        return machine.config.digest == self._prevailing.digest
+
+    def _has_former_name(self, point: Point, outdated: Collection[Machine]) -> bool:
+        """Return whether an outdated node serves a part of a data point under a different name."""
+        wanted = resources(self._prevailing.systems[point[0]], point[1])
+        return any(
+            not wanted.isdisjoint(resources(self.truth.configs.system(machine, name), datum))
+            for machine in outdated
+            for name, datum in machine.served
+        )
+
     def _answered(self, point: Point, side: Collection[Machine]) -> bool:
         """Return whether `on_conflict` blocks an address because another host has it."""
-        addressing = self.world.base.systems[point[0]].addressing
+        addressing = self._prevailing.systems[point[0]].addressing
         if addressing is None or addressing.on_conflict != "wait":
             return False
         strangers = self.world.strangers
@@ -135,10 +165,8 @@ class Served(Invariant):
     def _side(self) -> Collection[Machine]:
         """Return the machines of the quorum side if they all see every other node as down."""
         machines, ids = self.world.machines, self.truth.quorum_side()
-        others = machines.keys() - set(ids)
         side = [machines[id] for id in ids]
-        if any(one.config.digest != self.world.base.digest for one in side):
-            return []  # that configuration may not even list the other nodes
+        others = {*machines, *self.world.base.servers} - set(ids)
         gone = not any(machine.state(other).present for machine in side for other in others)
         return side if gone else []
 
@@ -148,12 +176,22 @@ class Served(Invariant):
             return False
         if system.fenced or (system.exclusive and any(map(_cannot_vote, side))):
             return False
+        if not all(self._is_current(one) or self._cooperates(one, system) for one in side):
+            return False
         return any(
-            machine.standing(system.name) is EligibilityState.FIT
+            self._is_current(machine)
+            and machine.standing(system.name) is EligibilityState.FIT
             and not machine.leaving
             and machine.placement.connected(system.name)
             for machine in servers
         )
+
+    def _cooperates(self, outdated: Machine, system: System) -> bool:
+        """Return whether an outdated node's claims can be read, and it grants what is needed."""
+        own = outdated.config.systems.get(system.name)
+        if system.exclusive and (own is None or _granting(own) != _granting(system)):
+            return False
+        return not self.world.network.udp_only
 
     def _impaired(self, machine: Machine, system: System) -> bool:
         """Return whether a machine's hooks, guard or failure detector are impaired."""
@@ -181,6 +219,17 @@ class Served(Invariant):
         # A resource that disappears without notification is detected by the next `verify`.
         detection = system.check_interval if system.verify is not None else 0.0
         return self.truth.settling + lease + detection + queueing(system, side)
+
+
+def _points(config: Config) -> dict[str, frozenset[Point]]:
+    return {
+        name: frozenset((name, datum) for datum in system.points)
+        for name, system in config.systems.items()
+    }
+
+
+def _granting(system: System) -> object:
+    return system.exclusive, system.voters, system.lease, system.data
 
 
 def _cannot_vote(machine: Machine) -> bool:

@@ -5,8 +5,26 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.allocation.topology import TOPOLOGIES
+from flip.config import System
+from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
+from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
+
+
+class UnpairedCalls(WorldObserver):
+    """Forgets the last call for a resource that was released while its system lacked a hook."""
+
+    def __init__(self, truth: GroundTruth) -> None:
+        self._truth = truth
+
+    def reconfigured(self, machine: Machine) -> None:
+        """Forget those of the configuration that has just ended."""
+        systems = self._truth.configs.previous(machine).systems
+        unpaired = {name for name, system in systems.items() if not _is_paired(system)}
+        for resource in machine.state_calls.keys() - set(_served(machine)):
+            if resource[0] in unpaired:
+                del machine.state_calls[resource]
 
 
 def state_hook_mismatches(world: World) -> Iterator[str]:
@@ -20,7 +38,9 @@ def state_hook_mismatches(world: World) -> Iterator[str]:
         if machine.node is None:
             continue
         served = set(_served(machine))
-        called = (one for one in machine.state_calls if _is_paired(world, one[0]))
+        systems = machine.config.systems
+        unpaired = {name for name, system in systems.items() if not _is_paired(system)}
+        called = (one for one in machine.state_calls if one[0] not in unpaired)
         if machine.disks_lost:  # without its journal, a node knows only what is still configured
             called = (one for one in called if _is_configured(machine, *one))
         for resource in sorted(served.union(called)):
@@ -35,10 +55,8 @@ def state_hook_mismatches(world: World) -> Iterator[str]:
                 yield f"{machine.id} serves {resource}, but {caller} ran on_acquire last"
 
 
-def _is_paired(world: World, name: str) -> bool:
-    """Return whether a system has had both state hooks in every configuration."""
-    systems = (one.systems[name] for one in world.configurations if name in one.systems)
-    return all(system.on_acquire and system.on_release for system in systems)
+def _is_paired(system: System) -> bool:
+    return bool(system.on_acquire and system.on_release)
 
 
 def _is_configured(machine: Machine, name: str, member: str) -> bool:
@@ -49,10 +67,5 @@ def _is_configured(machine: Machine, name: str, member: str) -> bool:
 def _served(machine: Machine) -> Iterator[tuple[str, str]]:
     for name, datum in machine.served:
         system = machine.config.systems.get(name)
-        if (
-            system is not None
-            and system.on_acquire
-            and system.on_release
-            and datum in system.points
-        ):
+        if system is not None and _is_paired(system) and datum in system.points:
             yield from ((name, member) for member in system.points[datum].members)

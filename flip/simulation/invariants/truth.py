@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flip.allocation.topology import TOPOLOGIES
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
 from flip.simulation.invariants.configurations import Configurations
+from flip.simulation.invariants.kernel_leases import PromisedLeases
+from flip.simulation.invariants.restarts import DRIFT as DRIFT
+from flip.simulation.invariants.restarts import GracePeriods
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point
 from flip.simulation.world import World
-from flip.wire.messages import RESTART_GRACE
 
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
-DRIFT = 0.05  # the most by which a clock runs slow
 CALLS = 4  # calls on a slow machine that a ping and its ack may have to wait for
 
 
@@ -26,6 +28,8 @@ class GroundTruth(WorldObserver):
     machines cheap.
 
     :ivar configs: the machines' active configurations.
+    :ivar leases: the lease of each address; it must observe the world after this object.
+    :ivar restarts: the grace periods of announced restarts.
     :ivar changed: the time of the last change to a fault, process, partition or configuration.
     :ivar arrived: the time by which all packets sent before the last fault change have arrived.
     :ivar epoch: the number of changes so far.
@@ -34,6 +38,8 @@ class GroundTruth(WorldObserver):
     def __init__(self, world: World) -> None:
         self.world = world
         self.configs = Configurations(world)
+        self.leases = PromisedLeases(world, self.configs)
+        self.restarts = GracePeriods(world)
         self.changed = 0.0
         self.arrived = 0.0
         self.epoch = 0
@@ -61,6 +67,7 @@ class GroundTruth(WorldObserver):
 
     def process_changed(self, machine: Machine) -> None:
         """Record that a process started, exited, froze or resumed."""
+        self.restarts.follow(machine)
         if not machine.running:
             self._runs.pop(machine.id, None)
         else:
@@ -80,10 +87,19 @@ class GroundTruth(WorldObserver):
             self._mark_changed()
         if self._evaluated != self.epoch:
             self._evaluate()
+        if now >= self.configs.expires:
+            self._expire_timings()
         if now >= self._next:
             self._next = now + PACE
             if any(one.node and one.node.parts.membership.health.score for one in self.running()):
                 self._stretched_until = now + STRETCH * self.configs.slowest.ping_timeout + PACE
+
+    def _expire_timings(self) -> None:
+        was_lossy = self.lossy
+        self.configs.update()
+        if was_lossy and not self.lossy:  # no bound has been running
+            self._whole = self.world.now
+            self._mark_changed()
 
     def _mark_changed(self) -> None:
         self.changed = self.world.now
@@ -120,8 +136,8 @@ class GroundTruth(WorldObserver):
 
     @property
     def grace(self) -> float:
-        """The seconds by which a graceful restart may delay failure detection."""
-        return RESTART_GRACE / (1 - DRIFT) if self.world.restarted else 0.0
+        """The seconds until the last grace period ends; `restarts` says whose bounds it extends."""
+        return max(0.0, self.restarts.until() - self.world.now)
 
     @property
     def settling(self) -> float:
@@ -138,9 +154,13 @@ class GroundTruth(WorldObserver):
         """The maximum round-trip time between two nodes, in seconds."""
         return 2 * self.world.network.latency.longest
 
-    def single(self, point: Point) -> bool:
-        """Return whether a data point must have a single owner."""
-        return point[0] in self.configs.single
+    def single(self, point: Point, *machines: Machine) -> bool:
+        """Return whether these machines, or all, are configured for one owner of a data point."""
+        systems = (
+            self.configs.system(one, point[0]) for one in machines or self.world.machines.values()
+        )
+        types = {system.type for system in systems if system is not None}
+        return bool(types) and all(TOPOLOGIES[one].single_owner for one in types)
 
     def passes(self, one: str, two: str) -> bool:
         """Return whether packets from machine `one` reach machine `two`."""
@@ -207,13 +227,30 @@ class GroundTruth(WorldObserver):
             self._evaluate()
         if id not in self._reached:
             return False
+        return self._missing(id) > 0
+
+    def _missing(self, id: str) -> int:
+        """Return how many more machines one would have to reach for quorum."""
         node = self.world.machines[id].node
         confirmed = len(node.parts.membership.roster.confirmed) if node is not None else 0
-        return self._reached[id].bit_count() + confirmed < self._needed[id]
+        return self._needed[id] - self._reached[id].bit_count() - confirmed
 
     def alone(self, id: str) -> float:
         """Return the seconds a machine has been isolated with the same peers; 0 with quorum."""
         return self.world.now - self._since[id] if self.isolated(id) else 0.0
+
+    def noticeably_alone(self, id: str) -> float:
+        """Return `alone`, without the time in which restarting peers made up the machine's quorum.
+
+        The result is negative while they still do.
+        """
+        if not self.isolated(id):
+            return 0.0
+        reached, missing = self.ids(self._reached[id]), self._missing(id)
+        waits = self.restarts.waits(self.world.machines[id])
+        ends = sorted(end for peer, end in waits.items() if peer not in reached)
+        excused = ends[-missing] if len(ends) >= missing else 0.0
+        return self.world.now - max(self._since[id], excused)
 
     def _evaluate(self) -> None:
         self._evaluated = self.epoch

@@ -112,6 +112,8 @@ def _change(
             after = configured(changed)
         except ConfigError:
             continue  # incompatible settings
+        if after == before:
+            continue  # only a default was spelled out
         if what == "key" or next(obstacles(before, after), None) is None:
             return what, changed, after
     return None
@@ -187,6 +189,7 @@ def _times(rng: random.Random, description: Settings) -> None:
         system["lease"] = rng.choice((2000, 3000, 5000, 6000))
     elif "kernel_lease" in system.get("config", {}):
         system["config"]["kernel_lease"] = rng.choice((2000, 3000, 5000))
+        system["config"]["wait_for_lease"] = rng.random() < 0.5
 
 
 def _priority(rng: random.Random, description: Settings) -> None:
@@ -208,11 +211,19 @@ def _exclusive(rng: random.Random, description: Settings) -> None:
 
 def _check(rng: random.Random, description: Settings) -> None:
     system = _system(description)
-    if "check" in system and rng.random() < 0.5:
+    if isinstance(checks := system.get("check"), list) and len(checks) > 1 and rng.random() < 0.7:
+        del checks[rng.randrange(len(checks))]
+    elif "check" in system and rng.random() < 0.5:
         del system["check"]
     else:
         interval, timeout = rng.choice((300, 1000)), rng.choice((200, 500))
         system["check"] = {"tcp": "127.0.0.1:5432", "interval": interval, "timeout": timeout}
+
+
+def _failback(rng: random.Random, description: Settings) -> None:
+    _system(description)["failback"] = rng.choice(
+        ("auto", "manual", {"after": 1000}, {"after": 6000})
+    )
 
 
 def _other(rng: random.Random, description: Settings) -> None:
@@ -268,6 +279,7 @@ CHANGES: dict[str, Callable[[random.Random, Settings], None]] = {
     "type": _type,
     "exclusive": _exclusive,
     "check": _check,
+    "failback": _failback,
     "system": _other,
     "server": _server,
 }

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from flip.programs.call import LONGEST_PAUSE, HookCall
 from flip.reconciler.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
 from flip.simulation.machine import Machine
@@ -14,7 +16,7 @@ SLOW = 0.5  # seconds after which a hook counts as a reason for a longer stop
 
 
 class StopLimit(WorldObserver):
-    """Gives more time only to a node whose `alive` or `down` is slow or fails during its stop."""
+    """Gives more time only to a node that restarts, or whose hooks hinder its stop."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -44,14 +46,22 @@ class StopLimit(WorldObserver):
         :raises Violation: a node has exceeded its limit.
         """
         world = self._world
-        limit = LEAVING + RESTARTING * world.restarted
-        end = world.now + limit
-        world.run_until(
-            lambda: all(world.now >= end and self._excused(one) for one in self._stopping()), limit
-        )
+        began = world.now
+        self._wait(lambda one: not _restarts(one), began + LEAVING)
+        self._wait(_restarts, began + LEAVING + RESTARTING)
         # This covers a hung `alive` with its rollback or a hung `down`, and the backoff after it.
         hooks = 2 * max((one.hook_timeout for one in world.base.systems.values()), default=0.0)
         world.run_until(lambda: not self._stopping(), hooks + LONGEST_PAUSE)
+
+    def _wait(self, concerned: Callable[[Machine], bool], end: float) -> None:
+        """Run until these machines have stopped, or until `end` if hooks hold them up."""
+        world = self._world
+
+        def done() -> bool:
+            stopping = filter(concerned, self._stopping())
+            return all(world.now >= end and self._excused(one) for one in stopping)
+
+        world.run_until(done, end - world.now)
 
     def _stopping(self) -> list[Machine]:
         return list(filter(_stops, self._world.machines.values()))
@@ -63,5 +73,9 @@ class StopLimit(WorldObserver):
 
 
 def _stops(machine: Machine) -> bool:
+    return _restarts(machine) or (machine.leaving and hasattr(machine.node, "restart"))
+
+
+def _restarts(machine: Machine) -> bool:
     restart = getattr(machine.node, "restart", None)  # a node lacks it until it has started
-    return restart is not None and (machine.leaving or restart.begun)
+    return restart is not None and restart.begun

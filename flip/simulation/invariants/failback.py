@@ -1,0 +1,217 @@
+"""The invariant of `failback`: a returned node waits as long as its configuration says."""
+
+from __future__ import annotations
+
+import math
+
+from flip.node import Node
+from flip.programs.runner import HookCall
+from flip.simulation.health import advertised_penalty, unimpaired
+from flip.simulation.invariants.eligibility import SLACK, begins, releases_alone
+from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.truth import GroundTruth
+from flip.simulation.machine import Machine
+from flip.simulation.placement import Point
+from flip.simulation.world import World
+from flip.wire.eligibility import EligibilityState
+
+
+class FailbackRespected(Invariant):
+    """`failback`: a data point does not fail back automatically, or not before the delay.
+
+    A peer returns when it starts, becomes healthy again, lowers its penalty, or resumes and learns
+    that it was voted down. An owner that has held the data point, been active and been eligible
+    without a penalty since before that must not start `down` in favour of the peer within
+    `failback` of its return. The exceptions are:
+
+    - either node has processed an operator's command in the meantime;
+    - packets were lost before the peer had time to learn of the owner (`GroundTruth.settling`), or
+      before its failback wait ended;
+    - the owner has not yet learned of the peer's current incarnation.
+
+    The setting that counts is the peer's own: its wait is over as soon as the `failback` in force
+    at that moment has elapsed since its return. A graceful restart that keeps the resources is no
+    return, and neither is a recovery that a change of the system's settings has brought about.
+
+    A command counts from when a process handles it, not from when it is typed: a dead or frozen
+    node returns first, and only then receives the command to serve immediately.
+
+    A node that has not acted yet in this run, because it is waiting for its peers, is unsure what
+    its previous run held, so a peer that arrives then counts as starting with it. A node that
+    resumes may refute the first failure vote it sees and never learn that there was a quorum of
+    votes; in its own view it was never down.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self._waits: set[str] = set()  # the systems that have a `failback` on any machine
+        self._penalizing: set[str] = set()  # those of them that have penalties
+        self._apply_config()
+        self._started: dict[str, float] = {}  # when each node last started without its resources
+        self._back: dict[
+            tuple[str, str], float
+        ] = {}  # (node, system): when the node last recovered
+        self._processes: dict[str, Node] = {}
+        self._acts: dict[str, float] = {}  # since when each node has been active in this run
+        self._thawed: dict[str, tuple[float, int]] = {}  # when, and its known down count then
+        self._since: dict[tuple[str, Point], float] = {}  # (node, point): held since when
+        self._advertised: dict[tuple[str, str], EligibilityState] = {}
+        self._wait_ended: dict[tuple[str, str], float] = {}  # when each node's failback wait ended
+        self._penalties: dict[tuple[str, str], int] = {}  # as last advertised
+        self._last_loss = 0.0  # the last time packets may have been lost
+
+    def _apply_config(self) -> None:
+        configs = (machine.config for machine in self.world.machines.values())
+        systems = [one for config in configs for one in config.systems.values() if one.failback]
+        self._waits = {one.name for one in systems}
+        self._penalizing = {one.name for one in systems if any(c.penalty for c in one.checks)}
+
+    def reconfigured(self, machine: Machine) -> None:
+        """Follow the systems that have a `failback` now."""
+        self._apply_config()
+        self._penalties = {
+            key: one for key, one in self._penalties.items() if key[1] in self._penalizing
+        }
+
+    def process_changed(self, machine: Machine) -> None:
+        """Record a start as a return, and a resume as a possible return."""
+        node = machine.node
+        if node is None or not machine.running:
+            return
+        if self._processes.get(machine.id) is not node:
+            self._processes[machine.id] = node
+            self._acts.pop(machine.id, None)
+            self._thawed.pop(machine.id, None)
+            if not node.parts.adopted:
+                self._started[machine.id] = self.world.now
+            for name in machine.config.systems:
+                if self._advertised.pop((machine.id, name), None) is EligibilityState.RETURNED:
+                    self._wait_ended[machine.id, name] = self.world.now  # it may have
+        else:
+            known = node.parts.membership.roster.buried
+            self._thawed[machine.id] = self.world.now, known
+
+    def stepped(self, now: float) -> None:
+        """Record when each node becomes active, and when its penalty falls."""
+        for name in self._penalizing:
+            for machine in self.truth.running():
+                penalty = advertised_penalty(machine, name)
+                if penalty < self._penalties.get((machine.id, name), 0):
+                    self._back[machine.id, name] = now
+                self._penalties[machine.id, name] = penalty
+        if self._waits and len(self._acts) < len(self.world.machines):
+            for machine in self.world.machines.values():
+                node = machine.node
+                if (
+                    node is not None
+                    and machine.id not in self._acts
+                    and node.parts.reconciler.readiness.open
+                ):
+                    self._acts[machine.id] = now
+
+    def standing_changed(self, machine: Machine, system: str, standing: EligibilityState) -> None:
+        """Record a recovery as a return; the end of a failback wait is not a new return."""
+        before = self._advertised.get((machine.id, system), EligibilityState.FIT)
+        self._advertised[machine.id, system] = standing
+        if before is EligibilityState.RETURNED and standing is EligibilityState.FIT:
+            self._wait_ended[machine.id, system] = self.world.now
+        if before >= EligibilityState.UNFIT > standing:
+            self._back[machine.id, system] = self.world.now
+
+    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+        """Record since when each machine has held each data point."""
+        if serves:
+            self._since[machine.id, point] = self.world.now
+        else:
+            self._since.pop((machine.id, point), None)
+
+    def fault(self, text: str, began: bool) -> None:
+        """Record when packets may have been lost."""
+        if self.truth.lossy or not self.world.network.whole:
+            self._last_loss = self.world.now
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Check that a release is not a premature failback."""
+        point = call.system, call.datum
+        held = self._since.get((machine.id, point))
+        if call.event != "down" or call.system not in self._waits or held is None:
+            return
+        if not (begins(machine, call) and releases_alone(machine, point)):
+            return
+        next_owner = machine.running_node.parts.reconciler.systems[call.system].owners.get(
+            call.datum
+        )
+        if next_owner is None or next_owner == machine.id or next_owner not in self.world.machines:
+            return
+        if not _knows_incarnation(machine, self.world.machines[next_owner]):
+            return
+        if not unimpaired(machine, call.system):
+            return
+        acts = self._acts.get(machine.id, self.world.now)
+        thawed, _ = self._thawed.get(machine.id, (0.0, 0))
+        came = self._recovered(machine.id, call.system)
+        nodes = machine, self.world.machines[next_owner]
+        commanded = max(one.obeyed.get(call.system, 0.0) for one in nodes)
+        back = self._came_back(next_owner, call.system)
+        here = (
+            max(
+                held,
+                acts,
+                thawed,
+                came,
+                commanded,
+                self._masking_loss(next_owner, call.system, back),
+            )
+            + SLACK
+        )
+        if here < back and self.world.now < self._due(nodes[1], call.system, back):
+            raise self.violated(
+                f"{machine.id} releases {call.datum} to {next_owner}, which returned only"
+                f" {self.world.now - back:.3f} s ago"
+            )
+
+    def _due(self, machine: Machine, name: str, back: float) -> float:
+        """Return the first time at which the setting in force allows a failback to a machine."""
+        periods = [one for one in self.truth.configs.periods(machine) if one.until >= back - SLACK]
+        then = [one.config.systems.get(name) for one in periods if one.since <= back]
+        if len({one and (one.checks, one.provider, repr(one.config)) for one in then}) > 1:
+            return back
+        for period in periods:
+            config = period.config
+            wait = config.systems[name].failback if name in config.me.systems else 0.0
+            due = max(period.since, back + wait - SLACK)
+            if due <= period.until:
+                return due
+        return math.inf
+
+    def _masking_loss(self, next_owner: str, system: str, back: float) -> float:
+        """Return the time of the last packet loss if it may have hidden the owner, otherwise 0.
+
+        Later loss is irrelevant: by then the next owner knows the current one and is waiting for
+        failback, unless that wait has ended since.
+        """
+        knew = self._last_loss > back + self.truth.settling
+        return (
+            0.0
+            if knew and self._wait_ended.get((next_owner, system), 0.0) < back
+            else self._last_loss
+        )
+
+    def _recovered(self, id: str, system: str) -> float:
+        return max(self._started.get(id, 0.0), self._back.get((id, system), 0.0))
+
+    def _came_back(self, next_owner: str, system: str) -> float:
+        back = self._recovered(next_owner, system)
+        thawed, known = self._thawed.get(next_owner, (0.0, 0))
+        node = self.world.machines[next_owner].node
+        if node is not None and node.parts.membership.roster.buried > known:
+            return max(back, thawed)
+        return back
+
+
+def _knows_incarnation(machine: Machine, other: Machine) -> bool:
+    """Return whether a node knows the current incarnation of another node."""
+    if other.node is None:
+        return True
+    known = machine.running_node.parts.membership.roster[other.id].heard
+    return known >= other.node.parts.membership.own.record.incarnation

@@ -1,0 +1,72 @@
+"""The grace periods of graceful restarts (R9): who may wait for whom, and until when."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from functools import partial
+
+from flip.membership.roster import Change, State
+from flip.node import Node
+from flip.simulation.machine import Machine
+from flip.simulation.world import World
+from flip.wire.messages import RESTART_GRACE, Record, RestartState
+
+DRIFT = 0.05  # the most by which a clock runs slow
+
+
+class GracePeriods:
+    """The time that announced restarts add to the bounds, derived from the announcements alone.
+
+    A node may wait for a peer for `RESTART_GRACE` from when it receives the peer's announcement.
+    That ends early when it learns that the peer is back, has cancelled, or has a vote against it.
+    An attempt that is never announced adds nothing.
+    """
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._followed: dict[Machine, Node] = {}
+        self._waits: dict[Machine, dict[str, float]] = {}  # by peer, the end of the last wait
+        self._deadlines: dict[Machine, float] = {}
+
+    def follow(self, machine: Machine) -> None:
+        """Subscribe to what a machine's node learns, if it is a new process."""
+        node = machine.node
+        if node is not None and self._followed.get(machine) is not node:
+            self._followed[machine] = node
+            node.parts.membership.roster.subscribe(partial(self._learn, machine))
+
+    def _learn(self, machine: Machine, change: Change) -> None:
+        record, before = change.record, change.record_before
+        if record is None or not (_announces(record) or _announces(before)):
+            return
+        if change.member == machine.id:
+            if not _announces(record):
+                self._deadlines.pop(machine, None)
+            elif not _announces(before):
+                self._deadlines[machine] = machine.clock.seconds() + RESTART_GRACE
+            return
+        waits, now = self._waits.setdefault(machine, {}), self._world.now
+        if not _announces(record) or change.state is not State.ALIVE:
+            waits[change.member] = min(waits.get(change.member, -math.inf), now)
+        elif before is None or before.stamp != record.stamp:
+            waits[change.member] = now + RESTART_GRACE / (1 - DRIFT)
+
+    def waits(self, machine: Machine) -> Mapping[str, float]:
+        """Return, by peer, until when a node was or is allowed not to probe it."""
+        return self._waits.get(machine, {})
+
+    def until(self, member: str | None = None) -> float:
+        """Return until when any node was or is allowed not to probe a member, or any member."""
+        ends = (
+            end for one in self._waits.values() for id, end in one.items() if member in (None, id)
+        )
+        return max(ends, default=-math.inf)
+
+    def deadline(self, machine: Machine) -> float:
+        """Return when the last restart that a machine announced is due, by its own clock."""
+        return self._deadlines.get(machine, -math.inf)
+
+
+def _announces(record: Record | None) -> bool:
+    return record is not None and record.restart == RestartState.RESTARTING

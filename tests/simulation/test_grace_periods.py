@@ -1,0 +1,96 @@
+"""A graceful restart extends only the bounds that concern its node, and only while it lasts."""
+
+from twisted.internet.defer import Deferred
+
+from flip.kernel.interface import AddAddress
+from flip.membership.quorum import QuorumTracker
+from flip.membership.restart_grace import RestartGrace
+from flip.membership.roster import Roster
+from flip.reconciler.shutdown import Shutdown
+from flip.simulation.faults import read, schedule_faults
+from flip.simulation.schedules.stops import LEAVING, StopLimit
+from flip.simulation.world import Violation
+from tests.cluster.case import ONE, TWO, larger, system
+from tests.simulation.rule import nothing
+from tests.simulation.test_address_invariants import address
+from tests.simulation.test_changed_systems import PlantedFaultCase, vips
+
+
+class GraceTests(PlantedFaultCase):
+    def restart(self, id, lasting=1):
+        """Restart a node, and return when its process has exited."""
+        world = self.world
+        begin = round(world.now + 0.01, 3)
+        schedule_faults(world, [read(f"upgrade {id}@{begin}-{round(begin + lasting, 3)}")])
+        world.await_end(world[id], 2)
+
+    def restarted(self, description):
+        world = self.begin(description)
+        self.restart("flip1")
+        world.run(3)
+        return world
+
+    def test_failure_after_the_restart(self):
+        world = self.restarted(system())
+        self.patch(Roster, "accuse", nothing)
+        world["flip1"].reboot()
+        self.assert_violated("MissedDown", world.run, 7)
+
+    def test_failure_of_another_node(self):
+        world = self.begin(larger(5, 5))
+        self.restart("n1", 60)
+        self.patch(Roster, "accuse", nothing)
+        world["n2"].reboot()
+        self.assert_violated("sees n2 as alive", world.run, 12)
+
+    def test_endless_grace(self):
+        world = self.begin(system())
+        self.patch(RestartGrace, "_end", nothing)
+        self.restart("flip1", 60)
+        world.run(15)
+        self.assert_violated("sees flip1 as alive", world.run, 2)
+
+    def test_false_down(self):
+        world = self.restarted(system())
+        world.run(6)
+        roster = world["flip"].running_node.parts.membership.roster
+        roster.accuse("flip1", roster["flip1"].incarnation, ("flip", "flip2"))
+        self.assert_violated("FalseDown", world.run, 1)
+
+    def test_isolation(self):
+        world = self.restarted(system())
+        self.patch(QuorumTracker, "missed", nothing)
+        world.cut(["flip"], ["flip1", "flip2"])
+        self.assert_violated("Isolated: flip reports quorum", world.run, 12)
+
+    def test_restarting_peer_makes_up_the_quorum(self):
+        """That ends with the grace period."""
+        world = self.begin(system())
+        world["flip2"].reboot()
+        world.run(5)
+        self.restart("flip1", 60)
+        self.patch(QuorumTracker, "missed", nothing)
+        world.run(12)
+        self.assert_violated("Isolated: flip reports quorum", world.run, 10)
+
+    def test_lease_of_another_node(self):
+        world = self.begin(vips(kernel_lease=2000))
+        self.restart("flip1", 8)
+        world["flip"].kill()
+        world["flip"].stack.change(AddAddress(address(ONE), 8))
+        self.assert_violated("LeaseExpiry: flip still has", world.run, 4)
+
+    def test_lease_after_the_restart(self):
+        world = self.restarted(vips(kernel_lease=2000))
+        world.run(10)
+        world["flip1"].kill()
+        world["flip1"].stack.change(AddAddress(address(TWO), 8))
+        self.assert_violated("LeaseExpiry: flip1 still has", world.run, 4)
+
+    def test_stop_after_the_restart(self):
+        world = self.restarted(system())
+        limit, began = StopLimit(world), world.now
+        self.patch(Shutdown, "finish", lambda shutdown, programs: Deferred())
+        world["flip"].leave()
+        self.assertRaises(Violation, limit.wait)
+        self.assertAlmostEqual(world.now - began, LEAVING)
