@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from flip.config import Config
+from flip.config.build import seen_by
 from flip.config.change_rules import counts_otherwise, obstacles
 from flip.errors import ConfigError
 from flip.simulation.environment import Environment
@@ -115,7 +116,7 @@ class Rollout:
             self._complete()
 
     def _has(self, machine: Machine) -> bool:
-        return machine.config.systems is self.base.systems  # identity is unique to each parsed file
+        return machine.config == seen_by(self.base, machine.id)
 
     def _complete(self) -> None:
         """Mark the rollout as complete and start the new nodes."""

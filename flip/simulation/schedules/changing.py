@@ -112,8 +112,6 @@ def _change(
             after = configured(changed)
         except ConfigError:
             continue  # incompatible settings
-        if after == before:
-            continue  # only a default was spelled out
         if what == "key" or next(obstacles(before, after), None) is None:
             return what, changed, after
     return None
