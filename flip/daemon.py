@@ -57,7 +57,7 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch, summary
 from flip.reconfiguration.reload import Reload
-from flip.reconfiguration.restart_command import RestartCommand, encode_ticket
+from flip.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
 from flip.web.service import WebService
 from flip.wire.seal import stretch
 
@@ -85,6 +85,7 @@ class Daemon(MultiService):
         systemd: SystemdLink | None = None,
         ticket: RestartTicket | None = None,
         no_restart: str | None = None,
+        started: Callable[[], None] = lambda: None,
     ) -> None:
         """Build the services without starting them.
 
@@ -94,6 +95,7 @@ class Daemon(MultiService):
         :param systemd: receives the node's state, and has the process's original environment.
         :param ticket: from the previous run, after ``flip restart``.
         :param no_restart: why this process cannot replace itself, or None.
+        :param started: called once every service has started.
         """
         super().__init__()
         self._reactor = reactor
@@ -102,6 +104,7 @@ class Daemon(MultiService):
         self._systemd = systemd or SystemdLink(os.environ)
         self._reporter = SystemdReporter(reactor, self._systemd)
         self._prepared = self._restarting = False
+        self._started = started
         self._not_realtime: str | None = None
         running_hooks = RunningHooks(config.state_dir / "hooks")
         reexec.set_inheritable(ticket.descriptors if ticket else (), False)
@@ -140,9 +143,9 @@ class Daemon(MultiService):
             agreed=None if acceptor_store is None else (acceptor_store, reload),
             ticket=ticket,
         )
-        restart = RestartCommand(
+        restart = ProcessRestart(
             lambda: self.node.parts,
-            lambda: self.node.restart.prepare(),
+            lambda check: self.node.restart.prepare(check),
             self._replace,
             self._in_thread,
             no_restart,
@@ -212,6 +215,7 @@ class Daemon(MultiService):
         self.node.parts.hooked.append(self._hooked)
         self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)
+        self._started()
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
         # allocations would trigger that scan in the middle of a failover.
         gc.collect()
@@ -288,10 +292,11 @@ class Daemon(MultiService):
         await self.node.stopService()
         watch.stop()
         ticket, gate = self.node.next_ticket, self._hooked.gate
-        if ticket is not None and gate is not None:
+        keeps = ticket is not None and ticket.keeps
+        if ticket is not None and keeps and gate is not None:
             self.node.next_ticket = replace(ticket, muted_hooked=gate.leave_muted())
         self._hooked.stop()
-        if self.node.next_ticket is None:  # a graceful restart cannot wait for slow programs
+        if not keeps:  # a graceful restart cannot wait for slow programs
             await self.node.shutdown.finish([self.notifier], NOTIFY_LIMIT)
         await self.notifier.stopService()
         await self.control.stopService()
@@ -318,12 +323,14 @@ class Daemon(MultiService):
     def _state_for_next_run(self) -> str | None:
         ticket = self.node.next_ticket
         if self._signals.stop_signalled:
-            if ticket is None:
+            if ticket is None or not ticket.keeps:
                 return None
             # The resources are still here: the next run has to release them before it exits.
             signal.raise_signal(signal.SIGTERM)
         reexec.set_inheritable(ticket.descriptors if ticket else (), True)
-        return encode_ticket(ticket)
+        config = self.node.config
+        state_dir = str(leave_state(config))
+        return encode_ticket(ticket and replace(ticket, state_dir=state_dir, id=config.id))
 
     def _fail(self) -> None:
         # twistd exits with status 0 whenever the reactor stops without a signal.

@@ -285,6 +285,7 @@ RENAMED = {
     "flip.reconciler.quarantine.VANISHING": "flip.adapters.eligibility.VANISHING",
     "flip.reconciler.readiness.CANNOT_SETTLE": "flip.adapters.eligibility.CANNOT_SETTLE",
     "flip.reconciler.resource_table.PLACE": "flip.reconciler.acquisitions.PLACE",
+    "flip.reconfiguration.restart_command.RestartCommand": "flip.adapters.restart.RestartCommand",
     "flip.reconciler.restart.RESTARTING": "flip.adapters.eligibility.RESTARTING",
     "flip.wire.eligibility.UnhealthyReason": "ExclusionCause",
     "flip.addresses.addresses.Addresses": "AddressService",

@@ -5,11 +5,13 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
 from flip.addresses.managed import with_addresses
+from flip.addresses.on_demand import address_service
 from flip.addresses.provider import HookDispatcher
 from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
@@ -30,6 +32,7 @@ from flip.journal.writer import RETRY
 from flip.kernel.interface import Kernel
 from flip.membership.repeat import repeating
 from flip.membership.service import Membership
+from flip.membership.silent_peers import remembering
 from flip.membership.witness import Echo
 from flip.monitoring.alarm_conditions import derived_alarms
 from flip.monitoring.alarm_registry import AlarmRegistry
@@ -40,9 +43,11 @@ from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
 from flip.monitoring.parts import NodeParts
 from flip.process.lifecycle import Component, OrderedService
+from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
 from flip.reconciler.guard_supervisor import GuardSupervisor, guards_of
+from flip.reconciler.hook_retries import HookRetries
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import RetryPolicy
@@ -51,9 +56,6 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import Shutdown
 from flip.reconciler.state_hooks import StateHooks
 from flip.wire.seal import Cipher, Ciphers, Seal
-
-if TYPE_CHECKING:
-    from flip.addresses.service import AddressService
 
 
 class Node(OrderedService):
@@ -77,7 +79,7 @@ class Node(OrderedService):
     :param ticket: from the previous run, if it ended in a graceful restart.
     :ivar restart: prepares a graceful restart; available once the node has started.
     :ivar shutdown: takes the node out of the cluster; available once the node has started.
-    :ivar next_ticket: set after the node has stopped for a graceful restart.
+    :ivar next_ticket: set after the node has stopped for a restart.
     """
 
     def __init__(
@@ -162,7 +164,13 @@ class Node(OrderedService):
         )
         reporter = ImpairmentReporter(lambda: self.parts)
         ticket = self._ticket or RestartTicket(deadline=0.0)
-        complete = bool(self._ticket and parts.adopted and not self._ticket.state_hooks_pending)
+        retries = HookRetries(self.reactor, parts.reconciler)
+        adopted = parts.adopted and not ticket.unsure
+        known = {"adopted": adopted, "complete": adopted and not ticket.state_hooks_pending}
+
+        def about_peers() -> Parts:
+            addresses = self.parts.addresses
+            return {**remembering(membership), **(addresses.remembering() if addresses else {})}
 
         def stop_addresses() -> None:
             if self.parts.addresses is not None:
@@ -174,7 +182,7 @@ class Node(OrderedService):
         return [
             Component("state database", stop=self.journal.close),
             Component("event log", stop=parts.events.stop),
-            Component("alarms", stop=parts.alarms.stop),
+            Component("alarms", stop=parts.alarms.stop, remembers={"alarms": parts.alarms}.copy),
             Component(
                 "membership",
                 start=membership.listen,
@@ -194,8 +202,10 @@ class Node(OrderedService):
                 start=parts.silence.begin,
                 stop=parts.silence.stop,
                 switch=lambda: parts.silence.switch(self.config),
+                remembers={"voter hold-down": parts.silence}.copy,
             ),
             Component("lease server", stop=parts.lease_server.stop, switch=self._switch_voter),
+            Component("lease voter", start=self._switch_voter),  # the hold-down may have resumed
             Component("hook processes", stop=self._kill_hooks),
             Component("lease client", stop=parts.grants.stop),
             Component(
@@ -205,6 +215,7 @@ class Node(OrderedService):
                 switch=self._switch_systems,
                 remembers=parts.reconciler.remembering,
             ),
+            Component("hook retries", remembers={"hook retries": retries}.copy),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
             Component(
                 "moves",
@@ -219,6 +230,7 @@ class Node(OrderedService):
                 switch=lambda: parts.health.switch(
                     self.config, self._prober, self._previous.me.systems
                 ),
+                remembers={"health checks": parts.health}.copy,
             ),
             *(
                 [Component("consensus", start=consensus.start, stop=consensus.stop)]
@@ -233,11 +245,13 @@ class Node(OrderedService):
             ),
             Component(
                 "state hooks",
-                start=lambda: parts.state_hooks.start(config, self._hooks, complete=complete),
+                start=lambda: parts.state_hooks.start(config, self._hooks, **known),
                 stop=parts.state_hooks.abort,
                 switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
+                remembers={"state hooks": parts.state_hooks}.copy,
             ),
             Component("impairments", start=reporter.start, stop=reporter.stop, switch=reporter.run),
+            Component("restart", switch=self.restart.switch, remembers=about_peers),
             # Last, so that the first packet carries this node's claims (R4), and so that every
             # other component still runs while the node hands over its resources (R5).
             Component(
@@ -304,7 +318,9 @@ class Node(OrderedService):
             silent_until=hold_down.until,
             barred=(lambda: False) if consensus is None else consensus.acceptor_set.has_lost_vote,
         )
-        addresses = self._addresses(config, self._hooks, log)
+        host = reactor, self._kernel, rng, journal, log.warn, log.note, self._alarms.set
+        self._addresses = partial(address_service, *host)
+        addresses = self._addresses(config, self._hooks)
         self._dispatcher = HookDispatcher(self._runner, addresses.provider if addresses else None)
         self._transport = transport = LeaseTransport(
             config.id, membership.protocol, config.max_packet - seal.overhead
@@ -345,29 +361,6 @@ class Node(OrderedService):
             shutdown=self.shutdown,
         )
 
-    def _addresses(
-        self, config: Config, hooks: Mapping[str, Mapping[str, Hook]], log: MembershipLogger
-    ) -> AddressService | None:
-        """Construct the address provider, or return None if this node does not need one."""
-        held, systems = self.journal.held(), with_addresses(config, hooks)
-        provided = {one.config for one in held if Hook.of_record(one.down).provided}
-        if self._kernel is None or not (systems or provided):
-            return None
-        from flip.addresses.service import AddressService
-
-        return AddressService(
-            self.reactor,
-            self._kernel(),
-            systems,
-            {(one.system, one.datum) for one in held},
-            rng=self._rng,
-            together=self.journal.batch,
-            note=log.warn,
-            ended=log.note,
-            trouble=self._alarms.set,
-            configs=provided,
-        )
-
     def _start_addresses(self) -> None:
         parts = self.parts
         if parts.addresses is not None:
@@ -391,7 +384,7 @@ class Node(OrderedService):
         if addresses is not None:
             addresses.switch(config, with_addresses(config, hooks))
         else:
-            addresses = self._addresses(config, hooks, parts.membership_log)
+            addresses = self._addresses(config, hooks)
             self._dispatcher.provider = addresses.provider if addresses else None
         parts.grants.switch(
             config, guards_of(config, self._guard, addresses.guard if addresses else None)
@@ -421,8 +414,11 @@ class Node(OrderedService):
     async def _leave(self) -> None:
         deadline, addresses = self.restart.deadline, self.parts.addresses
         if deadline is None:
-            self.restart.cancel()
+            if not self.restart.stage.replaces:
+                self.restart.cancel()
             await self.shutdown.leave((self.parts.state_hooks, self._scripts))
+            if self.restart.stage.replaces:
+                self.next_ticket = RestartTicket(deadline=0.0, memories=self.memories())
             return
         if addresses is not None:
             await addresses.extend(deadline)

@@ -1,17 +1,47 @@
 """``python -m flip.startup_check FILE ID``: verifies that the installed version could start a node.
 
-It builds the daemon without starting it, and prints its version. Running daemons of earlier
-versions call it before they restart, so its arguments, output and exit status must not change.
+It builds the daemon as twistd does, rehearses its start, and prints its version. Running daemons of
+earlier versions call it before they restart, so its arguments, output and exit status must not
+change.
 """
 
 from __future__ import annotations
 
+import os
 import sys
+from pathlib import Path
+from typing import Any
 
 import flip
+from flip.errors import BAD_CONFIGURATION, CannotRestart, FlipError
+from flip.process.predecessor import Predecessor
 from flip.tap import makeService
+
+
+def check(file: str, id: str, running: Predecessor | None) -> None:
+    """Take the steps of a start as far as that is possible beside the running daemon.
+
+    :raises SystemExit: the configuration is invalid, which has been reported.
+    :raises FlipError: the start would fail for another reason.
+    """
+    options: dict[str, Any] = {"config": file, "id": id}
+    if running is not None:  # without --id, the next run finds out again which node it is
+        options |= {"id": running.option("--id"), "former_state_dir": Path(running.state_dir)}
+    node = makeService(options).node  # type: ignore[attr-defined]
+    if node.config.id != id:
+        raise CannotRestart(f"It would start as {node.config.id}, and abandon what {id} holds.")
+
+    from flip.reconfiguration.rehearsal import rehearse  # after the reactor has been installed
+
+    rehearse(node.config, node.reactor, running)
+
 
 if __name__ == "__main__":
     file, id = sys.argv[1:]
-    makeService({"config": file, "id": id})
+    try:
+        check(file, id, Predecessor.of(os.getppid(), os.environ))
+    except FlipError as error:
+        reason = error.details if isinstance(error, CannotRestart) else error
+        print(reason, file=sys.__stderr__, flush=True)
+        sys.exit(BAD_CONFIGURATION)
     print(flip.__version__, file=sys.__stdout__, flush=True)

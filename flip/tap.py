@@ -6,6 +6,7 @@ import os
 import secrets
 import sys
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,7 @@ from flip.process.systemd import SystemdLink
 
 GIVE_WAY = 0.001  # seconds for which a busy thread can block the reactor; Python's default is 5 ms
 TWISTD_PIDFILE = "twistd.pid"  # twistd's default
+RELEASE = ("-P", "-m", "flip.failed_start")  # if a run cannot take over what its predecessor kept
 
 
 class Options(usage.Options):
@@ -82,17 +84,23 @@ def makeService(options: Mapping[str, Any]) -> IService:
 
     sys.setswitchinterval(GIVE_WAY)
     reactor.installNameResolver(ThreadedResolver(reactor))
-    inherited = reexec.inherited_state()
+    ticket, fallback = decode_ticket(reexec.inherited_state()), reexec.Fallback()
+    if ticket is not None and ticket.keeps and ticket.state_dir:
+        fallback.arguments = (*RELEASE, ticket.state_dir, ticket.id)
     systemd = SystemdLink(os.environ)
     try:
-        loaded, page = start(options["config"], options["id"], lambda: secrets.token_hex(8))
+        fresh, former = partial(secrets.token_hex, 8), options.get("former_state_dir")
+        loaded, page = start(options["config"], options["id"], fresh, former)
     except FlipError as error:
         print_error(str(error))
         systemd.notify(STATUS=summary(error))
         # At boot, the address that identifies this host may appear later, so systemd must retry.
         places = {one.place for one in error.problems} if isinstance(error, ConfigError) else set()
         retry = systemd.enabled and options["id"] is None and places == {"id"}
-        raise SystemExit(1 if retry else BAD_CONFIGURATION) from None
+        fallback.status = 1 if retry else BAD_CONFIGURATION
+        raise SystemExit(fallback.status) from None
+    if ticket is not None and ticket.keeps and not ticket.state_dir:  # from an older version
+        fallback.arguments = (*RELEASE, str(loaded.config.state_dir), loaded.config.id)
     log.set_level(loaded.config.log_level)
     output = Output()
     output.json = loaded.config.log_format == "json"
@@ -104,7 +112,8 @@ def makeService(options: Mapping[str, Any]) -> IService:
         output,
         (loaded, page),
         systemd=systemd,
-        ticket=decode_ticket(inherited),
+        ticket=ticket,
+        started=fallback.started,
         no_restart=_why_no_restart(getattr(options, "parent", None) or {}),
     )
 

@@ -54,7 +54,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.config": set(),
     "flip.wire": {"flip.config"},
     "flip.allocation": {"flip.config"},
-    "flip.membership": {"flip.config", "flip.wire"},
+    "flip.membership": {"flip.config", "flip.process", "flip.wire"},
     "flip.importer": {"flip.config"},
     "flip.kernel": set(),
     "flip.hooks": {"flip.kernel"},
@@ -82,7 +82,8 @@ LAYERS: dict[str, set[str]] = {
     | CONSENSUS
     | {"flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration", "flip.web"},
     "flip.tap": {"flip.daemon", "flip.reconfiguration"} | CLUSTER | HOST | OWNERSHIP | CONSENSUS,
-    "flip.startup_check": {"flip.tap"},
+    "flip.startup_check": {"flip.process", "flip.reconfiguration", "flip.tap"},
+    "flip.failed_start": CLUSTER | HOST | OWNERSHIP | {"flip.node"},
     "flip.simulation": CLUSTER
     | HOST
     | OWNERSHIP

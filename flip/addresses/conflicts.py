@@ -15,6 +15,7 @@ from itertools import islice
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
+from flip.addresses.conflict_memory import ConflictsMemory, OpenConflict
 from flip.addresses.gate import Transmitter
 from flip.addresses.managed import assignment
 from flip.config import System
@@ -191,6 +192,34 @@ class ConflictDetector:
             scheduled = point in self._taken or point in self._announced_at
             if self.ready and self._held(point) and not scheduled:
                 self._probe(point)
+
+    def memory(self) -> ConflictsMemory:
+        """Return the open conflicts."""
+        owner, announced = self._owners.get, self._announced_at.get
+        conflicts = (
+            OpenConflict(point, *found, point in self._duplicates, owner(point), announced(point))
+            for point, found in self.answered.items()
+        )
+        return ConflictsMemory(tuple(conflicts))
+
+    def resume(self, memory: ConflictsMemory) -> None:
+        """Keep the previous run's conflicts open until a probe finds them resolved."""
+        for one in memory.conflicts:
+            name, datum = point = one.point
+            if name not in self._systems or datum not in self._systems[name].points:
+                continue
+            self.answered[point] = one.address, one.mac
+            self._probed_at[point] = self._clock.seconds()
+            if one.owner is not None:
+                self._owners[point] = one.owner
+            if one.duplicate:
+                self._duplicates[point] = self.answered[point]
+            if one.announced is not None:
+                self._announced_at[point] = one.announced
+                self._schedule_held_check(point)
+            elif name in self._waiting_systems:
+                self._calls[point] = self._clock.callLater(AGAIN, self._recheck, point)
+        self._report_duplicates()
 
     def stop(self) -> None:
         """Stop probing, and cancel all timers."""
@@ -369,6 +398,9 @@ class ConflictDetector:
         for system in dict.fromkeys(system for system, _ in resolved):
             data = few([datum for name, datum in resolved if name == system])
             self._ended("address-conflict", f"{system}: no other host answers for {data} any more")
+        self._report_duplicates()
+
+    def _report_duplicates(self) -> None:
         duplicated: dict[str, dict[str, list[str]]] = {}
         for (system, _), (address, mac) in self._duplicates.items():
             duplicated.setdefault(system, {}).setdefault(mac, []).append(address.ip)

@@ -14,6 +14,13 @@ from flip.addresses.lifetimes import LATENESS
 from flip.config import Config, System
 from flip.config.address_settings import sweep
 from flip.membership.roster import Change, Roster, State
+from flip.process.memories import Memory
+
+
+class LeaseWaitMemory(Memory, frozen=True):
+    """When the wait for each down node started."""
+
+    down: tuple[tuple[str, float], ...] = ()
 
 
 class LeaseWait:
@@ -64,6 +71,18 @@ class LeaseWait:
             removing = sweep(sum(len((change.claims or {}).get(name, ())) for name in self._waits))
             self._down[member] = self._clock.seconds() + removing
             self._schedule(member)
+
+    def memory(self) -> LeaseWaitMemory:
+        """Return the current state."""
+        return LeaseWaitMemory(tuple(self._down.items()))
+
+    def resume(self, memory: LeaseWaitMemory) -> None:
+        """Continue the previous run's waits."""
+        for member, since in memory.down:
+            if member in self._roster and self._roster.state(member) is State.DOWN:
+                self._forget(member)
+                self._down[member] = since
+                self._schedule(member)
 
     def _schedule(self, member: str) -> None:
         for name, wait in self._waits.items():

@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
-from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
 from flip.addresses.announcer import Announcer
@@ -27,6 +26,7 @@ from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.managed import ManagedAddresses
 from flip.addresses.ordering import OrderRepair
 from flip.addresses.provider import AddressProvider
+from flip.addresses.reminders import Reminders
 from flip.addresses.renewals import RenewalScheduler
 from flip.addresses.repair import Repair
 from flip.addresses.routes import Routes
@@ -39,9 +39,9 @@ from flip.config import Config, System
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel
 from flip.log import Logger
-from flip.membership.repeat import repeating
 from flip.membership.roster import Roster
 from flip.observers import isolated
+from flip.process.memories import Parts
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 from flip.wire.eligibility import ExclusionCause
@@ -164,7 +164,7 @@ class AddressService:
         )
         self._shared_lease = SharedLeaseCheck(clock, kernel, self._lifetimes, trouble)
         self.guard = KernelGuard(self.provider, self._lifetimes, self._renewals)
-        self._repeats = self._repeating(systems)
+        self._reminders = Reminders(clock, self._announcer, self._managed, systems)
 
     def start(self, config: Config, reconciler: Reconciler, roster: Roster) -> None:
         """Connect to the kernel; provider calls are queued until that succeeds or fails.
@@ -250,16 +250,13 @@ class AddressService:
             self._cluster.lease_wait.switch(config, systems)
             self._cluster.conflicts.switch(systems)
             self._cluster.duplicates.switch(config, systems)
-        for _, loop in self._repeats:
-            if loop.running:
-                loop.stop()
-        self._repeats = self._repeating(systems)
+        self._reminders.switch(systems)
 
     def switched(self) -> None:
         """Finish a configuration change, after the reconciler has added or re-created systems."""
         if self.provider.ready:
             self._begin(self._systems)
-            self._remind()
+            self._reminders.start()
 
     @property
     def anchors(self) -> dict[str, str]:
@@ -277,6 +274,11 @@ class AddressService:
         """Keep the previous run's muting, and its anchors: changing one would interrupt VIPs."""
         self._left_muted = muted
         self.anchors.update({name: anchors[name] for name in self.anchors.keys() & anchors.keys()})
+
+    def remembering(self) -> Parts:
+        """Return the parts whose state survives a restart; they resume after `start`."""
+        parts = self._cluster
+        return {"conflicts": parts.conflicts, "lease wait": parts.lease_wait} if parts else {}
 
     def stop(self) -> None:
         """Stop all components; addresses stay until their valid lifetimes end, if they have any."""
@@ -299,9 +301,7 @@ class AddressService:
             self._cluster.lease_wait.stop()
             self._cluster.conflicts.stop()
             self._cluster.duplicates.stop()
-        for _, loop in self._repeats:
-            if loop.running:
-                loop.stop()
+        self._reminders.stop()
         self._kernel.stop()
 
     def defects(self) -> Defects:
@@ -344,7 +344,7 @@ class AddressService:
             self.gate.resume(self._left_muted)
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, None)
         self._renewals.start()
-        self._remind()
+        self._reminders.start()
         self.provider.open()
 
     def _begin(self, systems: Iterable[str]) -> None:
@@ -424,25 +424,3 @@ class AddressService:
 
     def _set_alarm(self, code: AlarmCode, trouble: str | None) -> None:
         self._trouble(code, trouble and f"addresses: {trouble}")
-
-    def _repeating(self, systems: Mapping[str, System]) -> list[tuple[float, LoopingCall]]:
-        """Return the interval and loop for each system with periodic announcements."""
-        return [
-            (system.addressing.repeat, repeating(self._clock, self._reminding(name), "announcing"))
-            for name, system in systems.items()
-            if system.addressing is not None and system.addressing.repeat
-        ]
-
-    def _remind(self) -> None:
-        for seconds, loop in self._repeats:
-            loop.start(seconds, now=False)
-
-    def _reminding(self, system: str) -> Callable[[], None]:
-        return lambda: self._announcer.remind(
-            [
-                address
-                for kept in self._managed
-                if kept.point[0] == system
-                for address in kept.assignment.addresses
-            ]
-        )

@@ -19,12 +19,14 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
 from flip.checks.link import LinkStates
+from flip.checks.memory import CheckMemory, ChecksMemory
 from flip.checks.prober import Prober
 from flip.config import Check, Config
 from flip.errors import CheckFailed
 from flip.journal.journal import EventDetails
 from flip.log import Logger
 from flip.membership.health import LagMonitor
+from flip.process.memories import deadline_of
 from flip.reconciler.eligibility import Eligibility, Exclusion
 from flip.wire.eligibility import ExclusionCause
 
@@ -96,6 +98,20 @@ class HealthCheck:
         self.condition = self.condition._replace(fit=passing)
         self.start()
 
+    def memory(self) -> CheckMemory:
+        """Return the current state."""
+        due = deadline_of(self._timer) if self._probe is None else None
+        return CheckMemory(self._system, self.check.name, *self.condition, due)
+
+    def resume(self, memory: CheckMemory) -> None:
+        """Start checking where the previous run has stopped."""
+        self.condition = CheckResults(
+            memory.fit, memory.since, memory.successes, memory.failures, memory.reason
+        )
+        self._apply()
+        left = (memory.due or 0.0) - self._clock.seconds()
+        self._wait(max(0.0, min(left, self.check.interval)), self._begin)
+
     def switch(self, check: Check, prober: Prober) -> None:
         """Apply new check settings from the next probe on; the health state is kept."""
         before, self.check, self._prober = self.check, check, prober
@@ -128,9 +144,9 @@ class HealthCheck:
     def stop(self) -> None:
         """Cancel the running probe, and stop checking."""
         self._stopped = True
-        if self._timer is not None:
+        if self._timer is not None and self._timer.active():
             self._timer.cancel()
-            self._timer = None
+        self._timer = None
         if self._probe is not None:
             self._probe.cancel()
 
@@ -276,6 +292,7 @@ class HealthChecks:
         self._eligibility = eligibility
         self._note = note
         self._last_stall = float("-inf")
+        self._resumed: dict[tuple[str, str], CheckMemory] = {}
         self._lag_monitor = LagMonitor(clock, PERIOD, self._late)
         self._links = LinkStates(clock, lambda: self._prober.links(), self._links_changed)
         self._checks = {
@@ -335,6 +352,14 @@ class HealthChecks:
             if checks
         }
 
+    def memory(self) -> ChecksMemory:
+        """Return the state of all checks."""
+        return ChecksMemory(tuple(one.memory() for one in self._all()))
+
+    def resume(self, memory: ChecksMemory) -> None:
+        """Let `start` continue the checks of the previous run."""
+        self._resumed = {(one.system, one.name): one for one in memory.checks}
+
     def start(
         self,
         healthy: Collection[str] = (),
@@ -348,7 +373,9 @@ class HealthChecks:
         self._watch_stalls()
         for name, checks in self._checks.items():
             for one in checks:
-                if name in healthy:
+                if (known := self._resumed.pop((name, one.check.name), None)) is not None:
+                    one.resume(known)
+                elif name in healthy:
                     one.start_beside(passing=one.check.name not in penalized.get(name, ()))
                 else:
                     one.start()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -24,12 +25,12 @@ def add(subparsers: Any) -> None:
         "restart",
         help="restart or upgrade a node without a failover",
         description="Replace the running daemon with the installed version, after checking that"
-        " it starts and accepts the configuration. The node keeps its resources; they fail over if"
-        " it is not back within 10 s. Resources of exclusive systems are handed over, and so is"
-        " everything while a peer runs a version without this command.",
+        " it can start, and that no service would be lost. The node keeps its resources; they"
+        " fail over if it is not back within 10 s. Resources of exclusive systems are handed over,"
+        " and so is everything while a peer runs a version without this command.",
         notes=[
-            "Exit status: 0 the new process is running; 1 it failed the check, or did not come"
-            f" back; {UNSUPPORTED} the running version does not support this command."
+            "Exit status: 0 the new process is running; 1 the restart was refused, or the node did"
+            f" not come back; {UNSUPPORTED} the running version does not support this command."
         ],
         examples=["flip restart"],
     )
@@ -56,7 +57,8 @@ def run(args: argparse.Namespace) -> int:
         return UNSUPPORTED
     if answer["handover"] is not None:
         print(f"Handing over the resources, because {answer['handover']}.", flush=True)
-    status = _await_next_run(socket, answer["boot"], ready=was_ready)
+    sockets = list(dict.fromkeys((socket, Path(answer.get("control", socket)))))
+    status = _await_next_run(sockets, answer["boot"], ready=was_ready)
     if status is None:
         problem = f"did not come back within {RETURNING:.0f} s, so its resources fail over"
     elif was_ready and not status["settled"]:
@@ -73,19 +75,20 @@ def run(args: argparse.Namespace) -> int:
     return FAILED
 
 
-def _await_next_run(socket: Path, boot: str, *, ready: bool) -> Any:
+def _await_next_run(sockets: list[Path], boot: str, *, ready: bool) -> Any:
     """Return the status of the node's next run, or None if there is none in time.
 
+    :param sockets: the control sockets of both runs.
     :param ready: wait until that run is also ready and acting.
     """
     from flip.control.client import request
 
     deadline, shown = time.monotonic() + RETURNING, None
     while True:
-        try:
-            status = request(socket, "status")
-        except (ControlUnavailable, RequestRefused):
-            status = None
+        status = None
+        for socket in sockets:
+            with suppress(ControlUnavailable, RequestRefused):
+                status = request(socket, "status")
         if status is not None and status["boot"] == boot:
             if awaited := status.get("awaited"):
                 deadline = time.monotonic() + RETURNING

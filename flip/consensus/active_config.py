@@ -22,6 +22,7 @@ from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.renumbering import WHERE, renumbered
 from flip.consensus.revision import OWN, Revision, Values, decode, local, shared, verified
 from flip.errors import ConfigError
+from flip.journal.relocation import must_move
 from flip.programs.hooks import Hook
 from flip.wire.seal import stretch
 
@@ -132,11 +133,12 @@ def read(path: str, id: str | None, revision: Revision | None = None) -> ActiveC
 
 
 def start(
-    path: str, id: str | None, fresh: Callable[[], str]
+    path: str, id: str | None, fresh: Callable[[], str], former: Path | None = None
 ) -> tuple[ActiveConfig, AcceptorState]:
     """Return the configuration and the consensus state with which a node starts.
 
     :param fresh: returns the identity of new storage.
+    :param former: a directory whose state, if it has any, moves to `state_dir` before the start.
     :raises ConfigError: with every problem.
     """
     host = LocalHost(path)
@@ -147,7 +149,7 @@ def start(
         id, state_dir = config.id, config.state_dir
     else:
         id, state_dir = located[0], located[1].state_dir
-    page = stored(path, state_dir, fresh)
+    page = stored(path, former if former and must_move(former, state_dir) else state_dir, fresh)
     return starting(host, document, id, page), page
 
 

@@ -16,18 +16,28 @@ from flip.config import Config
 from flip.exclusive.lease import kept
 from flip.journal.journal import Journal
 from flip.log import Logger
+from flip.process.memories import Memory
 
 TOLERANCE = 0.5  # seconds; time synchronization corrects a clock in smaller steps
 
 _log = Logger()
 
 
+class HoldDownMemory(Memory, frozen=True):
+    """A hold-down in progress: the voter's identity, the beginning and the end, and the cause."""
+
+    name: str = ""
+    began: float = 0.0
+    until: float = 0.0
+    forced: bool = False
+
+
 class VoterHoldDown:
     """The period after startup or a forced reconfiguration during which this node may not vote.
 
     A marker in the journal states that it has every grant that this node has made; a new disk, or
-    another node's, lacks the marker. It is written only after a full hold-down, so a restart in the
-    meantime starts the hold-down again.
+    another node's, lacks the marker. It is written only after a full hold-down, so a crash or stop
+    in the meantime starts the hold-down again.
 
     :ivar until: the clock time at which the hold-down ends; not in the future if there is none.
     """
@@ -36,6 +46,7 @@ class VoterHoldDown:
         self._clock = clock
         self._journal = journal
         self._name = _name(config)
+        self._resumed = False
         self._forced = False  # the cause is a forced reconfiguration
         self._timer: IDelayedCall | None = None
         self._complete = journal.has_grants_of(self._name)
@@ -59,6 +70,18 @@ class VoterHoldDown:
         elif until <= now and any(config.id in one.voters for one in config.systems.values()):
             self._end()  # earlier runs' grants have expired, and this run's are in the journal
 
+    def memory(self) -> HoldDownMemory:
+        """Return the hold-down; nothing once it has ended, because grants may have followed."""
+        if self.until <= self._clock.seconds():
+            return HoldDownMemory()
+        return HoldDownMemory(self._name, self._began, self.until, self._forced)
+
+    def resume(self, memory: HoldDownMemory) -> None:
+        """Continue the previous run's hold-down, during which this node has granted nothing."""
+        if memory.name == self._name and self.until > self._began:
+            self.until = max(memory.until, memory.began + self.until - self._began)
+            self._began, self._forced, self._resumed = memory.began, memory.forced, True
+
     def _needed(self, config: Config) -> float:
         """Return the seconds from the start of the hold-down until all unknown grants expire."""
         if self._complete:
@@ -80,6 +103,8 @@ class VoterHoldDown:
             _log.warn("{text}", text=text)
             self._journal.note_event("silent", text)
             self._timer = self._clock.callLater(left, self._end)
+        elif self._resumed:
+            self._end()  # it ended between the two runs
 
     def stop(self) -> None:
         """Cancel the timer without completing the hold-down."""

@@ -91,6 +91,13 @@ class StateDirectory:
         return self._lock.held
 
     @property
+    def holder(self) -> int | None:
+        """The ID of the process that acquired the lock last, if it is known."""
+        with suppress(OSError, ValueError):
+            return int((self._path / "lock").read_text())
+        return None
+
+    @property
     def stale(self) -> bool:
         return self._stale.exists()
 

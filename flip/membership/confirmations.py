@@ -9,12 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import ClassVar
 
 from flip.errors import CannotConfirm
 from flip.log import Logger
-from flip.membership.member import OPERATOR, State
+from flip.membership.member import OPERATOR, PREVIOUS_RUN, State
 from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Change, Roster
+from flip.process.memories import Memory
+from flip.wire.messages import Update
 
 REPEATS = 3  # times a confirmation is reasserted against second-hand updates about the member
 
@@ -27,6 +30,17 @@ class _Confirmation:
 
     boot: int | None
     repeats: int = REPEATS
+
+
+class ConfirmationsMemory(Memory, frozen=True):
+    """The members that are confirmed down.
+
+    :ivar confirmed: the ID of each, its confirmed incarnation, and the fields of `_Confirmation`.
+    """
+
+    lasting: ClassVar[bool] = True
+
+    confirmed: tuple[tuple[str, int, int | None, int], ...] = ()
 
 
 class Confirmations:
@@ -81,6 +95,21 @@ class Confirmations:
             for id, confirmation in self._confirmations.items()
             if id in self._roster
         }
+
+    def memory(self) -> ConfirmationsMemory:
+        """Return the confirmations, including those that were given to a peer."""
+        confirmed = []
+        for id in sorted(self._roster.confirmed - {self._roster.me}):
+            one = self._confirmations.get(id, _Confirmation(None, repeats=0))
+            confirmed.append((id, self._roster[id].accused, one.boot, one.repeats))
+        return ConfirmationsMemory(tuple(confirmed))
+
+    def resume(self, memory: ConfirmationsMemory) -> None:
+        """Cast the previous run's votes again; a member that has returned since voids them."""
+        for id, accused, boot, repeats in memory.confirmed:
+            if id in self._roster.others:
+                self._confirmations[id] = _Confirmation(boot, repeats)
+                self._roster.merge((Update(id, accused=accused, voters=(OPERATOR,)),), PREVIOUS_RUN)
 
     def _changed(self, change: Change) -> None:
         confirmation, record = self._confirmations.get(change.member), change.record

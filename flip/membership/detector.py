@@ -217,6 +217,10 @@ class Detector:
         """Return whether a peer's pings arrive on time, and replace this node's probes of it."""
         return id == self._passive.peer
 
+    def expects_answer(self, id: str) -> bool:
+        """Return whether a peer answered its last probe, and has not announced a restart since."""
+        return bool(self._quorum_tracker.reachable.get(id)) and id not in self.grace
+
     def _is_calm(self) -> bool:
         """Return whether this node is ready and healthy, and has no sign of a failed peer."""
         tracker = self._quorum_tracker

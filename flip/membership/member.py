@@ -21,6 +21,7 @@ NO_CLAIMS: Claims = {}
 WITNESS = "/witness"  # breaks a tie; added by a voter that could reach a witness
 OPERATOR = "/operator"  # an operator confirmed that the member is down: a quorum by itself
 OUTSIDERS = frozenset((WITNESS, OPERATOR))
+PREVIOUS_RUN = "/restart"  # the source of the updates that a node remembers across a restart
 
 
 class State(enum.Enum):

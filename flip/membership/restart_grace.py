@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.membership.roster import Change, State
-from flip.wire.messages import RestartState
+from flip.wire.messages import RestartState, Status
 
 
 class RestartGrace:
@@ -28,10 +29,19 @@ class RestartGrace:
         self._duration = duration
         self._changed = changed
         self._timers: dict[str, IDelayedCall] = {}
+        self._returning: dict[str, tuple[int, float]] = {}  # the run that ends, and the deadline
         self._stopped = False
 
     def __contains__(self, member: str) -> bool:
         return member in self._timers
+
+    def restarts(self, member: str) -> bool:
+        """Return whether a member is exempt, or is back within its grace period but not active.
+
+        Its new run may need this node for its quorum.
+        """
+        _, deadline = self._returning.get(member, (0, -math.inf))
+        return member in self or self._clock.seconds() < deadline
 
     def learn(self, change: Change) -> None:
         """Apply a change of a peer's record or state."""
@@ -39,11 +49,15 @@ class RestartGrace:
         if self._stopped or record is None:
             return
         if record.restart != RestartState.RESTARTING or change.state is not State.ALIVE:
+            boot, _ = self._returning.get(member, (record.boot, 0.0))
+            if record.boot == boot or record.status != Status.JOINING:
+                self._returning.pop(member, None)
             self._end(member)
         elif before is None or before.stamp != record.stamp:
             if member in self._timers:
                 self._timers[member].cancel()
             self._timers[member] = self._clock.callLater(self._duration(), self._end, member)
+            self._returning[member] = record.boot, self._timers[member].getTime()
             self._changed(member)
 
     def stop(self) -> None:

@@ -117,6 +117,11 @@ class Roster:
             if self._snapshot(member) != before:
                 self._announce(member, before, self.me)
 
+    def keep_down(self, id: str, incarnation: int) -> None:
+        """Let any votes against an incarnation mark a member down, as they did before a restart."""
+        if id in self._members:
+            self._former_quorum[id] = incarnation
+
     def switched(self) -> None:
         """Notify observers of the changes made by `switch`."""
         self._deliver()

@@ -64,7 +64,7 @@ class Membership(Service):
         raised: Callable[[int], None],
         echo: Echo | None = None,
     ) -> None:
-        self._config = config
+        self.config = config
         self._reactor = reactor
         self._rng = rng
         self._raised = raised
@@ -82,7 +82,7 @@ class Membership(Service):
         self.refusals = Refusals(
             config, reactor, seal, self.roster, self.quorum_tracker, self.judge, self._reaches
         )
-        self._confirmations = Confirmations(self.roster, self.quorum_tracker)
+        self.confirmations = Confirmations(self.roster, self.quorum_tracker)
         self._seal = seal
         self._guests: tuple[str, ...] = ()
         self._dissemination = Dissemination(self.roster, self._room(config), rng)
@@ -121,7 +121,7 @@ class Membership(Service):
             seal,
             self.roster,
             addresses,
-            reachable=self.quorum_tracker.reachable.get,
+            reachable=self.detector.expects_answer,
             learnt=self._learnt,
             dropped=self.protocol.drop,
         )
@@ -218,14 +218,14 @@ class Membership(Service):
 
     def listen(self) -> None:
         """Open the sockets; raise `CannotListen` if the address is not local or the port in use."""
-        self._listening.listen(self._config)
+        self._listening.listen(self.config)
 
     async def move(self, config: Config) -> None:
         """Rebind the sockets for a new configuration; the caller must then call `switch`.
 
         :raises CannotListen: the new address cannot be bound; the previous one is restored.
         """
-        await self._listening.move(self._config, config)
+        await self._listening.move(self.config, config)
 
     def admit(
         self,
@@ -239,7 +239,7 @@ class Membership(Service):
         :param revoked: former cluster keys; a peer that uses one is notified that it was revoked.
         """
         self._guests, self.sync.guests = tuple(guests), addresses
-        self._seal.admit(self._config.servers, self._guests)
+        self._seal.admit(self.config.servers, self._guests)
         self._seal.revoked = revoked
 
     def switch(self, config: Config, keys: Sequence[bytes], echo: Echo | None) -> None:
@@ -247,8 +247,8 @@ class Membership(Service):
 
         Sockets are kept, as are the running probes of remaining members and the evidence on them.
         """
-        before = self._config
-        self._config = config
+        before = self.config
+        self.config = config
         self._seal.switch(keys, config.servers, self._guests)
         self.roster.switch(config.servers, config.quorum, _lists(config))
         if config.witness != before.witness:
@@ -256,7 +256,7 @@ class Membership(Service):
         witness = self.witness
         self.quorum_tracker.switch(config.ping_timeout, self._witnessed if witness else None)
         self.refusals.switch(config)
-        self._confirmations.switch()
+        self.confirmations.switch()
         self._dissemination.switch(self._room(config))
         addresses = _addresses(config)
         self.protocol.switch(addresses)
@@ -273,7 +273,7 @@ class Membership(Service):
 
     def switched(self) -> None:
         """Notify observers and peers, once the whole node has applied the new configuration."""
-        config = self._config
+        config = self.config
         self.roster.switched()
         self.own.switch(_data(config), config.digest, config.config_version)
         self.judge()
@@ -286,7 +286,7 @@ class Membership(Service):
             self.witness.start()
 
     def _witnessed(self, since: float) -> bool:
-        usable = self._config.witness_counts and not self.refusals.blocks_witness
+        usable = self.config.witness_counts and not self.refusals.blocks_witness
         return usable and self._reaches(since)
 
     def _reaches(self, since: float) -> bool:
@@ -329,7 +329,7 @@ class Membership(Service):
 
         :raises CannotConfirm: a member cannot be confirmed down; nothing was changed.
         """
-        self._confirmations.confirm(ids)
+        self.confirmations.confirm(ids)
         self.judge()
 
     def tell(self, concerned: frozenset[str]) -> None:
@@ -380,7 +380,7 @@ class Membership(Service):
     def _late(self, silence: float) -> None:
         self.health.late(silence)
         self.detector.slow_down()
-        if silence > self._config.ping_timeout:
+        if silence > self.config.ping_timeout:
             _log.warn(
                 "this node stalled for {silence:.1f} s and its view of the cluster is stale;"
                 " it will not acquire or release resources until a quorum has responded",

@@ -99,6 +99,10 @@ class Witnesses:
         """True if all witnesses are known to be unreachable."""
         return self._was_reached is False
 
+    def assume_missing(self) -> None:
+        """Report the witnesses as missing until one replies, as the previous run did."""
+        self._was_reached = False
+
     def reached(self, since: float = NEVER) -> bool:
         """Return whether a witness answered a ping sent since `since` and within the timeout."""
         return self._newest >= max(since, self._clock.seconds() - self._timeout)

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from typing import ClassVar
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.alarms import Alarm, AlarmCode
 from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
+from flip.process.memories import Memory
 
 DELAY = 1.0  # seconds from an event to the evaluation that it triggers
+REDISCOVERY = 10.0  # seconds for a new run to find the cause of an alarm of the previous one
 
 # These alarms also have an event kind of their own, which predates the codes.
 EVENT_KINDS = {
@@ -32,6 +35,14 @@ _Key = tuple[AlarmCode, str]
 _log = Logger()
 
 
+class AlarmsMemory(Memory, frozen=True):
+    """The code, message, subject and system of each alarm whose end has not been recorded."""
+
+    lasting: ClassVar[bool] = True
+
+    alarms: tuple[tuple[str, str, str, str | None], ...] = ()
+
+
 class AlarmRegistry:
     """The alarms that components report, together with those derived from the node's state.
 
@@ -46,6 +57,8 @@ class AlarmRegistry:
         self._derived = alarms
         self._reported: dict[_Key, Alarm] = {}
         self._published: dict[_Key, Alarm] = {}
+        self._inherited: dict[_Key, Alarm] = {}  # from the previous run, and not raised again yet
+        self._inherited_until = 0.0
         self._call: IDelayedCall | None = None
         self._stopped = False
         journal.on_event(self._schedule)
@@ -63,7 +76,8 @@ class AlarmRegistry:
         else:
             alarm = self._reported[code, subject] = Alarm(code, message, subject)
             _log.critical("{text} [{code}]", text=str(alarm), code=code.value)
-            if kind is not None:
+            known = self._inherited.get((code, subject))
+            if kind is not None and (known is None or known.message != message):
                 self._note(kind, message, alarm)
         self._schedule()
 
@@ -86,14 +100,34 @@ class AlarmRegistry:
 
         Call this periodically, because some conditions change without any other event.
         """
-        before = self._published
+        before = self._inherited | self._published
         self._published = {(alarm.code, alarm.subject): alarm for alarm in self.active()}
         for key, alarm in self._published.items():
             if key not in before:
                 self._note("alarm", f"ALARM: {alarm} [{alarm.code}]", alarm)
+        patient = self._clock.seconds() < self._inherited_until
+        self._inherited = {
+            key: one
+            for key, one in self._inherited.items()
+            if patient and key not in self._published
+        }
         for key, alarm in before.items():
-            if key not in self._published:
+            if key not in self._published and key not in self._inherited:
                 self._note("alarm-ended", f"alarm cleared: {alarm.message} [{alarm.code}]", alarm)
+
+    def memory(self) -> AlarmsMemory:
+        """Return the alarms that the event history shows as raised."""
+        raised = (self._inherited | self._published).values()
+        return AlarmsMemory(
+            tuple((one.code, one.message, one.subject, one.system) for one in raised)
+        )
+
+    def resume(self, memory: AlarmsMemory) -> None:
+        """Record no second event for an alarm that lasts, and the end of one that does not."""
+        codes = {code.value: code for code in AlarmCode}
+        alarms = (Alarm(codes[one[0]], *one[1:]) for one in memory.alarms if one[0] in codes)
+        self._inherited = {(alarm.code, alarm.subject): alarm for alarm in alarms}
+        self._inherited_until = self._clock.seconds() + REDISCOVERY
 
     def stop(self) -> None:
         """Stop evaluating alarms after events."""

@@ -6,7 +6,7 @@ from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
 from flip.journal.store import NOTHING
 from flip.log import Logger
-from flip.membership.member import OPERATOR, counted, spoken
+from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, spoken
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
 from flip.wire.eligibility import EligibilityState, penalty_changes, standing
@@ -52,6 +52,8 @@ class MembershipLogger:
         self._journal.note_event(kind, text, EventDetails(source=member), defer=True)
 
     def _changed(self, change: Change) -> None:
+        if change.source == PREVIOUS_RUN:
+            return  # that run has reported it
         mine = change.member == self._config.id
         if OPERATOR in change.new_votes and not mine:
             self._report_confirmation(change.member)

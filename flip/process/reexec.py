@@ -6,7 +6,7 @@ import atexit
 import os
 import signal
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from flip.process import realtime
@@ -56,3 +56,26 @@ def replace_at_exit(environment: Mapping[str, str], state: Callable[[], str | No
             os._exit(1)  # a failure, so that the supervisor starts the node again
 
     atexit.register(replace)
+
+
+class Fallback:
+    """Executes a different command if the interpreter exits before this run has started.
+
+    :ivar arguments: those of the Python interpreter; None if there is nothing to execute.
+    :ivar status: the exit status that the command receives as its last argument.
+    """
+
+    def __init__(self) -> None:
+        self.arguments: Sequence[str] | None = None
+        self.status = 1
+        atexit.register(self._execute)
+
+    def started(self) -> None:
+        """Exit as usual from now on."""
+        atexit.unregister(self._execute)
+
+    def _execute(self) -> None:
+        if self.arguments is not None:
+            with suppress(OSError):
+                realtime.leave()
+            os.execv(sys.executable, [sys.executable, *self.arguments, str(self.status)])

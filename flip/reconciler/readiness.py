@@ -127,6 +127,11 @@ class Readiness:
         self._vacating.add(system)
         self._turn.ask()
 
+    def reoccupy(self) -> None:
+        """Undo `vacate` for all systems."""
+        self._vacating.clear()
+        self._turn.ask()
+
     def leaves(self, system: str) -> bool:
         """Return whether this node is releasing everything in a system in order to exit."""
         return self.leaving or system in self._vacating

@@ -1,19 +1,19 @@
 """Graceful restart (R9): the node exits without releasing, and its next run adopts the resources.
 
 The peers are told first, and do not vote against the node for `RESTART_GRACE` seconds. Resources
-whose safety depends on a lease that the restart could outlast are handed over instead.
+whose safety depends on a lease that the restart could outlast are handed over instead. The
+announcement also decides whose turn it is, so it precedes that handover and is repeated after it.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 
-from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.defer import Deferred, gatherResults, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from flip.config import System
 from flip.errors import CannotRestart
 from flip.journal.journal import Journal
 from flip.log import few
@@ -22,37 +22,27 @@ from flip.process.memories import Memories
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import RetryPolicy, awaited_releases
+from flip.reconciler.restart_conditions import RestartConditions, must_hand_over
+from flip.reconciler.restart_stages import Input, Stage, advance
 from flip.reconciler.restart_ticket import MutedVips, RestartTicket
 from flip.reconciler.state_hooks import StateHooks
-from flip.reconciler.verification import CHECK
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.messages import RESTART_GRACE, RestartState
 
-PREPARE_LIMIT = 30.0  # seconds to wait for an idle moment; slow releases extend it
-AFTER_RELEASE = 5.0  # seconds of that wait that remain after a slow release
+PREPARE_LIMIT = 30.0  # seconds to wait for an idle moment; slow releases and peers extend it
+AFTER_RELEASE = 5.0  # seconds of that wait that remain after a slow release or a peer's restart
 ACK_LIMIT = 3.0  # seconds for the peers to acknowledge the announcement
 TCP_LIMIT = 0.5  # seconds of that time for telling the peers that answer no pings
 BACKOFF = 1.0  # maximum seconds to wait after two nodes have announced a restart at once
+QUICKEST = 1.0  # seconds that a node is assumed to be away at least
 POLL = 0.02  # seconds
-
-
-def must_hand_over(system: System) -> bool:
-    """Return whether a system promises a single owner by a lease that a restart could outlast.
-
-    The grants of an exclusive system belong to one run, so they never cover a restart.
-    """
-    addressing = system.addressing
-    if addressing is not None and addressing.wait_for_lease:
-        return system.exclusive or addressing.kernel_lease < RESTART_GRACE
-    return system.exclusive
 
 
 class GracefulRestart:
     """Brings a node into a state in which it can exit without releasing its resources.
 
-    :ivar begun: whether `prepare` has been called.
-    :ivar deadline: the end of the announced grace period, once `prepare` has succeeded.
+    :ivar stage: see `flip.reconciler.restart_stages`.
     """
 
     def __init__(
@@ -65,49 +55,75 @@ class GracefulRestart:
         journal: Journal,
         notify_scripts: NotifyScriptRunner,
     ) -> None:
-        self.deadline: float | None = None
+        self.stage = Stage.IDLE
         self._clock = clock
         self._rng = rng
         self._membership = membership
         self._reconciler = reconciler
         self._state_hooks = state_hooks
-        self._journal = journal
         self._notify_scripts = notify_scripts
-        self.begun = self._cancelled = False
-        self._began = self._limit = 0.0
+        self._conditions = RestartConditions(
+            membership, reconciler, state_hooks, journal, notify_scripts
+        )
+        self._vacated: frozenset[str] = frozenset()
+        self._why: str | None = None  # no resource can stay
+        self._began = self._limit = self._announced = 0.0
+        self._away = QUICKEST  # the expected seconds between the two runs
+        self._inputs = 0  # how many there have been
         self._sleep: Deferred[None] | None = None
 
-    async def prepare(self) -> str | None:
+    @property
+    def begun(self) -> bool:
+        """True while a restart is under way."""
+        return self.stage.begun
+
+    @property
+    def deadline(self) -> float | None:
+        """The end of the announced grace period, if the node keeps its resources."""
+        return self._announced + RESTART_GRACE if self.stage is Stage.KEEPING else None
+
+    async def prepare(
+        self, check: Callable[[], Awaitable[object]] = lambda: succeed(None)
+    ) -> str | None:
         """Announce the restart to the peers. The caller must then stop the node.
 
+        :param check: raises `CannotRestart` if the next run could not start. It is called again
+            after a configuration change.
         :returns: None on success, or the reason why the node must hand over everything instead.
-        :raises CannotRestart: the node is already restarting, or is stopping.
+        :raises CannotRestart: the restart is refused, and the node continues as before; or the
+            node is already restarting, or is stopping.
         """
-        if self.begun or self._cancelled:
+        if self.stage is not Stage.IDLE:
             raise CannotRestart("It is already restarting or stopping.")
-        self.begun = True
-        self._began = self._clock.seconds()
-        self._limit = self._began + PREPARE_LIMIT
-        while (reason := self._obstacle()) is None:
-            if (reason := await self._wait(self._busy)) is not None:
-                break
-            announced = self._clock.seconds()
-            self._publish(RestartState.RESTARTING)
-            await self._tell_silent_peers()
-            if (reason := await self._acknowledged(announced)) is not None:
-                break
-            if self._busy() is None and self._obstacle() is None:
-                self.deadline = announced + RESTART_GRACE
-                return None
-            self._publish(RestartState.SUPPORTED)
-            await self._pause(self._rng.uniform(POLL, BACKOFF))
-        self._publish(RestartState.SUPPORTED)
-        return reason
+        steps: Mapping[Stage, Callable[[], Awaitable[Input | None]]] = {
+            Stage.CHECKING: lambda: self._check(check),
+            Stage.WAITING: self._wait,
+            Stage.RELEASING: self._wait,
+            Stage.ANNOUNCED: self._confirm,
+            Stage.BACKING_OFF: self._back_off,
+        }
+        self._feed(Input.REQUESTED)
+        try:
+            while self.stage.preparing:
+                inputs = self._inputs
+                result = await steps[self.stage]()
+                if result is not None and inputs == self._inputs:  # or it is outdated
+                    self._refuse_losses(result)
+                    self._feed(result)
+        except Exception:
+            self._feed(Input.REFUSED)
+            raise
+        if not self.stage.replaces:
+            raise CannotRestart("It was told to stop.")
+        return None if self.deadline is not None else self._why
+
+    def switch(self) -> None:
+        """Handle a configuration change, after the reconciler has applied it."""
+        self._feed(Input.RECONFIGURED)
 
     def cancel(self) -> None:
         """Abandon the restart, because the node stops."""
-        self._cancelled, self.deadline = True, None
-        self._membership.own.amend(restart=RestartState.SUPPORTED)
+        self._feed(Input.STOPPED)
         if self._sleep is not None:
             self._sleep.cancel()
 
@@ -135,43 +151,102 @@ class GracefulRestart:
             memories=dict(memories or {}),
         )
 
-    def _peers(self) -> list[str]:
-        """Return the peers that could vote against this node while it restarts."""
-        roster, reachable = self._membership.roster, self._membership.quorum_tracker.reachable
-        return [id for id in roster.others if roster.present(id) and reachable.get(id, True)]
+    def _feed(self, input: Input) -> None:
+        """Advance the stage, and make the node show what the new stage implies."""
+        self._inputs += 1
+        before, stage = self.stage, advance(self.stage, input)
+        self.stage = stage
+        wanted = self._conditions.to_hand_over() if stage is Stage.RELEASING else ()
+        self._vacate({*self._vacated, *wanted} if stage.begun else ())
+        if stage.announced != before.announced:
+            self._announced = self._clock.seconds()
+            self._reconciler.readiness.suspend(stage.announced)
+            state = RestartState.RESTARTING if stage.announced else RestartState.SUPPORTED
+            self._membership.own.amend(restart=state)
+            self._membership.push_to_all()
 
-    def _obstacle(self) -> str | None:
-        """Return why a graceful restart is impossible, or None."""
-        if self._journal.error is not None or not self._journal.locked:
-            return "the state database cannot be written"
-        records = (self._membership.roster[id].record for id in self._peers())
-        older = [one.member for one in records if one is not None and not one.restart]
-        return f"the version on {few(older)} is too old" if older else None
+    def _vacate(self, names: Iterable[str]) -> None:
+        """Vacate those of the given systems that cannot stay, and no others."""
+        systems, readiness = self._reconciler.systems, self._reconciler.readiness
+        before, eligibility = self._vacated, self._reconciler.eligibility
+        self._vacated = frozenset(
+            name for name in names if name in systems and must_hand_over(systems[name].system)
+        )
+        if self._vacated != before:
+            readiness.reoccupy()
+            for name in sorted(before - self._vacated):
+                eligibility.remove(ExclusionCause.RESTARTING, name)
+            for name in sorted(self._vacated):
+                readiness.vacate(name)
+                eligibility.add(ExclusionCause.RESTARTING, (name,))
 
-    def _busy(self) -> str | None:
-        """Start the necessary handovers; return what the restart has to wait for, or None."""
-        if others := [id for id in self._peers() if id in self._membership.detector.grace]:
-            return f"{few(others)} is restarting"
-        for name, system in self._reconciler.systems.items():
-            if must_hand_over(system.system) and system.claims():
-                self._hand_over(name)
-                return f"{name} has not been released"
-            if any(one.running not in (None, CHECK) for one in system.holdings.values()):
-                return f"a hook of {name} is running"
-        if self._notify_scripts.running:
-            return "a notify script is running"
-        return "a state hook is running" if self._state_hooks.running else None
+    def _refuse_losses(self, input: Input) -> None:
+        """Raise `CannotRestart` if the step that follows `input` would end a service."""
+        stage, conditions = advance(self.stage, input), self._conditions
+        loss = None
+        if stage is Stage.RELEASING:
+            loss = conditions.lost_by_releasing(conditions.to_hand_over())
+        elif stage is Stage.HANDING_OVER:
+            loss = conditions.lost_by_releasing(self._reconciler.systems)
+            loss = loss and f"{self._why}, so {loss}"
+        if stage is Stage.RELEASING or stage.replaces:
+            loss = loss or conditions.lost_by_absence(self._away)
+        if loss is not None:
+            raise CannotRestart(
+                f"A served resource would be lost: {loss}. Correct that first, or accept the"
+                " interruption and restart the service, for example with 'systemctl restart flip'."
+            )
 
-    def _hand_over(self, system: str) -> None:
-        eligibility = self._reconciler.eligibility
-        if not eligibility.has(ExclusionCause.RESTARTING, system):
-            self._reconciler.readiness.vacate(system)
-            eligibility.add(ExclusionCause.RESTARTING, (system,))
+    async def _check(self, check: Callable[[], Awaitable[object]]) -> Input:
+        began = self._clock.seconds()
+        await check()
+        self._began = self._clock.seconds()
+        self._limit = self._began + PREPARE_LIMIT
+        self._away = max(QUICKEST, self._began - began)  # the check loads what a start loads
+        return Input.PROCEED
 
-    def _publish(self, state: RestartState) -> None:
-        self._reconciler.readiness.suspend(state is RestartState.RESTARTING)
-        self._membership.own.amend(restart=state)
-        self._membership.push_to_all()
+    async def _wait(self) -> Input | None:
+        now, ahead = self._clock.seconds(), self._ahead()
+        if ahead or self._releasing():
+            self._limit = max(self._limit, now + AFTER_RELEASE)
+        if not ahead:
+            busy = self._conditions.busy(self._vacated)
+            if obstacle := self._conditions.obstacle():
+                return self._cannot_keep(obstacle)
+            if now >= self._limit:
+                waited = f"after {self._limit - self._began:.0f} s"
+                return self._cannot_keep(f"{busy or 'the node did not become idle'} {waited}")
+            if busy is None:
+                return Input.PROCEED
+        await self._pause(POLL)
+        return None
+
+    async def _confirm(self) -> Input | None:
+        """Wait until every peer has answered a ping with the announcement, and look again."""
+        conditions, last_ack = self._conditions, self._membership.quorum_tracker.last_ack
+        announced = self._announced
+        await self._tell_silent_peers()
+        while silent := [id for id in conditions.peers() if last_ack.get(id, -1.0) <= announced]:
+            if self._clock.seconds() >= announced + ACK_LIMIT:
+                return self._cannot_keep(f"{few(silent)} did not acknowledge the announcement")
+            await self._pause(POLL)
+            if not self.stage.announced:
+                return None
+            await gatherResults([self._membership.consult(id) for id in silent])
+        if self._ahead() or conditions.busy(self._vacated) or conditions.obstacle():
+            return Input.DISTURBED
+        return Input.MUST_RELEASE if conditions.to_hand_over() else Input.PROCEED
+
+    async def _back_off(self) -> Input:
+        await self._pause(self._rng.uniform(POLL, BACKOFF))
+        return Input.PROCEED
+
+    def _cannot_keep(self, why: str) -> Input:
+        self._why = why
+        return Input.CANNOT_KEEP
+
+    def _ahead(self) -> list[str]:
+        return self._conditions.ahead(has_turn=bool(self._vacated))
 
     async def _tell_silent_peers(self) -> None:
         """Try TCP, because only this daemon's answers keep such a peer from using its witness."""
@@ -182,40 +257,17 @@ class GracefulRestart:
             membership.sync.begin(id)
         while silent and membership.sync.busy and self._clock.seconds() < limit:
             await self._pause(POLL)
-
-    async def _acknowledged(self, announced: float) -> str | None:
-        """Wait until every peer has answered a ping with the announcement; else return why not."""
-        last_ack = self._membership.quorum_tracker.last_ack
-        while silent := [id for id in self._peers() if last_ack.get(id, -1.0) <= announced]:
-            if self._clock.seconds() >= announced + ACK_LIMIT:
-                return f"{few(silent)} did not acknowledge the announcement"
-            await self._pause(POLL)
-            await gatherResults([self._membership.consult(id) for id in silent])
-            self._check_cancelled()
-        return None
-
-    async def _wait(self, reason: Callable[[], str | None]) -> str | None:
-        """Wait until there is no reason; return the remaining one if the limit passes first."""
-        while (found := reason()) is not None and self._clock.seconds() < self._limit:
-            if self._releasing():
-                self._limit = max(self._limit, self._clock.seconds() + AFTER_RELEASE)
-            await self._pause(POLL)
-        if found is None and self._clock.seconds() >= self._limit:
-            found = "the node did not become idle"
-        return found and f"{found} after {self._limit - self._began:.0f} s"
+            if not self.stage.announced:
+                return
 
     def _releasing(self) -> bool:
-        """Return whether a system that must be handed over has a release that is still in time."""
-        reconciler, now = self._reconciler, self._clock.seconds()
-        releases = awaited_releases(reconciler, RetryPolicy.BOUNDED, self._began, now)
-        return any(reconciler.readiness.leaves(one.system) for one in releases)
+        """Return whether a vacated system has a release that is still in time."""
+        now = self._clock.seconds()
+        releases = awaited_releases(self._reconciler, RetryPolicy.BOUNDED, self._began, now)
+        return any(one.system in self._vacated for one in releases)
 
     async def _pause(self, seconds: float) -> None:
-        self._sleep = deferLater(self._clock, seconds)
-        await self._sleep.addErrback(lambda cancelled: None)
-        self._sleep = None
-        self._check_cancelled()
-
-    def _check_cancelled(self) -> None:
-        if self._cancelled:
-            raise CannotRestart("It was told to stop.")
+        if self.stage.preparing:
+            self._sleep = deferLater(self._clock, seconds)
+            await self._sleep.addErrback(lambda cancelled: None)
+            self._sleep = None

@@ -25,7 +25,8 @@ class RestartTicket(msgspec.Struct, frozen=True):
 
     A different version of flip reads it, so fields are only ever added, with a default.
 
-    :ivar deadline: the end of the grace period, on the host's monotonic clock.
+    :ivar deadline: the end of the grace period, on the host's monotonic clock; 0 if the
+        previous run has handed everything over.
     :ivar eligible: the systems for which the node was eligible.
     :ivar unsure: the systems with unsure claims. Their records may predate a reboot, so nothing in
         them is adopted.
@@ -38,6 +39,8 @@ class RestartTicket(msgspec.Struct, frozen=True):
     :ivar muted_hooked: those of `ip_up`.
     :ivar memories: the state of the node's parts; see `flip.process.memories`. New state belongs
         here. The fields above are what versions without memories read and write.
+    :ivar overflow: an inherited file descriptor with the memories, if they are too large.
+    :ivar state_dir: where the previous run has left its state; `id` is its node ID.
     """
 
     deadline: float
@@ -51,6 +54,14 @@ class RestartTicket(msgspec.Struct, frozen=True):
     muted: MutedVips | None = None
     muted_hooked: MutedVips | None = None
     memories: dict[str, msgspec.Raw] = {}
+    overflow: int | None = None
+    state_dir: str = ""
+    id: str = ""
+
+    @property
+    def keeps(self) -> bool:
+        """True if the previous run has left its resources active."""
+        return self.deadline > 0
 
     @property
     def descriptors(self) -> list[int]:

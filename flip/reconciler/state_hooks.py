@@ -16,6 +16,7 @@ from flip.config import Config
 from flip.journal.journal import Journal
 from flip.journal.store import ProgramFailure, ReleaseDuty
 from flip.log import Logger, few
+from flip.process.memories import Memory
 from flip.programs.call import EventCall, Hook
 from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity
 from flip.programs.queue import DELAY as DELAY
@@ -33,6 +34,12 @@ RULES = QueueRules(AlarmCode.STATE_HOOK_FAILED, backlog=1, retries=True)
 _Job = Job[str]  # its item is a member, and its subject and lane are the system
 
 _log = Logger()
+
+
+class StateHooksMemory(Memory, frozen=True):
+    """The system, member, due time and failure count of each call that has yet to succeed."""
+
+    calls: tuple[tuple[str, str, float, int], ...] = ()
 
 
 class StateHooks:
@@ -57,6 +64,7 @@ class StateHooks:
         self._programs: dict[tuple[str, str], Hook] = {}  # by system and setting
         self._duties = {(one.system, one.member): one for one in journal.release_duties}
         self._listing = NO_SYSTEMS
+        self._resumed: StateHooksMemory | None = None
         self._queue = ProgramQueue[str](clock, runner, alarm, self, RULES)
         ownership.subscribe(self._changed)
 
@@ -75,14 +83,32 @@ class StateHooks:
         """Descriptions of the running and queued calls."""
         return self._queue.pending
 
-    def start(self, config: Config, hooks: Hooks, *, complete: bool = False) -> None:
+    def memory(self) -> StateHooksMemory:
+        """Return the current state."""
+        jobs = (*self._queue.running, *self._queue.waiting)
+        return StateHooksMemory(tuple((*_resource(job), job.due, job.failures) for job in jobs))
+
+    def resume(self, memory: StateHooksMemory) -> None:
+        """Let `start` continue with the previous run's calls."""
+        self._resumed = memory
+
+    def start(
+        self, config: Config, hooks: Hooks, *, complete: bool = False, adopted: bool = False
+    ) -> None:
         """Schedule a call for every resource, because the previous run may have missed one.
 
         :param complete: the previous run ended in a graceful restart, and missed none.
+        :param adopted: it ended in a graceful restart, and this run holds the same resources.
         """
         self._configure(config, hooks)
-        if complete:
-            self._duties = {key: duty for key, duty in self._duties.items() if key in self._held}
+        if complete or (adopted and self._resumed is not None):
+            for system, member, due, failures in self._resumed.calls if self._resumed else ():
+                self._mark([(system, member)], due - self._clock.seconds(), failures)
+            self._duties = {
+                key: duty
+                for key, duty in self._duties.items()
+                if key in self._held or self._queue.awaits(key)
+            }
             self._journal.remember_release_duties(self._duties.values())
         else:
             self._mark(self._duties, STARTUP_GRACE)
@@ -227,10 +253,10 @@ class StateHooks:
             self._mark(_resource(job) for job in self._queue.running if job.subject == system)
             self._queue.kill(system)
 
-    def _mark(self, resources: Iterable[Resource], delay: float = 0.0) -> None:
+    def _mark(self, resources: Iterable[Resource], delay: float = 0.0, failures: int = 0) -> None:
         due = self._clock.seconds() + delay
         self._queue.add(
-            Job(one[0], one, one[0], self._setting(one), one[1], due, final=True)
+            Job(one[0], one, one[0], self._setting(one), one[1], due, failures, final=True)
             for one in resources
         )
 

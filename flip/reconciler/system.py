@@ -223,6 +223,10 @@ class SystemReconciler:
                 holding.again = True
                 self.mark((datum,))
 
+    def reclaim(self, datum: str, phase: Phase) -> None:
+        """Give an unsure claim the phase that it had before a graceful restart."""
+        self._resource_table.claim(datum, self.holdings[datum], phase)
+
     def doubt(self, data: Collection[str]) -> None:
         """Treat data points as possibly active here, like those at a start without a journal."""
         self._resource_table.doubt(data)

@@ -5,20 +5,31 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import tempfile
+import time
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, TypedDict
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NotRequired, TypedDict
 
 import msgspec
+from msgspec.structs import replace as replace_fields
 from twisted.internet.defer import Deferred
 
-from flip.errors import CannotRestart
+from flip.config import Config
+from flip.config.loading import locate, read_document
+from flip.errors import CannotRestart, ConfigError, StateDirectoryInUse
+from flip.journal.relocation import move, must_move
 from flip.log import Logger
 from flip.monitoring.parts import NodeParts
+from flip.process.output import print_error
+from flip.process.predecessor import DESCRIPTION, Predecessor
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.wire.messages import RESTART_GRACE
 
 CHECK_LIMIT = 60.0  # seconds for the installed version to load and to validate the configuration
 LAST_LINES = 20  # of its output, in an error
+LONGEST = 100_000  # bytes of a ticket; Linux limits an environment variable to 128 KiB
 
 _log = Logger()
 
@@ -29,14 +40,16 @@ class RestartAnswer(TypedDict):
     :ivar boot: the boot ID of the run that ends.
     :ivar version: the installed version.
     :ivar handover: why the node hands over all its resources; None if it keeps them.
+    :ivar control: the control socket of the next run.
     """
 
     boot: str
     version: str
     handover: str | None
+    control: NotRequired[str]
 
 
-class RestartCommand:
+class ProcessRestart:
     """Answers the control request `restart`.
 
     :param prepare: see `flip.reconciler.restart.GracefulRestart.prepare`.
@@ -48,7 +61,7 @@ class RestartCommand:
     def __init__(
         self,
         running: Callable[[], NodeParts],
-        prepare: Callable[[], Awaitable[str | None]],
+        prepare: Callable[[Callable[[], Awaitable[object]]], Awaitable[str | None]],
         replace: Callable[[], None],
         in_thread: Callable[..., Deferred[Any]],
         unsupported: str | None,
@@ -65,25 +78,55 @@ class RestartCommand:
     async def _restart(self) -> RestartAnswer:
         if self._unsupported is not None:
             raise CannotRestart(f"{self._unsupported}. Stop it and start it again instead.")
-        parts = self._running()
-        version = await self._in_thread(check_installed, str(parts.config.path), parts.config.id)
-        handover = await self._prepare()
+        version, control = "", Path()
+
+        async def check() -> None:
+            nonlocal version, control
+            config = self._running().config
+            me = Predecessor(os.getpid(), str(config.state_dir), tuple(sys.orig_argv))
+            version = await self._in_thread(check_installed, str(config.path), config.id, me)
+            _, control = await self._in_thread(_next_paths, config)
+
+        handover = await self._prepare(check)
         how = f"keeping its resources for up to {RESTART_GRACE:.0f} s"
         if handover is not None:
             how = f"handing over its resources, because {handover}"
+        parts = self._running()
         parts.membership_log.note("restarting", f"this node restarts as flip {version}, {how}")
         self._replace()
-        boot = parts.membership.own.record.boot
-        return RestartAnswer(boot=f"{boot:016x}", version=version, handover=handover)
+        boot = f"{parts.membership.own.record.boot:016x}"
+        return RestartAnswer(boot=boot, version=version, handover=handover, control=str(control))
 
 
-def check_installed(file: str, id: str) -> str:
-    """Return the installed version, after it has loaded and accepted the configuration. Blocks.
+def _next_paths(config: Config) -> tuple[Path, Path]:
+    """Return the state directory and the control socket that the file names now. Blocks."""
+    with suppress(ConfigError):
+        if (located := locate(config.path, read_document(config.path), config.id)) is not None:
+            return located[1].state_dir, located[1].control
+    return config.state_dir, config.control
+
+
+def leave_state(config: Config) -> Path:
+    """Move the state of a stopped node to where its next run looks for it; return where it is."""
+    source, (target, _) = config.state_dir, _next_paths(config)
+    try:
+        if must_move(source, target):
+            move(source, target, f"{time.time():.0f}")
+    except (OSError, StateDirectoryInUse) as error:
+        print_error(f"cannot move the state from {source} to {target}: {error}")
+        return source
+    return target
+
+
+def check_installed(file: str, id: str, running: Predecessor | None = None) -> str:
+    """Return the installed version, after it has rehearsed its start. Blocks.
 
     :raises CannotRestart: it failed to.
     """
     command = [sys.executable, "-P", "-m", "flip.startup_check", file, id]
     environment = {name: value for name, value in os.environ.items() if name != "JOURNAL_STREAM"}
+    if running is not None:
+        environment[DESCRIPTION] = msgspec.json.encode(running).decode()
     try:
         ended = subprocess.run(
             command,
@@ -108,14 +151,32 @@ def check_installed(file: str, id: str) -> str:
 
 
 def encode_ticket(ticket: RestartTicket | None) -> str:
-    """Return the state for the next run."""
-    return "" if ticket is None else msgspec.json.encode(ticket).decode()
+    """Return the state for the next run, short enough for an environment variable."""
+    if ticket is None:
+        return ""
+    if len(msgspec.json.encode(ticket)) > LONGEST:
+        memories, ticket = ticket.memories, replace_fields(ticket, memories={})
+        try:
+            with tempfile.TemporaryFile() as file:
+                file.write(msgspec.json.encode(memories))
+                file.seek(0)
+                overflow = os.dup(file.fileno())
+            os.set_inheritable(overflow, True)
+            ticket = replace_fields(ticket, overflow=overflow)
+        except OSError as error:
+            print_error(f"cannot pass this run's timers and counters to the next: {error}")
+    return msgspec.json.encode(ticket).decode()
 
 
 def decode_ticket(state: str | None) -> RestartTicket | None:
     """Return the previous run's ticket; None, as after a crash, if it is missing or invalid."""
+    ticket = None
     try:
-        return msgspec.json.decode(state, type=RestartTicket) if state else None
-    except msgspec.DecodeError as error:
-        _log.warn("cannot adopt the previous run's resources: {error}", error=error)
-        return None
+        ticket = msgspec.json.decode(state, type=RestartTicket) if state else None
+        if ticket is not None and ticket.overflow is not None:
+            with open(ticket.overflow, "rb") as file:
+                memories = msgspec.json.decode(file.read(), type=dict[str, msgspec.Raw])
+            ticket = replace_fields(ticket, memories=memories, overflow=None)
+    except (msgspec.DecodeError, OSError) as error:
+        _log.warn("cannot read the previous run's state: {error}", error=error)
+    return ticket

@@ -21,5 +21,5 @@ class SlowHandoverTests(SynchronousTestCase):
         self.patch(client, "request", lambda socket, command: next(answers))
         self.patch(restart, "time", SimpleNamespace(monotonic=count().__next__, sleep=id))
         with contextlib.redirect_stdout(io.StringIO()) as printed:
-            status = restart._await_next_run(Path("socket"), "1", ready=True)
+            status = restart._await_next_run([Path("socket")], "1", ready=True)
         assert_that((status, printed.getvalue()), equal_to((new, "Waiting for a hook.\n")))

@@ -1,0 +1,94 @@
+"""Takes the steps at which a start can fail, while the previous run still holds its sockets.
+
+These are the state directory, the cluster's port and the control socket. Everything else either
+fails while the daemon is built, or raises an alarm and lets the node run, as the HTTP API does.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import struct
+import sys
+from pathlib import Path
+from typing import Any
+
+from twisted.internet.protocol import DatagramProtocol, Factory
+
+from flip.config import Config
+from flip.control.server import ControlService
+from flip.errors import CannotListen, CannotRestart, StateDirectoryInUse
+from flip.journal.disk import StateDirectory
+from flip.journal.relocation import must_move
+from flip.membership.listening import NodeSockets
+from flip.process.predecessor import Predecessor
+
+
+def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
+    """Open what a start opens. The process must exit afterwards, which closes it again.
+
+    :raises FlipError: the start would fail, or would lose the state of the running node.
+    """
+    _lock(config.state_dir, running)
+    _listen(config, reactor, running)
+    control = config.control
+    if running is not None and _listener(control) in (running.pid, 0):
+        # The name is not longer, so that it passes the same limit.
+        control = control.with_name(f".{os.getpid()}"[: max(2, len(control.name))])
+    ControlService(reactor, control, {}).startService()
+    control.unlink()
+    if running is not None:
+        _open_twistd_files(running)
+
+
+def _lock(path: Path, running: Predecessor | None) -> None:
+    directory = StateDirectory(path)
+    moves = running is not None and must_move(Path(running.state_dir), path)
+    if running is not None and moves and not running.moves_state:
+        raise CannotRestart(
+            f"The running version cannot move its state from {running.state_dir} to {path}. Undo"
+            " the change of state_dir, restart, and then change it."
+        )
+    try:
+        directory.lock()
+    except StateDirectoryInUse:
+        if running is None or directory.holder != running.pid:
+            raise
+    except OSError as error:
+        if moves:  # otherwise the node runs without its state database, as it does now
+            raise CannotRestart(f"The state cannot be moved to {path}: {error}") from error
+    else:
+        directory.unlock()
+
+
+def _listen(config: Config, reactor: Any, running: Predecessor | None) -> None:
+    try:
+        NodeSockets(reactor, DatagramProtocol(), Factory()).listen(config)
+    except CannotListen as error:
+        cause = getattr(error.__cause__, "socketError", None)
+        in_use = getattr(cause, "errno", None) == errno.EADDRINUSE
+        if not (in_use and running and running.frees(config.bind or config.me.ip, config.me.port)):
+            raise
+
+
+def _listener(path: Path) -> int | None:
+    """Return the ID of the process that listens on a socket; 0 if the system does not tell."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.settimeout(5)
+        try:
+            probe.connect(str(path))
+        except OSError:
+            return None
+        if sys.platform != "linux":
+            return 0
+        credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
+        return int(struct.unpack("3i", credentials)[0])
+
+
+def _open_twistd_files(running: Predecessor) -> None:
+    for name in (running.option("-l", "--logfile", "--log-file"), running.option("--pidfile")):
+        if name and name not in ("-", "+"):
+            path = Path(name)
+            if not os.access(path if path.exists() else path.parent, os.W_OK):
+                raise CannotRestart(f"twistd could not write to {path}.")
