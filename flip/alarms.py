@@ -66,6 +66,7 @@ class AlarmCode(enum.StrEnum):
     CONFIG_MISMATCH = "config-mismatch", WARNING, "Deploy the same file on all nodes and reload"
     CONFIG_UNCOMMITTED = "config-uncommitted", WARNING, "Run 'flip reload', or undo the edit"
     REVISION_UNUSABLE = "revision-unusable", WARNING, "Fix the cause on this host"
+    PROGRAM_MISSING = "program-missing", WARNING, "Install the program, or change the setting"
     NODE_OUTDATED = "node-outdated", WARNING, "Upgrade flip on that node, or remove the setting"
     NODE_REMOVED = "node-removed", WARNING, "Stop this node; it no longer serves anything"
     NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a peer, then 'flip join' here"

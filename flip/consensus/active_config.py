@@ -34,6 +34,7 @@ class ActiveConfig(NamedTuple):
     :ivar shared: the cluster-wide settings that `config` was built from.
     :ivar notified: the notify programs; see `find_notified`.
     :ivar invalid: the error that made the node ignore the file's cluster-wide settings at startup.
+    :ivar missing: by system, the programs of a revision that this host cannot run.
     """
 
     config: Config
@@ -43,6 +44,7 @@ class ActiveConfig(NamedTuple):
     shared: Mapping[str, Any]
     notified: Mapping[str, Hook] = MappingProxyType({})
     invalid: ConfigError | None = None
+    missing: Mapping[str, tuple[Problem, ...]] = MappingProxyType({})
 
     @property
     def programs(self) -> tuple[object, object]:
@@ -91,13 +93,40 @@ def resolve(host: HostAccess, config: Config, file: Values, running: Values) -> 
 def build(host: HostAccess, id: str, file: Values, revision: Revision) -> ActiveConfig:
     """Combine a revision with the node-local settings in `file`; may block.
 
+    The programs of its systems need not exist; see `with_programs`.
+
     :raises ConfigError: with every problem.
     """
     if revision.includes(id):
         config = committed(host, id, file, revision)
     else:
         config = configure(host, _rejoining(host, id, file, revision), id)
-    return resolve(host, config, file, revision.file)
+    keys = tuple(map(stretch, config.keys))
+    return with_programs(host, ActiveConfig(config, {}, keys, file, shared(revision.file)))
+
+
+def with_programs(host: HostAccess, loaded: ActiveConfig) -> ActiveConfig:
+    """Look for the programs of a revision, and note the systems that lack one; may block.
+
+    Only the cluster can change a revision, so a node must be able to run it whatever it names.
+
+    :raises ConfigError: the node-wide notify program, which is node-local, cannot be run.
+    """
+    (hooks, notified), missing = host.search(loaded.config)
+    if "" in missing:
+        raise ConfigError(str(loaded.config.path), missing[""])
+    return loaded._replace(hooks=hooks, notified=notified, missing=missing)
+
+
+def with_former_programs(loaded: ActiveConfig, before: ActiveConfig) -> ActiveConfig:
+    """Keep a running node's hooks in place of missing ones, so that it can still release."""
+    hooks = {name: {**found} for name, found in loaded.hooks.items()}
+    for name in loaded.missing.keys() & before.hooks.keys():
+        for event, former in before.hooks[name].items():
+            hook = hooks[name].get(event)
+            if former.argv and hook is not None and not hook.runnable:
+                hooks[name][event] = former
+    return loaded._replace(hooks=hooks)
 
 
 def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> Values:

@@ -7,13 +7,13 @@ import socket
 from collections.abc import Container, Mapping
 from typing import NamedTuple, Protocol
 
-from flip.config import Config
+from flip.config import Config, Problem
 from flip.config.document import Document
 from flip.config.identity import DISCARD, is_local
 from flip.config.loading import from_document, read_document
 from flip.errors import AddressError
 from flip.kernel.subnets import Subnets, attachments
-from flip.programs.hooks import Hook, find_hooks, find_notified
+from flip.programs.hooks import Hook, find_hooks, find_notified, search_hooks
 
 
 class Programs(NamedTuple):
@@ -45,6 +45,9 @@ class HostAccess(Protocol):
 
         :raises ConfigError: with every one that cannot be run.
         """
+
+    def search(self, config: Config) -> tuple[Programs, Mapping[str, tuple[Problem, ...]]]:
+        """Find the executables that exist, and the problems of the others; see `search_hooks`."""
 
     def has_address(self, ip: str) -> bool:
         """Return whether an address is assigned to this host."""
@@ -80,6 +83,11 @@ class LocalHost:
     def programs(self, config: Config) -> Programs:
         places = os.environ.get("PATH", os.defpath)
         return Programs(find_hooks(config, places), find_notified(config, places))
+
+    def search(self, config: Config) -> tuple[Programs, Mapping[str, tuple[Problem, ...]]]:
+        places = os.environ.get("PATH", os.defpath)
+        hooks, problems = search_hooks(config, places)
+        return Programs(hooks, find_notified(config, places)), problems
 
     def has_address(self, ip: str) -> bool:
         return is_local(ip)

@@ -44,6 +44,11 @@ class Hook(NamedTuple):
         return not self.argv and self.name in PROVIDERS
 
     @property
+    def runnable(self) -> bool:
+        """True if there is a program or a provider to call."""
+        return bool(self.argv) or self.provided
+
+    @property
     def recorded(self) -> tuple[str, ...]:
         """The hook in the form that the journal stores."""
         if self.arguments is not None:

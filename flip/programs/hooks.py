@@ -10,9 +10,10 @@ import shlex
 import stat
 import sys
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 
-from flip.config import Config, System
+from flip.config import Config, Problem, System
 from flip.config.keepalived_notify import programs_of
 from flip.config.locations import JsonPath, ValidationIssue, printable
 from flip.config.programs import executable
@@ -26,7 +27,15 @@ FIRST_LINE = 256  # bytes; Linux reads no more of a `#!` line
 _SHELL_SYNTAX = re.compile(r"[|&;<>$`*?(\n]|^\w+=|^!|(^|\s)~")
 
 
-__all__ = ["OWN", "Hook", "find_hook", "find_hooks", "find_notified"]
+__all__ = [
+    "OWN",
+    "Hook",
+    "find_hook",
+    "find_hooks",
+    "find_notified",
+    "missing_hook",
+    "search_hooks",
+]
 
 
 def find_hook(hook: Program, *, base: Path, hook_dir: Path | None, path: str) -> Hook:
@@ -94,8 +103,21 @@ def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
     :param path: the value of PATH.
     :raises ConfigError: lists every hook that cannot be found or executed.
     """
+    found, problems = search_hooks(config, path)
+    if problems:
+        raise ConfigError(str(config.path), tuple(chain.from_iterable(problems.values())))
+    return found
+
+
+def search_hooks(
+    config: Config, path: str
+) -> tuple[dict[str, dict[str, Hook]], dict[str, tuple[Problem, ...]]]:
+    """Resolve hooks like `find_hooks`, with a `missing_hook` for each that cannot be run.
+
+    :returns: the hooks, and the problems by system; "" has those of the node-wide notify program.
+    """
     found: dict[str, dict[str, Hook]] = {}
-    problems = []
+    faults: list[ValidationIssue] = []
     for name in config.me.systems:
         system = config.systems[name]
         found[name] = {}
@@ -107,14 +129,19 @@ def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
                     hook, base=config.path.parent, hook_dir=config.hook_dir, path=path
                 )
             except HookNotFound as error:
-                problems.append(
-                    ValidationIssue(("cluster", "system", name, *setting), str(error)).problem
-                )
-        problems += [fault.problem for fault in _unrunnable_checks(system, config.path.parent)]
-    problems += [fault.problem for fault in _notified(config, path)[1]]
-    if problems:
-        raise ConfigError(str(config.path), tuple(problems))
-    return found
+                found[name][event] = missing_hook(executable(hook))
+                faults.append(ValidationIssue(("cluster", "system", name, *setting), str(error)))
+        faults += _unrunnable_checks(system, config.path.parent)
+    problems: dict[str, tuple[Problem, ...]] = {}
+    for fault in (*faults, *_notified(config, path)[1]):
+        name = str(fault.path[2]) if fault.path[0] == "cluster" else ""
+        problems[name] = (*problems.get(name, ()), fault.problem)
+    return found, problems
+
+
+def missing_hook(name: str) -> Hook:
+    """Return a hook that fails without starting a process, in place of a missing program."""
+    return Hook(f"{name} (missing)", ())
 
 
 def find_notified(config: Config, path: str) -> dict[str, Hook]:

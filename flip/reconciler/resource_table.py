@@ -102,8 +102,13 @@ class ResourceTable:
         for datum in data:
             holding = self.holdings.get(datum)
             if holding is None or (holding.phase is None and holding.running is None):
-                self.holdings[datum] = Holding(Phase.UNSURE)
-                self._record(datum, Phase.UNSURE)
+                self.holdings[datum] = holding = self._assumed()
+                if holding.phase is not None:
+                    self._record(datum, holding.phase)
+
+    def _assumed(self) -> Holding:
+        # Without `down`, a claim would block the peers until the program appears.
+        return Holding(Phase.UNSURE) if self.hooks["down"].runnable else Holding(cleaning=True)
 
     def _suspect(self, data: Iterable[str], *, complete: bool) -> None:
         """Handle data points that a previous run may have left without a record."""
@@ -111,7 +116,7 @@ class ResourceTable:
             if datum in self.holdings:
                 continue
             if not complete:
-                self.holdings[datum] = Holding(Phase.UNSURE)
+                self.holdings[datum] = self._assumed()
             elif self.system.remove_on_start:
                 self.holdings[datum] = Holding(cleaning=True)
 

@@ -23,6 +23,8 @@ class Situations:
 
     :param acting: whether this node may acquire and release resources (R1).
     :param ending: whether this node is releasing everything.
+    :param equipped: whether `alive` and `down` can be run. Otherwise the node acquires nothing,
+        even if no other can: it could not drop the claim again.
     """
 
     system: System
@@ -34,6 +36,7 @@ class Situations:
     ending: bool
     _steps: dict[Hashable, Step] = field(default_factory=dict)
     _summaries: dict[Hashable, RivalClaims] = field(default_factory=dict)
+    equipped: bool = field(default=True, kw_only=True)
 
     def step(self, datum: str, holding: Holding) -> Step:
         """Return the next step for a data point."""
@@ -96,13 +99,14 @@ class Situations:
         owner = division.owners.get(datum)
         idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
         begins = idle and checks_conflicts(self.system)
+        assigned = datum in division.wanted or (datum in division.deputed and rivals.vacant)
         return Situation(
             phase=holding.phase,
             started=holding.started,
             begun=holding.begun,
             failed=holding.error is not None,
             outdated=holding.outdated is not None,
-            wanted=datum in division.wanted or (datum in division.deputed and rivals.vacant),
+            wanted=assigned and (self.equipped or holding.phase is Phase.HELD),
             acting=self.acting or (rivals.served and self._unfounded(holding)),
             planning=cluster_view.planning(),
             ending=self.ending,

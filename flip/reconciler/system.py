@@ -340,7 +340,8 @@ class SystemReconciler:
     def _situations(self) -> Situations:
         ending = self.ending or (self._releases and self.acting)
         parts = self._cluster_view, self.division, self._conflict_check, self._permit
-        return Situations(self.system, *parts, self.acting, ending)
+        equipped = self.hooks["alive"].runnable and self.hooks["down"].runnable
+        return Situations(self.system, *parts, self.acting, ending, equipped=equipped)
 
     def _announcing(self, datum: str, holding: Holding) -> bool:
         if not holding.again or holding.phase is not Phase.HELD:
@@ -351,7 +352,8 @@ class SystemReconciler:
         return self.acting or keeps or holding.error is not None
 
     def _cleanable(self, datum: str, holding: Holding) -> bool:
-        return holding.cleaning and datum not in self.wanted and self.acting and not self.ending
+        due = holding.cleaning and self.hooks["down"].runnable
+        return due and datum not in self.wanted and self.acting and not self.ending
 
     def _release(self, datum: str, holding: Holding) -> None:
         if holding.phase is not Phase.RELEASING:

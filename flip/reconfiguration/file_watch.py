@@ -64,6 +64,7 @@ class FileWatch:
         """Compare the file that the node started with against the base, and start watching."""
         if self._running().consensus is None:
             return
+        self._node.start()
         loaded, consensus = self._node.loaded, self._consensus
         file, base = shared(loaded.file), consensus.base
         if loaded.invalid is not None:
@@ -87,6 +88,7 @@ class FileWatch:
     def stop(self) -> None:
         """Stop watching the file."""
         self._stopped = True
+        self._node.stop()
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
 

@@ -29,7 +29,9 @@ from flip.consensus.active_config import (
     committed,
     configure,
     resolve,
+    with_former_programs,
     with_precedence,
+    with_programs,
 )
 from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.revision import Revision, Values, fingerprint, local
@@ -46,6 +48,7 @@ from flip.reconfiguration.inspection import (
     unusable_interfaces,
     unusable_routes,
 )
+from flip.reconfiguration.missing_programs import MissingPrograms
 from flip.wire.messages import ConsensusResponse, Unservable
 
 _log = Logger()
@@ -84,6 +87,23 @@ class Reload:
         self._fingerprint: tuple[Values | None, str] = None, ""
         self._observers: list[Callable[[], object]] = []
         self._lock = DeferredLock()
+        self._missing: MissingPrograms | None = None
+
+    def start(self) -> None:
+        """Report the programs that the started node lacks, and look for them from now on."""
+        self._missing = MissingPrograms(self._running(), self._search)
+        self._missing.update(self.loaded.missing)
+
+    def stop(self) -> None:
+        """Stop looking for programs."""
+        if self._missing is not None:
+            self._missing.stop()
+
+    def _search(self) -> Deferred[object]:
+        async def search() -> object:
+            return await self._activate(await self.elsewhere(with_programs, self.host, self.loaded))
+
+        return self._lock.run(lambda: Deferred.fromCoroutine(search()))
 
     @property
     def shared(self) -> Mapping[str, Any]:
@@ -124,7 +144,7 @@ class Reload:
         old, new = (one["servers"].get(self._id, {}) for one in (self.shared, revision.file))
         file = self._file if old.get("ip") == new.get("ip") else local(self._file)
         try:
-            after = (await self.elsewhere(self._build, file, revision)).config
+            after = (await self.elsewhere(self._build_strictly, file, revision)).config
         except ConfigError as error:
             return tuple(map(str, error.problems))
         found: list[str] = []
@@ -258,8 +278,21 @@ class Reload:
             return build(self.host, self._id, file, revision)
         return resolve(self.host, configure(self.host, file, self._id), file, file)
 
+    def _build_strictly(self, file: Values, revision: Revision | None) -> ActiveConfig:
+        """Also reject missing programs, except those that have their alarm already."""
+        loaded, known = self._build(file, revision), self.loaded.missing
+        new = [
+            one
+            for name, found in loaded.missing.items()
+            for one in found
+            if one not in known.get(name, ())
+        ]
+        if new:
+            raise ConfigError(self.host.path, tuple(new))
+        return loaded
+
     async def _take(self, file: Values, restarting: bool, precedence: int) -> list[str]:
-        loaded = await self.elsewhere(self._build, file, self._revision)
+        loaded = await self.elsewhere(self._build_strictly, file, self._revision)
         if (consensus := self._running().consensus) is not None and not loaded.config.revision:
             loaded = with_precedence(loaded, max(precedence, consensus.page.precedence))
         return await self.admit(loaded, restarting=restarting)
@@ -283,11 +316,15 @@ class Reload:
 
     async def _activate(self, loaded: ActiveConfig) -> list[str]:
         before = self.loaded
-        if loaded[:3] == before[:3] and loaded.notified == before.notified:
-            self.loaded = loaded
-            return []
-        await self._switch(loaded)
+        loaded = with_former_programs(loaded, before)
+        differs = loaded[:3] != before[:3] or loaded.notified != before.notified
+        if differs:
+            await self._switch(loaded)
         self.loaded = loaded
+        if self._missing is not None and (differs or loaded.missing != before.missing):
+            self._missing.update(loaded.missing)
+        if not differs:
+            return []
         changed = changes(before.config, loaded.config)
         if before.programs != loaded.programs and not changed:
             changed = ["a hook resolves to a different program"]

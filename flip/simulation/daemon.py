@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from twisted.internet.defer import Deferred, maybeDeferred
@@ -17,7 +17,7 @@ from flip.consensus.revision import Revision
 from flip.guard.daemon import RemoteGuard, longest_hook
 from flip.journal.journal import Journal
 from flip.node import Node
-from flip.programs.call import HookCall, HookResult
+from flip.programs.call import Hook, HookCall, HookResult
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch
 from flip.reconfiguration.reload import Reload
@@ -121,9 +121,9 @@ class SimulatedNode(Node):
 
     async def _switch(self, loaded: ActiveConfig) -> None:
         await self.parts.membership.move(loaded.config)
-        self.follow(loaded.config)
+        self.follow(loaded.config, loaded.hooks)
 
-    def follow(self, config: Config) -> None:
+    def follow(self, config: Config, hooks: Mapping[str, Mapping[str, Hook]] | None = None) -> None:
         """Switch to a different configuration."""
         machine, reactor, before = self._machine, self.reactor, self.parts
         machine.adopt(config)
@@ -133,7 +133,7 @@ class SimulatedNode(Node):
         self.switch(
             config,
             keys=_keys(config),
-            hooks=found_hooks(config),
+            hooks=hooks or found_hooks(config),
             prober=SimulatedProber(machine, reactor),
             guard=before.guard or self._make_guard(),
             echo=_echo(machine, reactor, self._run_number),

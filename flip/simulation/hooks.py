@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from flip.errors import HookFailed
 from flip.log import few
 from flip.programs.call import EventCall
-from flip.programs.runner import HookCall, HookResult, run_group
+from flip.programs.runner import HookCall, HookResult, no_executable, run_group
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 
@@ -41,6 +41,8 @@ class SimulatedHooks:
     def _run_one(self, call: HookCall) -> Deferred[HookResult]:
         if self._ended:
             return fail(HookFailed("(not started: flip is shutting down)"))
+        if not call.hook.argv:
+            return fail(HookFailed(no_executable(call), clean=True))
         machine = self._machine
         begin(machine, call)
         return self._spawn(*self._outcome(call), lambda good: finish(machine, call, good))

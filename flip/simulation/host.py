@@ -22,6 +22,7 @@ from flip.journal.disk import Disk
 from flip.journal.grant_store import Elsewhere
 from flip.kernel.subnets import Subnets
 from flip.programs.call import Hook
+from flip.programs.hooks import missing_hook
 from flip.reconfiguration.inspection import interfaces_of
 from flip.simulation.machine import Machine
 from flip.simulation.placement import DETECTED, SUBNETS
@@ -55,7 +56,20 @@ class SimulatedHost:
         return config
 
     def programs(self, config: Config) -> Programs:
-        return Programs(found_hooks(config), {})
+        found, missing = self.search(config)
+        if missing:
+            raise ConfigError(PATH, tuple(one for each in missing.values() for one in each))
+        return found
+
+    def search(self, config: Config) -> tuple[Programs, Mapping[str, tuple[Problem, ...]]]:
+        hooks, missing = found_hooks(config), dict[str, tuple[Problem, ...]]()
+        for name, found in hooks.items():
+            for event, hook in found.items():
+                if hook.name in self._machine.lacks:
+                    found[event] = missing_hook(hook.name)
+                    problem = Problem(f"cluster.system.{name}.{event}", f"no {hook.name}")
+                    missing[name] = (*missing.get(name, ()), problem)
+        return Programs(hooks, {}), missing
 
     def has_address(self, ip: str) -> bool:
         return ip == self._machine.address

@@ -77,6 +77,7 @@ class ExclusionCause(enum.IntEnum):
     FLAPPING = 10, _State.FAILING, "failing", "flapping: voted down repeatedly"
     VANISHING = 11, _State.FAILING, "failing", "resources disappeared repeatedly"
     ALIVE_FAILED = 12, _State.FAILING, "failing", "the alive hook failed repeatedly"
+    PROGRAM = 13, _State.UNFIT, "unfit", "a program is missing"
 
 
 def standing(record: Record | None, system: str) -> EligibilityState:

@@ -9,9 +9,13 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-from hamcrest import assert_that, calling, equal_to, raises
+from hamcrest import assert_that, calling, contains_string, equal_to, raises
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.config.checks import CHECK
+from flip.config.declarations import HOOK
+from flip.config.keepalived_notify import ENTRY, SETTING
+from flip.config.system_settings import SYSTEM
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.active_config import read, start
 from flip.consensus.revision import Revision, encode, first, shared
@@ -43,6 +47,28 @@ class LoadedTests(SynchronousTestCase):
         self.agree(first(shared(self.description | {"ping_timeout": 900}), {"flip1": "disk"}))
         loaded, _ = start(str(self.path), "flip1", str)
         assert_that(loaded.config.ping_timeout, equal_to(0.9))
+
+    def test_missing_programs(self):
+        """No program of a revision prevents a start, whichever setting names it."""
+        self.write()
+        variants = [{one.name: "./gone"} for one in SYSTEM if one.schema is HOOK]
+        for setting, declared in (("check", CHECK), (SETTING, ENTRY)):
+            names = [one.name for one in declared if one.schema is HOOK]
+            variants += [{setting: [{"name": "one", name: "./gone"}]} for name in names]
+        variants.append({"check": {"http": "https://localhost/", "ca_file": "gone"}})
+        for settings in variants:
+            file = copy.deepcopy(shared(self.description))
+            file["cluster"]["system"]["ip"] |= settings
+            self.agree(first(file, dict.fromkeys(file["servers"], "disk")))
+            loaded, _ = start(str(self.path), "flip1", str)
+            assert_that(str(loaded.missing["ip"]), contains_string("gone"), str(settings))
+
+    def test_still_refused(self):
+        """A node-local program is the operator's to fix, and an unknown setting cannot be run."""
+        for own, committed in (({"notify": "./gone"}, {}), ({}, {"unheard_of": 1})):
+            self.write(**own)
+            self.agree(first(shared(self.description | committed), {"flip1": "disk"}))
+            assert_that(calling(start).with_args(str(self.path), "flip1", str), raises(ConfigError))
 
     def test_damaged(self) -> None:
         """What a disk has lost nobody can promise again: an operator has to move it away."""

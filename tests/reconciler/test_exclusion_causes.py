@@ -30,6 +30,7 @@ EXPECTED = {
     "FLAPPING": (10, "FAILING", "failing", "flapping"),
     "VANISHING": (11, "FAILING", "failing", "resources disappeared repeatedly"),
     "ALIVE_FAILED": (12, "FAILING", "failing", "the alive hook failed repeatedly"),
+    "PROGRAM": (13, "UNFIT", "unfit", "a program is missing"),
 }
 
 

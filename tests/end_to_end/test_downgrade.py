@@ -1,0 +1,82 @@
+"""A cluster that has never been changed is downgraded node by node."""
+
+import json
+from signal import SIGHUP, SIGTERM
+
+from hamcrest import assert_that, contains_string
+
+from flip.consensus.acceptor_store import AGREEMENT
+from flip.demo.scenario import ALL_ACTIVE, DATA, IDS
+from tests.end_to_end.test_upgrade import ReleaseTestCase
+
+ADDED = "192.168.1.1"
+
+
+class DowngradeCase(ReleaseTestCase):
+    def setUp(self):
+        cluster = self.cluster(ping_timeout=1500)
+        self.prepare(cluster)
+        for id in IDS:
+            self.start(id, old=False)
+        cluster.await_row(ALL_ACTIVE)
+        cluster.wait(lambda: all(map(self.founders, IDS)), 10, "all know the founders")
+
+    def founders(self, id):
+        path = self.nodes.root / id / "state" / AGREEMENT
+        return path.exists() and json.loads(path.read_text()).get("founders")
+
+    def restart(self, id, *, old):
+        self.nodes.nodes[id].send(SIGTERM)
+        self.nodes.nodes[id].wait(10)
+        self.start(id, old=old)
+
+    def await_served(self, *data, on=IDS):
+        def served():
+            files = [datum for id in on for datum in self.nodes.workplace.files(id)]
+            statuses = map(self.nodes.status, on)
+            return sorted(files) == sorted(data) and all(one and one["settled"] for one in statuses)
+
+        self.nodes.wait(served, 30, f"{data} are served once each")
+
+
+class Downgrade:
+    def test_downgrade(self):
+        """A new file is rolled out in the mixed cluster, and the rest is downgraded after it."""
+        cluster = self.nodes
+        self.restart("flip2", old=True)
+        self.await_served(*DATA)
+        cluster.system["data"].append(ADDED)
+        cluster.write(config_version=1)
+        for id in ("flip", "flip1"):
+            self.flip(id, "reload")
+        if self.release == "d5be8e7":  # it cannot reload
+            self.restart("flip2", old=True)
+        else:
+            cluster.nodes["flip2"].send(SIGHUP)
+        for id in ("flip", "flip1"):
+            self.await_served(*DATA, ADDED)
+            self.restart(id, old=True)
+        self.await_served(*DATA, ADDED)
+
+
+class FirstReleaseTests(Downgrade, DowngradeCase):
+    release = "d5be8e7"
+
+
+class SecondReleaseTests(Downgrade, DowngradeCase):
+    release = "8b399aa"
+
+
+class LastReleaseTests(Downgrade, DowngradeCase):
+    release = "7c2254b"
+
+    def test_majority_with_an_older_node(self):
+        """It votes for the first revision while the third node is dead, which then follows."""
+        self.restart("flip1", old=True)
+        self.await_served(*DATA)
+        self.nodes.kill("flip2")
+        self.await_served(*DATA, on=("flip", "flip1"))
+        said = self.flip("flip", "data", "add", "ip", ADDED, "--yes")
+        assert_that(said, contains_string("Committed revision 2"))
+        self.start("flip2", old=True)
+        self.await_agreement(*DATA, ADDED)
