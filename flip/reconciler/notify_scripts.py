@@ -114,6 +114,10 @@ def scripts_of(config: Config, system: str, hooks: Mapping[str, Hook]) -> Script
     return found
 
 
+def _are_runnable(scripts: Scripts) -> bool:
+    return all(script.runnable for each in scripts.values() for script in each)
+
+
 def _services(scripts: Scripts) -> frozenset[str]:
     """Name the services of a system: two systems share one if the same command starts it."""
     starts = scripts.get(Role.MASTER, ())
@@ -206,7 +210,7 @@ class NotifyScriptRunner:
         """Apply a new configuration; only a system's first scripts are told the present role."""
         for name, system in self._systems.items():
             system.removed = name not in hooks
-        listed = {}
+        listed, found = {}, []
         for name in hooks:
             scripts = scripts_of(config, name, hooks[name])
             if not scripts:
@@ -217,9 +221,13 @@ class NotifyScriptRunner:
             role = Role.BACKUP if name in self._held() else Role.STOP
             system = self._systems.setdefault(name, _System(scripts, role, role))
             listed[name] = members_of(config.systems[name]) | _services(scripts)
+            if _are_runnable(scripts) and not _are_runnable(system.scripts):
+                found.append(name)
             system.scripts, system.affects = scripts, system.affects | listed[name]
         self._listing = ResourceListing(listed)
         self._queue.clear(job.topic for job in self._queue.failed.values() if not self._owed(job))
+        for name in found:  # a script that was missing has never been told the role
+            self.retry(name)
         self._wake()
 
     def retry(self, system: str | None = None) -> bool:

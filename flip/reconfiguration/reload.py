@@ -259,16 +259,14 @@ class Reload:
         return None if consensus is None else consensus.revision
 
     def precedence_for(self, file: Values) -> int:
-        """Return the `config_version` that a local reload needs to outrank the other files.
+        """Return the `config_version` with which a local reload outranks every peer's file.
 
-        It is 0 if the file has raised its own, or if every peer can be reloaded now, and none could
-        commit the previous file as a founder.
+        Otherwise a node that keeps the previous file could win the tie. It is 0 if the file has
+        raised its own.
         """
-        parts, before = self._running(), self.loaded.config.config_version
-        roster, reachable = parts.membership.roster, parts.membership.quorum_tracker.reachable
-        away = any(id in file["servers"] and not reachable.get(id) for id in roster.others)
-        founded = parts.consensus is not None and bool(parts.consensus.founders.disks)
-        if file.get("config_version", 0) > before or not (away or founded):
+        roster = self._running().membership.roster
+        before = self.loaded.config.config_version
+        if file.get("config_version", 0) > before:
             return 0
         versions = (one.record.config_version for one in roster if one.record is not None)
         return max((one for one in versions if one < ABOVE_FILES), default=before) + 1

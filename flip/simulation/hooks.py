@@ -10,8 +10,8 @@ from twisted.internet.defer import Deferred, fail, succeed
 
 from flip.errors import HookFailed
 from flip.log import few
-from flip.programs.call import EventCall
-from flip.programs.runner import HookCall, HookResult, no_executable, run_group
+from flip.programs.call import EventCall, no_executable
+from flip.programs.runner import HookCall, HookResult, run_group
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 
@@ -49,6 +49,8 @@ class SimulatedHooks:
 
     def tell(self, call: EventCall) -> Deferred[HookResult]:
         """Run a state hook; the resource's state is undefined until the hook succeeds."""
+        if not call.hook.argv:
+            return fail(HookFailed(no_executable(call), clean=True))
         if not call.given:
             return self._run_script(call)
         machine, world, given = self._machine, self._machine.world, json.loads(call.given)

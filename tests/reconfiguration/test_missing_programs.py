@@ -57,6 +57,16 @@ class MissingProgramTests(ReconfigurationCase):
             world["n1"].lacks.clear()
             world.run_until(lambda world=world: len(holdings(world)["n1"]) == 3, 15)
 
+    def test_notify_script(self):
+        """If no node has it, they serve all the same, and it is told their roles once it exists."""
+        scripts = [{"name": "VI", "notify": "old"}]
+        world = self.lacking("on_acquire", *IDS, keepalived_notify=scripts)
+        assert_that(self.served(), equal_to(DATA))
+        for id in IDS:
+            world[id].lacks.clear()
+        world.run(15)
+        assert_that([self.alarms(id) for id in IDS], equal_to([{}] * 3))
+
     def test_review(self):
         """A change that introduces a missing program is refused; if forced, the node hands over."""
         world = self.running()
