@@ -88,7 +88,8 @@ ORDERS = {
         "move a node's resources to other nodes",
         "Hand over a running node's resources to other nodes, releasing each one before its next"
         " owner acquires it. The node gets no resources until 'flip undrain', even after a"
-        " restart. A drained node still votes, and serves resources if no other node can.",
+        " restart. Without a system, this includes systems that are added later. A drained node"
+        " still votes, and serves resources if no other node can.",
         "The node is drained; 'flip status' shows what it still holds.",
         _system,
         lasts=True,

@@ -257,6 +257,8 @@ def _show_systems(status: Status, page: Page) -> None:
                 ]
             )
         page.table(rows)
+    if status.get("drained"):
+        page.line("This node is drained until 'flip undrain', also for systems that are added.")
     for name, system in status["systems"].items():
         if system["ineligible"]:
             lead = f"{name}: {_label(system['standing']).upper()}, NOT ELIGIBLE:"

@@ -8,6 +8,8 @@ from typing import NamedTuple
 from flip.config.hosts import host
 from flip.config.values import System
 
+Resources = Mapping[str, tuple[str, ...]]  # by system
+
 
 class ResourceSlot(NamedTuple):
     """A resource and the data point that contains it."""
@@ -45,6 +47,40 @@ def changed_slots(
         for these, those in ((before, after), (after, before))
     )
     return old - new, new - old
+
+
+def resources_by_system(systems: Mapping[str, System]) -> dict[str, tuple[str, ...]]:
+    """Return the resources of each system."""
+    return {name: tuple(one.resource for one in slots(systems[name])) for name in systems}
+
+
+def origins(before: Resources, after: Resources) -> dict[str, list[str]]:
+    """Return, for each system after a change, the former systems whose history it continues.
+
+    A system continues itself, unless it is new or has passed its resources on. Then it continues
+    the systems from which it takes resources, as after a rename, a split or a merger.
+    """
+    lost = {name: set(before[name]).difference(after.get(name, ())) for name in sorted(before)}
+    found = {}
+    for name, resources in after.items():
+        givers = [one for one in lost if lost[one] and not lost[one].isdisjoint(resources)]
+        if name in before:
+            emptied = bool(givers) and lost[name] == set(before[name])
+            passed_on = emptied and any(not lost[name].isdisjoint(one) for one in after.values())
+            givers = givers if passed_on else [name]
+        found[name] = givers
+    return found
+
+
+def system_origins(
+    before: Mapping[str, System], after: Mapping[str, System]
+) -> dict[str, list[str]]:
+    """Return the `origins` of systems, without examining the unchanged ones."""
+    old, new = (
+        resources_by_system({name: one for name, one in these.items() if one != those.get(name)})
+        for these, those in ((before, after), (after, before))
+    )
+    return {name: [name] for name in after} | origins(old, new)
 
 
 def exclusive_slots(systems: Mapping[str, System]) -> set[ResourceSlot]:

@@ -36,7 +36,7 @@ def commands(
     def retry(request: Mapping[str, Any]) -> None:
         system = request.get("system")
         failed = [one.retry(system) for one in programs()]
-        if system is not None and not any(failed):  # programs can outlast their system
+        if not any(failed):  # programs can outlast their system
             systems(request)
         running().reconciler.retry(system)
 
@@ -46,14 +46,14 @@ def commands(
     def undrain(request: Mapping[str, Any]) -> Deferred[bool]:
         return running().reconciler.failback.undrain(systems(request))
 
-    def systems(request: Mapping[str, Any]) -> list[str]:
-        """Return the system named in the request, or by default all of this node's systems."""
+    def systems(request: Mapping[str, Any]) -> list[str] | None:
+        """Return the system named in the request, or None for the whole node."""
         known = running().reconciler.systems
         system = request.get("system")
+        if system is None:
+            return None
         if not known:
             raise BadRequest("This node is an arbiter: it has no systems.")
-        if system is None:
-            return [*known]
         if not isinstance(system, str) or system not in known:
             listed = ", ".join(known)
             raise BadRequest(f"This node has no system {system!r}. Its systems: {listed}.")

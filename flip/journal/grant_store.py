@@ -42,12 +42,23 @@ class Grant(msgspec.Struct, frozen=True, gc=False):
     lease: int
 
 
+class DrainScope(msgspec.Struct, frozen=True):
+    """What a drain means for other configurations; see `flip.reconciler.drains.Drain`.
+
+    Earlier versions ignore it, and drop it with their next write, so it is never outdated.
+    """
+
+    node: bool = False
+    resources: dict[str, tuple[str, ...]] = {}
+
+
 class _File(msgspec.Struct):
     """The file format. `voter` is the node whose grants are all here; None if uncertain."""
 
     voter: str | None = None
     drained: list[str] = []
     grants: list[tuple[str, str, Grant]] = []  # system, datum, grant
+    drain_scope: DrainScope | None = None
 
 
 class GrantStore:
@@ -57,7 +68,7 @@ class GrantStore:
     :param elsewhere: runs a blocking write off the reactor thread.
     :param report: reports a one-time error to the operator.
     :param complain: reports a persistent error; it is called repeatedly.
-    :ivar voter: see `_File`. After changing this or `drained`, wait for `durable`.
+    :ivar voter: see `_File`. After changing it, `drained` or `drain_scope`, wait for `durable`.
     :ivar error: why the last write failed; None if it succeeded.
     :ivar doubtful: the data points whose grants on disk may differ from those in memory.
     """
@@ -72,6 +83,7 @@ class GrantStore:
     ) -> None:
         self.voter: str | None = None
         self.drained: set[str] = set()
+        self.drain_scope: DrainScope | None = None
         self.error: str | None = None
         self.doubtful: set[Point] = set()
         self._entries: dict[Point, bytes] = {}  # cached JSON: every write includes all grants
@@ -97,6 +109,7 @@ class GrantStore:
             self._report(f"cannot read the grant store ({error})")
             return
         self.voter, self.drained = known.voter, set(known.drained)
+        self.drain_scope = known.drain_scope
         self._enter({(system, datum): grant for system, datum, grant in known.grants})
 
     def _read(self, drained: Collection[str]) -> _File:
@@ -190,6 +203,8 @@ class GrantStore:
         """Return a function that writes a snapshot and returns the `doubtful` entries it covers."""
         grants = msgspec.Raw(b"[%b]" % b",".join(self._entries.values()))
         known = {"voter": self.voter, "drained": sorted(self.drained), "grants": grants}
+        if self.drain_scope is not None:
+            known["drain_scope"] = msgspec.Raw(msgspec.json.encode(self.drain_scope))
         content = _with_checksum(msgspec.json.encode(known))
         self._behind = False
         doubts = frozenset(self.doubtful)

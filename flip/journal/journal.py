@@ -9,7 +9,7 @@ from functools import partial
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.journal.disk import Disk
-from flip.journal.grant_store import Elsewhere, Grant, GrantStore, Point
+from flip.journal.grant_store import DrainScope, Elsewhere, Grant, GrantStore, Point
 from flip.journal.store import (
     DOWNS_KEPT,
     NOTHING,
@@ -108,6 +108,16 @@ class Journal:
     def drained(self) -> frozenset[str]:
         """The systems for which an operator has drained this node."""
         return frozenset(self._grant_store.drained)
+
+    @property
+    def drain_scope(self) -> DrainScope | None:
+        """What `drained` means for other configurations; None if that was not recorded."""
+        return self._grant_store.drain_scope
+
+    def remember_drain(self, systems: Iterable[str], scope: DrainScope | None) -> None:
+        """Replace `drained` and `drain_scope`; wait for `durable` before acknowledging it."""
+        self._grant_store.drained, self._grant_store.drain_scope = set(systems), scope
+        self._remember_drains()
 
     def drain(self, system: str) -> None:
         """Record a drain for a system; wait for `durable` before acknowledging it."""

@@ -42,6 +42,7 @@ def status(node: NodeParts) -> NodeStatus:
         "incarnation": record.incarnation,
         "boot": f"{record.boot:016x}",
         "adopted": node.adopted,
+        "drained": reconciler.failback.drains.node,
         "version": flip.__version__,
         "status": Status(record.status).name.lower(),
         "awaited": node.shutdown.awaited if node.shutdown else [],

@@ -215,6 +215,7 @@ class NodeStatus(TypedDict):
     incarnation: int
     boot: str  # the boot ID of this run, in hexadecimal
     adopted: NotRequired[bool]  # this run took over the resources of the previous one
+    drained: NotRequired[bool]  # the node is drained as a whole, so added systems are drained too
     version: str
     status: str  # joining, active, leaving or left
     awaited: NotRequired[list[str]]  # the hooks and programs that a stopping node waits for

@@ -17,6 +17,7 @@ from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.membership.roster import Roster
 from flip.membership.service import Membership
+from flip.process.memories import Memory
 from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState, ExclusionCause, encode_standings
 
@@ -37,6 +38,13 @@ class Exclusion(NamedTuple):
     subject: str = ""
 
 
+class EligibilityMemory(Memory, frozen=True):
+    """The end of the flap damping. Every other cause is restored by the part that detects it."""
+
+    lasting = True
+    flapping_until: float | None = None
+
+
 class Eligibility:
     """The systems for which this node declares itself ineligible, and the causes.
 
@@ -54,20 +62,38 @@ class Eligibility:
         membership: Membership,
         systems: Iterable[str],
     ) -> None:
-        self._clock = clock
+        self.clock = clock
         self._turn = turn
         self._membership = membership
         self._systems = tuple(systems)
         self.exclusions: dict[Exclusion, str] = {}
         self._expiry: dict[Exclusion, IDelayedCall] = {}
+        # The exclusions from all systems, by cause and subject: the message and the end.
+        self._general: dict[tuple[ExclusionCause, str], tuple[str | None, float | None]] = {}
         self._penalties: dict[tuple[str, str], int] = {}  # by system and health check
 
     def switch(self, systems: Iterable[str]) -> None:
-        """Apply a new configuration, dropping the causes of systems that were removed."""
+        """Apply a new configuration; an exclusion from all systems covers the added ones too."""
         before, self._systems = self._systems, tuple(systems)
         removed = set(before) - set(self._systems)
         for one in [one for one in self.exclusions if one.system in removed]:
             self.remove(one.cause, one.system, one.subject)
+        added, now = [name for name in self._systems if name not in before], self.clock.seconds()
+        for (cause, subject), (message, end) in self._general.items():
+            if added and (end is None or end > now):
+                seconds = None if end is None else end - now
+                self.add(cause, added, subject, message=message, seconds=seconds)
+
+    def memory(self) -> EligibilityMemory:
+        """Return the state for the next run."""
+        _, end = self._general.get((ExclusionCause.FLAPPING, ""), (None, None))
+        return EligibilityMemory(end)
+
+    def resume(self, memory: EligibilityMemory) -> None:
+        """Continue the previous run's flap damping."""
+        end, now = memory.flapping_until, self.clock.seconds()
+        if end is not None and end > now:
+            self.add(ExclusionCause.FLAPPING, seconds=end - now)
 
     @property
     def ineligible(self) -> tuple[str, ...]:
@@ -137,17 +163,23 @@ class Eligibility:
 
         :param message: replaces the cause's message, to give details.
         """
-        for system in tuple(systems) or self._systems:
+        systems = tuple(systems)
+        if not systems:
+            end = None if seconds is None else self.clock.seconds() + seconds
+            self._general[cause, subject] = message, end
+        for system in systems or self._systems:
             one = Exclusion(system, cause, subject)
             self._forget(one)
             self.exclusions[one] = message or cause.message
             if seconds is not None:
-                self._expiry[one] = self._clock.callLater(seconds, self._expire, one)
+                self._expiry[one] = self.clock.callLater(seconds, self._expire, one)
         self.declare()
         self._turn.ask()
 
     def remove(self, cause: ExclusionCause, system: str | None = None, subject: str = "") -> None:
         """End an exclusion from one system, or by default from all."""
+        if system is None:
+            self._general.pop((cause, subject), None)
         for one in list(self.exclusions):
             if one.cause is cause and one.subject == subject and system in (None, one.system):
                 self._forget(one)

@@ -1,16 +1,14 @@
-"""Failback and drain: the states that keep a healthy node from owning resources.
+"""Failback: keeps a node that was down or unhealthy from taking back what its peers now serve.
 
-Unless `failback` is "auto", a node that was down or unhealthy does not take back resources that its
-peers now serve. It declares itself returned and is used only as a last resort. It becomes eligible
-again when all peers that it found serving are gone, after the configured time, or on `flip
-undrain`. When a whole cluster starts, no node finds a peer serving, so none is excluded. After a
-stall, a node's view is stale, so it completes the initial sync before determining which peers are
-serving.
+Unless `failback` is "auto", such a node declares itself returned and is used only as a last resort.
+It becomes eligible again when all peers that it found serving are gone, after the configured time,
+or on `flip undrain`. When a whole cluster starts, no node finds a peer serving, so none is
+excluded.
 
 A node whose penalty falls has recovered in the same sense. It never waits for a peer with a higher
 penalty than its own, because a move away from that peer is a failover.
 
-An operator's drain persists across restarts until `flip undrain`.
+`flip.reconciler.failback_states` has the rules. This module feeds them and applies the result.
 """
 
 from __future__ import annotations
@@ -18,26 +16,52 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
+from msgspec import field
 from twisted.internet.defer import Deferred
 
 from flip.config import Config
+from flip.config.resources import system_origins
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import Change
 from flip.membership.service import Membership
+from flip.process.memories import Memory
 from flip.reconciler.cluster_view import SERVING, ClusterView
+from flip.reconciler.drains import Drains
 from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.failback_states import (
+    EARLY,
+    PENDING,
+    Event,
+    Health,
+    Peers,
+    Stage,
+    State,
+    View,
+    excluded_until,
+    inherit,
+    step,
+)
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.messages import Status
 
 _log = Logger()
 
 
+class FailbackMemory(Memory, frozen=True):
+    """The attributes of `Failback` that have these names."""
+
+    states: dict[str, State] = field(default_factory=dict)
+    node: Stage = Stage.STARTING
+    senior: frozenset[str] = frozenset()
+
+
 class Failback:
-    """Applies operator drains and the failback policy to this node's systems.
+    """Applies the failback policy, and the operator's drains, to this node's systems.
 
     :param systems: all systems configured for this node.
     :param eligibility: receives the resulting exclusions.
+    :ivar states: the failback state of each system.
     """
 
     def __init__(
@@ -55,49 +79,43 @@ class Failback:
         self._cluster_view = cluster_view
         self._journal = journal
         self._membership = membership
-        self._undecided = set(self._systems)  # no failback decision since startup
-        self._resumed: set[str] = set()
-        self._settled = False
-        self._active_before_join: set[str] = set()  # peers that were active before this node joined
-        self._incumbents: dict[str, frozenset[str]] = {}
-        self._returning: set[str] = set()  # excluded until the serving peers are known
-        self._standings = dict.fromkeys(self._systems, EligibilityState.FIT)  # as of the last pass
-        self._penalties: dict[str, int] = {}  # likewise
+        self.drains = Drains(config.id, eligibility, journal)
+        self.states = dict.fromkeys(self._systems, State(Stage.STARTING))
+        self._node = Stage.STARTING  # the stage in which an added system begins
+        self._senior: set[str] = set()  # peers that were active before this node joined
+        self._resumed = False
+        self._excluded: dict[str, float] = {}  # the end of each exclusion that was imposed
+
+    def memory(self) -> FailbackMemory:
+        """Return the state for the next run."""
+        return FailbackMemory(dict(self.states), self._node, frozenset(self._senior))
+
+    def resume(self, memory: FailbackMemory) -> None:
+        """Continue the previous run, which the peers have waited for."""
+        self._node, self._senior, self._resumed = memory.node, set(memory.senior), True
+        self.states = {name: memory.states.get(name, State(self._node)) for name in self._systems}
 
     def start(self, resumed: Iterable[str] = ()) -> None:
-        """Restore the drains that were persisted by a previous run.
+        """Impose the drains and waits of the previous run.
 
-        :param resumed: the systems for which this node was eligible before a graceful restart. It
-            has not been absent from them, so the failback policy does not apply.
+        :param resumed: the systems for which this node was eligible before a graceful restart. A
+            previous run that left no memory says only this.
         """
-        self._resumed = set(resumed)
-        self._undecided -= self._resumed
-        drained = [name for name in self._systems if name in self._journal.drained]
-        if drained:
-            self._eligibility.add(ExclusionCause.DRAINED, drained)
+        if not self._resumed:
+            self.states |= {name: State() for name in resumed if name in self.states}
+        self.drains.switch(self._systems)
+        self._impose()
 
     def switch(self, config: Config, systems: Iterable[str]) -> None:
-        """Apply a new configuration.
-
-        An added system is treated as if this node had just returned: if peers already serve it, the
-        failback policy applies.
-        """
-        before = self._systems
-        self._systems = {name: config.systems[name] for name in systems}
-        added = [name for name in self._systems if name not in before]
-        self._standings = {
-            name: self._standings.get(name, EligibilityState.FIT) for name in self._systems
+        """Apply a new configuration; a system's state follows its resources."""
+        before, self._systems = self._systems, {name: config.systems[name] for name in systems}
+        self.states = {
+            name: inherit((self.states[one] for one in origins), self._node)
+            for name, origins in system_origins(before, self._systems).items()
         }
-        self._penalties = {name: self._penalties.get(name, 0) for name in self._systems}
-        self._returning &= self._systems.keys()
-        for name in self._incumbents.keys() - self._systems.keys():
-            del self._incumbents[name]
-        drained = [name for name in added if name in self._journal.drained]
-        if drained:
-            self._eligibility.add(ExclusionCause.DRAINED, drained)
-        for name in added:
-            # Peers with unreadable claims have not switched yet, so they do not know this system.
-            self._return(name, added=True)
+        self._excluded = {name: end for name, end in self._excluded.items() if name in self.states}
+        self.drains.switch(self._systems)
+        self._impose()
 
     def heed(self, change: Change) -> None:
         """Record whether a newly seen peer was active before this node joined."""
@@ -108,124 +126,117 @@ class Failback:
         claims = (change.claims or {}).values()
         serves = any(phase in SERVING for phases in claims for phase in phases.values())
         if change.record.status == Status.ACTIVE or serves:
-            self._active_before_join.add(change.member)
+            self._senior.add(change.member)
 
     def away(self) -> None:
         """Apply the failback policy after this node was voted down."""
-        self._resumed.clear()
-        if self._settled:
-            self._undecided.clear()
-            for system in self._systems:
-                self._return(system)
+        starting = self._node is Stage.STARTING  # the votes are against the previous run
+        self._node = self._node if starting else Stage.RETURNING
+        for name, state in self.states.items():
+            if not (starting and state.stage is Stage.STARTING):
+                self._advance(name, Event.VOTED_DOWN)
+        self._impose()
 
     def update(self) -> None:
-        """Detect recovered systems, and end deferrals whose peers are gone; call once per pass."""
-        settled = self._membership.settled
-        for system in self._systems:
-            before, now = self._standings[system], self._eligibility.standing(system)
-            self._standings[system] = now
-            penalty = self._eligibility.penalty(system)
-            promoted, self._penalties[system] = penalty < self._penalties.get(system, 0), penalty
-            if not self._settled:
-                # Startup: the initial sync has just finished, and this node is about to act.
-                recovered = settled and now < EligibilityState.FAILING
-                recovered = recovered and system not in self._resumed
-            else:
-                recovered = before >= EligibilityState.FAILING > now
-                promoted = promoted and now < EligibilityState.FAILING
-                recovered = recovered or promoted
-                if promoted or (recovered and before is EligibilityState.UNFIT):
-                    self._undecided.discard(system)  # a real absence, regardless of start order
-            if recovered:
-                self._return(system)
-        if not settled:
-            return  # the first updates after a stall are stale
-        self._settled = True
-        for system in sorted(self._returning):
-            if not self._awaits(system):
-                self._return(system)
-        for system, incumbents in list(self._incumbents.items()):
-            if not self._eligibility.has(ExclusionCause.RETURNED, system):
-                del self._incumbents[system]
-            elif not self._as_healthy(system, fit := incumbents & self._cluster_view.fit(system)):
-                del self._incumbents[system]
-                gone = ", ".join(sorted(fit or incumbents))
-                why = f"the penalty of {gone} is higher" if fit else f"{gone} can no longer serve"
-                text = f"{system}: failback to {self._me}, because {why}"
-                self._note(system, "undrained", text)
-                self._eligibility.remove(ExclusionCause.RETURNED, system)
+        """Follow this node's health and its peers; call once per pass."""
+        for name in self.states:
+            self._advance(name)
+        if self._membership.settled and self._cluster_view.planning():
+            self._node = Stage.ELIGIBLE
+        self._impose()
 
-    def drain(self, systems: Iterable[str]) -> Deferred[bool]:
-        """Make this node a last resort for these systems until `undrain`.
+    def drain(self, systems: Iterable[str] | None = None) -> Deferred[bool]:
+        """Make this node a last resort for these systems, or for any system, until `undrain`.
 
         :returns: fires with whether the drain would survive a power failure.
         """
-        for system in systems:
-            if system not in self._journal.drained:
-                self._journal.drain(system)
-                self._note(system, "drained", f"{system}: {self._me} is drained")
-            self._eligibility.add(ExclusionCause.DRAINED, (system,))
+        self.drains.add(systems)
         return self._journal.durable()
 
-    def undrain(self, systems: Iterable[str]) -> Deferred[bool]:
+    def undrain(self, systems: Iterable[str] | None = None) -> Deferred[bool]:
         """End any drain or deferred failback; the result is the same as for `drain`."""
-        for system in systems:
-            waits = system in self._incumbents or system in self._returning
-            if self._eligibility.has(ExclusionCause.DRAINED, system) or waits:
-                self._note(system, "undrained", f"{system}: {self._me} is no longer drained")
-            self._journal.undrain(system)
-            self._incumbents.pop(system, None)
-            self._returning.discard(system)
-            self._eligibility.remove(ExclusionCause.DRAINED, system)
-            self._eligibility.remove(ExclusionCause.RETURNED, system)
+        systems = None if systems is None else list(systems)
+        for name in [one for one in self.states if systems is None or one in systems]:
+            self.states[name] = step(self.states[name], Event.UNDRAINED)
+            causes = ExclusionCause.DRAINED, ExclusionCause.RETURNED
+            if any(self._eligibility.has(cause, name) for cause in causes):
+                self._note(name, "undrained", f"{name}: {self._me} is no longer drained")
+        self.drains.remove(systems)
+        self._impose()
         self._eligibility.declare()
         return self._journal.durable()
 
-    def _return(self, system: str, *, added: bool = False) -> None:
-        """Defer failback if peers serve the system, or until it is known whether they do."""
-        seconds = self._systems[system].failback
-        if not seconds:
-            return
-        if not self._membership.settled or self._awaits(system):
-            self._incumbents.pop(system, None)
-            self._returning.add(system)
-            self._keep_out(system, math.inf)
-            return
-        view = self._cluster_view
-        incumbents = view.serving(system) if added else view.may_serve(system)
-        incumbents = self._as_healthy(system, incumbents)
-        if system in self._undecided:
-            incumbents &= self._active_before_join
-        self._undecided.discard(system)
-        if incumbents:
-            self._incumbents[system] = incumbents
+    def _advance(self, name: str, event: Event | None = None) -> None:
+        """Give a system's state machine its inputs, and report the beginning or end of a wait."""
+        before = self.states[name]
+        state = before if event is None else step(before, event)
+        standing, penalty = self._eligibility.standing(name), self._eligibility.penalty(name)
+        view = self._view(name, state)
+        state = step(state, Health(standing, penalty, view))
+        if state.stage in PENDING and view is not View.STALE:
+            state = step(state, self._peers(name, state, view, standing))
+        self.states[name] = state
+        if self._systems[name].failback and state != before:
+            self._report(name, before, state)
+
+    def _view(self, name: str, state: State) -> View:
+        if not self._membership.settled:
+            return View.STALE
+        if state.stage is Stage.STARTING and self._cluster_view.may_serve(name):
+            roster = self._membership.roster
+            if all(roster[id].record is None for id in roster.others):
+                return View.UNHEARD
+        return View.CURRENT if self._cluster_view.planning() else View.OUTRANKED
+
+    def _peers(self, name: str, state: State, view: View, standing: EligibilityState) -> Peers:
+        cluster = self._cluster_view
+        fit = (id for id in cluster.fit(name) if cluster.penalty(id, name) <= state.penalty)
+        return Peers(
+            now=self._eligibility.clock.seconds(),
+            failback=self._systems[name].failback,
+            view=view,
+            able=standing < EligibilityState.FAILING,
+            fit=frozenset(fit),
+            # A wait can last for months, and does not need this scan of all claims.
+            serving=frozenset() if state.stage is Stage.WAITING else cluster.may_serve(name),
+            senior=frozenset(self._senior),
+        )
+
+    def _impose(self) -> None:
+        """Derive the exclusions from the states and the present settings."""
+        now = self._eligibility.clock.seconds()
+        for name, state in self.states.items():
+            end = excluded_until(state, self._systems[name].failback, self._view(name, state))
+            if now >= end - EARLY:
+                if self._excluded.pop(name, None) is not None:
+                    self._eligibility.remove(ExclusionCause.RETURNED, name)
+            elif end != self._excluded.get(name):
+                self._excluded[name] = end
+                seconds = None if math.isinf(end) else end - now
+                self._eligibility.add(ExclusionCause.RETURNED, (name,), seconds=seconds)
+
+    def _report(self, name: str, before: State, state: State) -> None:
+        seconds = self._systems[name].failback
+        waited = before.stage is Stage.WAITING
+        if state.stage is Stage.WAITING and not (waited and state.since == before.since):
             ends = "until 'flip undrain'" if math.isinf(seconds) else f"for {seconds:g} s"
-            names = ", ".join(sorted(incumbents))
-            text = f"{system}: {self._me} has returned; resources stay on {names} {ends}"
-            self._note(system, "returned", text)
-            self._keep_out(system, seconds)
-        elif system in self._returning:
-            self._eligibility.remove(ExclusionCause.RETURNED, system)
-        self._returning.discard(system)
-
-    def _awaits(self, system: str) -> bool:
-        """Return whether peers may be serving, and none has sent its record since startup.
-
-        With a witness, a node is ready once its peer answers a ping, which may precede the sync.
-        """
-        if system not in self._undecided or not self._cluster_view.may_serve(system):
-            return False
-        roster = self._membership.roster
-        return all(roster[id].record is None for id in roster.others)
-
-    def _as_healthy(self, system: str, peers: frozenset[str]) -> frozenset[str]:
-        """Return the peers whose penalty is not higher than this node's."""
-        own = self._eligibility.penalty(system)
-        return frozenset(id for id in peers if self._cluster_view.penalty(id, system) <= own)
-
-    def _keep_out(self, system: str, seconds: float) -> None:
-        limit = None if math.isinf(seconds) else seconds
-        self._eligibility.add(ExclusionCause.RETURNED, (system,), seconds=limit)
+            names = ", ".join(sorted(state.incumbents))
+            text = f"{name}: {self._me} has returned; resources stay on {names} {ends}"
+            self._note(name, "returned", text)
+        elif (
+            waited
+            and state.stage is Stage.ELIGIBLE
+            and self._eligibility.has(ExclusionCause.RETURNED, name)
+        ):
+            fit = before.incumbents & self._cluster_view.fit(name)
+            gone = ", ".join(sorted(fit or before.incumbents))
+            if not fit:
+                why = f"{gone} can no longer serve"
+            elif all(self._cluster_view.penalty(id, name) > state.penalty for id in fit):
+                why = f"the penalty of {gone} is higher"
+            else:
+                return  # the time has passed, or the incumbents no longer serve anything
+            self._note(name, "undrained", f"{name}: failback to {self._me}, because {why}")
 
     def _note(self, system: str, kind: str, text: str) -> None:
         _log.info("{text}", text=text)

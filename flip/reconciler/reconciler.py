@@ -210,7 +210,7 @@ class Reconciler:
 
     def remembering(self) -> Parts:
         """Return the parts whose state survives a restart; they resume before `start`."""
-        return {}
+        return {"eligibility": self.eligibility, "failback": self.failback}
 
     def claim_added(self, before: Config) -> None:
         """Claim as unsure the data points that an earlier configuration did not have."""

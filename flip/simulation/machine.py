@@ -48,6 +48,7 @@ class Machine:
         the end of `down`, or while an address is in `stack`. Use `serve` and `cease` to change.
     :ivar ailing: the systems with faulty health checks.
     :ivar drained: per system, the drain state that the operator last requested.
+    :ivar drained_node: whether the operator wants the node drained as a whole.
     :ivar obeyed: per system, when a process last received a drain or undrain command.
     :ivar told: per system, the drain state acknowledged as durable; cleared if the disk is lost.
     :ivar overruns: the probability that a kernel notification overruns the process's socket.
@@ -80,6 +81,7 @@ class Machine:
         self._members: dict[Point, set[str]] = {}  # the active members of each data point
         self.ailing = FailingSystems()
         self.drained: dict[str, bool] = {}
+        self.drained_node = False
         self.obeyed: dict[str, float] = {}
         self.told: dict[str, bool] = {}
         self.overruns = 0.0

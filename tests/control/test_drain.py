@@ -71,7 +71,7 @@ class DrainTests(ClusterTestCase):
         for command in ("drain", "undrain"):
             request = calling(ask).with_args(world, "flip", command, system="web")
             assert_that(request, raises(BadRequest, "Its systems: ip"))
-            request = calling(ask).with_args(world, "flip2", command)
+            request = calling(ask).with_args(world, "flip2", command, system="ip")
             assert_that(request, raises(BadRequest, "is an arbiter"))
 
 

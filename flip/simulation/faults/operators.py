@@ -37,9 +37,14 @@ class Drain(Scoped):
         return config.servers[node].systems
 
     def befall(self, machine: Machine, name: str) -> None:
+        if self.name is None and not machine.drained_node:
+            machine.drained_node = True
+            machine.drained.pop(name, None)  # repeat the command, now for the node
+            machine.told.pop(name, None)
         self._want(machine, name, True)
 
     def relieve(self, machine: Machine, name: str) -> None:
+        machine.drained_node = False
         self._want(machine, name, False)
 
     def _want(self, machine: Machine, name: str, drained: bool) -> None:
@@ -57,7 +62,13 @@ def _drain(machine: Machine, name: str, drained: bool) -> None:
         machine.told.pop(name, None)  # until the reply, the state after a restart is unknown
         machine.obeyed[name] = machine.world.now
         failback = machine.node.parts.reconciler.failback
-        answer = (failback.drain if drained else failback.undrain)((name,))
+        if drained:
+            # The drain may spread to systems that the node does not have at present.
+            for other in machine.told.keys() - machine.config.me.systems:
+                del machine.told[other]
+            answer = failback.drain(None if machine.drained_node else (name,))
+        else:
+            answer = failback.undrain((name,) if any(machine.drained.values()) else None)
         answer.addCallback(lambda durable: _done(machine, name, drained, durable))
     if machine.told.get(name) is not drained:
         machine.world.schedule(PATIENCE, lambda: _drain(machine, name, drained))

@@ -1,0 +1,124 @@
+"""Drains: an operator takes a node, or one of its systems, out of service until `flip undrain`.
+
+A drain of the node also covers the systems that are added later. A drain of one system follows that
+system's resources to a new name. Both persist across restarts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from flip.config import System
+from flip.config.resources import Resources, origins, resources_by_system
+from flip.journal.grant_store import DrainScope
+from flip.journal.journal import EventDetails, Journal
+from flip.log import Logger
+from flip.reconciler.eligibility import Eligibility
+from flip.wire.eligibility import ExclusionCause
+
+_log = Logger()
+
+
+class Drain(msgspec.Struct, frozen=True):
+    """What is drained on a node, with pure transitions.
+
+    :ivar systems: the drained systems. A removed one stays, because it may be added again.
+    :ivar node: whether new systems are drained.
+    :ivar resources: those of the configured systems, and of the removed ones that are drained.
+    """
+
+    systems: frozenset[str] = frozenset()
+    node: bool = False
+    resources: Resources = {}
+
+    def drained(self, systems: Iterable[str] | None, configured: Iterable[str]) -> Drain:
+        """Return the result of `flip drain`; None stands for the node."""
+        added = configured if systems is None else systems
+        return replace(self, systems=self.systems.union(added), node=self.node or systems is None)
+
+    def undrained(self, systems: Iterable[str] | None, configured: Iterable[str]) -> Drain:
+        """Return the result of `flip undrain`. A node's drain ends with its last system's."""
+        if systems is None:
+            return Drain()
+        left = self.systems.difference(systems)
+        return replace(self, systems=left, node=self.node and not left.isdisjoint(configured))
+
+    def configured(self, resources: Resources) -> Drain:
+        """Return the result of a start or a change, given the resources of the node's systems."""
+        found = origins(self.resources, resources)
+        drained = {
+            name
+            for name, former in found.items()
+            if not self.systems.isdisjoint(former or (name,)) or (self.node and not former)
+        }
+        removed = self.systems.difference(resources, *found.values())
+        kept = {name: self.resources[name] for name in removed & self.resources.keys()}
+        return Drain(removed | drained, self.node, {**kept, **resources})
+
+
+class Drains:
+    """Stores this node's drains in the journal, and imposes their exclusions."""
+
+    def __init__(self, me: str, eligibility: Eligibility, journal: Journal) -> None:
+        self._me = me
+        self._eligibility = eligibility
+        self._journal = journal
+        self._systems: Mapping[str, System] = {}
+
+    @property
+    def node(self) -> bool:
+        """True if the node is drained as a whole."""
+        return self._stored().node
+
+    def switch(self, systems: Mapping[str, System]) -> None:
+        """Apply the drains to this node's systems, at the start and after each change."""
+        self._systems = systems
+        if self._store(self._stored()):
+            self._journal.durable()  # until then, a start derives the same from the old record
+
+    def add(self, systems: Iterable[str] | None) -> None:
+        """Drain some systems, or with None the node; wait for `Journal.durable`."""
+        before = self._stored()
+        after = before.drained(systems, self._systems)
+        for name in sorted(after.systems - before.systems):
+            self._note("drained", f"{name}: {self._me} is drained", EventDetails(name))
+        if after.node and not before.node and not self._systems:
+            self._note("drained", f"{self._me} is drained", EventDetails())
+        self._store(after)
+
+    def remove(self, systems: Iterable[str] | None) -> None:
+        """Undo `add`."""
+        if self.node and not self._systems:
+            self._note("undrained", f"{self._me} is no longer drained", EventDetails())
+        self._store(self._stored().undrained(systems, self._systems))
+
+    def _stored(self) -> Drain:
+        systems, scope = self._journal.drained, self._journal.drain_scope
+        if scope is not None:
+            return Drain(systems, scope.node, scope.resources)
+        # Earlier versions, and the copy in the state database, list a drained node's systems.
+        return Drain(systems, node=bool(self._systems) and systems >= self._systems.keys())
+
+    def _store(self, drain: Drain) -> bool:
+        """Record and impose a drain; return whether the record has changed."""
+        scope = None
+        if drain.systems or drain.node:
+            drain = drain.configured(resources_by_system(self._systems))
+            scope = DrainScope(drain.node, dict(sorted(drain.resources.items())))
+        changed = (drain.systems, scope) != (self._journal.drained, self._journal.drain_scope)
+        if changed:
+            self._journal.remember_drain(drain.systems, scope)
+        for name in self._systems:
+            imposed = self._eligibility.has(ExclusionCause.DRAINED, name)
+            if name in drain.systems and not imposed:
+                self._eligibility.add(ExclusionCause.DRAINED, (name,))
+            elif imposed and name not in drain.systems:
+                self._eligibility.remove(ExclusionCause.DRAINED, name)
+        return changed
+
+    def _note(self, kind: str, text: str, about: EventDetails) -> None:
+        _log.info("{text}", text=text)
+        self._journal.note_event(kind, text, about)

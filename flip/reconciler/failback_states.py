@@ -1,0 +1,161 @@
+"""The failback policy for one system, as a pure state machine.
+
+A state holds only facts: when this node returned, and which peers it found serving. Whether these
+exclude it follows from the present `failback` setting, so a changed setting applies at once, and
+the state can be handed to the next run unchanged.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from collections.abc import Iterable
+
+import msgspec
+from msgspec.structs import replace
+
+from flip.wire.eligibility import EligibilityState
+
+EARLY = 1e-6  # seconds by which rounding may make a timer fire before its deadline
+
+
+class Stage(enum.IntEnum):
+    """How far this node is from being eligible. The values are stored in restart tickets."""
+
+    ELIGIBLE = 0
+    STARTING = 1  # it is not known yet whether peers were serving before this run began
+    ABSENT = 2  # this node cannot serve
+    RETURNING = 3  # it can again, and it is not known yet which peers serve
+    WAITING = 4
+
+
+class State(msgspec.Struct, frozen=True, omit_defaults=True):
+    """This node's failback state for one system.
+
+    :ivar penalty: this node's penalty, as last seen.
+    :ivar since: when the wait began.
+    :ivar incumbents: the peers that were serving then.
+    """
+
+    stage: Stage = Stage.ELIGIBLE
+    penalty: int = 0
+    since: float = 0.0
+    incumbents: frozenset[str] = frozenset()
+
+    def at(self, stage: Stage) -> State:
+        """Return the state in a stage without a wait."""
+        return State(stage, self.penalty)
+
+
+class View(enum.Enum):
+    """How far this node can rely on what it knows of the cluster."""
+
+    STALE = "stale"  # the initial sync has not finished
+    UNHEARD = "unheard"  # a witness has made this node ready before any peer's record arrived
+    OUTRANKED = "outranked"  # a peer runs a newer configuration, whose settings will apply
+    CURRENT = "current"
+
+
+class Event(enum.Enum):
+    """An input without details."""
+
+    VOTED_DOWN = "voted down"
+    UNDRAINED = "undrained"
+
+
+class Health(msgspec.Struct, frozen=True):
+    """An input: this node's own eligibility state and penalty."""
+
+    standing: EligibilityState
+    penalty: int
+    view: View
+
+
+class Peers(msgspec.Struct, frozen=True):
+    """An input: the state of the peers, and the setting that is in force.
+
+    :ivar failback: the seconds to wait: 0 for "auto", infinity for "manual".
+    :ivar able: whether this node is known to be able to serve.
+    :ivar fit: the eligible peers whose penalty is not higher than this node's.
+    :ivar serving: the peers that serve, or may.
+    :ivar senior: the peers that were active before this run joined.
+    """
+
+    now: float
+    failback: float
+    view: View
+    able: bool
+    fit: frozenset[str]
+    serving: frozenset[str]
+    senior: frozenset[str]
+
+
+Input = Event | Health | Peers
+
+PENDING = frozenset({Stage.STARTING, Stage.RETURNING, Stage.WAITING})  # `Peers` can end these
+
+
+def step(state: State, input: Input) -> State:
+    """Return the state that follows an input."""
+    if isinstance(input, Health):
+        return _after_health(state, input)
+    if isinstance(input, Peers):
+        return _after_peers(state, input)
+    if state.stage is Stage.ABSENT:
+        return state  # the policy applies when this node recovers
+    return state.at(Stage.RETURNING if input is Event.VOTED_DOWN else Stage.ELIGIBLE)
+
+
+def _after_health(state: State, health: Health) -> State:
+    promoted = health.penalty < state.penalty
+    state = replace(state, penalty=health.penalty)
+    if health.standing is EligibilityState.UNKNOWN:
+        return state
+    if state.stage is Stage.STARTING and (
+        health.view is View.STALE or health.standing is EligibilityState.FAILING
+    ):
+        return state  # a slow start is not an absence, because the peers may be starting too
+    if health.standing >= EligibilityState.FAILING:
+        return state.at(Stage.ABSENT)
+    return state.at(Stage.RETURNING) if promoted or state.stage is Stage.ABSENT else state
+
+
+def _after_peers(state: State, peers: Peers) -> State:
+    if state.stage not in PENDING or peers.view in (View.STALE, View.UNHEARD):
+        return state
+    # Only the prevailing configuration can tell that there is nothing to wait for.
+    decided = state.at(Stage.ELIGIBLE) if peers.view is View.CURRENT else state
+    if state.stage is Stage.WAITING:
+        if state.incumbents.isdisjoint(peers.fit):
+            return state.at(Stage.ELIGIBLE)
+        return decided if peers.now >= state.since + peers.failback - EARLY else state
+    if not peers.able:
+        return state
+    incumbents = peers.serving & peers.fit
+    if state.stage is Stage.STARTING:
+        incumbents &= peers.senior
+    if not incumbents or (not peers.failback and peers.view is View.CURRENT):
+        return decided
+    return State(Stage.WAITING, state.penalty, peers.now, incumbents)
+
+
+def excluded_until(state: State, failback: float, view: View) -> float:
+    """Return the time until which this node declares itself returned; it may be infinite."""
+    if failback and state.stage is Stage.WAITING:
+        return state.since + failback
+    undecided = (state.stage, view) in (
+        (Stage.RETURNING, View.STALE),
+        (Stage.RETURNING, View.UNHEARD),
+        (Stage.STARTING, View.UNHEARD),
+    )
+    return math.inf if failback and undecided else -math.inf
+
+
+def inherit(origins: Iterable[State], node: Stage) -> State:
+    """Return a system's state after a configuration change, which is never a return by itself.
+
+    :param origins: the states of the systems that it continues; none if it is new.
+    :param node: the stage of this node as a whole, which is not `ELIGIBLE` while it catches up
+        with the changes of an absence.
+    """
+    return max(origins, key=lambda one: (one.stage, one.since), default=State(node))
