@@ -123,6 +123,11 @@ class FailbackTests(PlantedFaultCase):
         self.end_wait()
         self.await_holdings(world, ALL_ACTIVE)
 
+    def test_release_by_the_watchdog(self):
+        world = self.begin(system(failback="manual", exclusive=True))
+        world["flip1"].kill()
+        self.await_holdings(world, {"flip": {ONE, TWO}, "flip1": set(), "flip2": set()})
+
 
 class ServedTests(PlantedFaultCase):
     def stop_deciding(self):

@@ -136,6 +136,8 @@ class FailbackRespected(Invariant):
         held = self._since.get((machine.id, point))
         if call.event != "down" or call.system not in self._waits or held is None:
             return
+        if machine.node is None:
+            return  # the guard is releasing on its own
         if not (begins(machine, call) and releases_alone(machine, point)):
             return
         next_owner = machine.running_node.parts.reconciler.systems[call.system].owners.get(
