@@ -23,12 +23,14 @@ class Predecessor(msgspec.Struct, frozen=True):
     """A daemon that is about to execute the installed version. Fields are only ever added.
 
     :ivar moves_state: whether it moves its state if `state_dir` was edited.
+    :ivar serves: the systems in which it has claims; None if it does not tell.
     """
 
     pid: int
     state_dir: str
     argv: tuple[str, ...]
     moves_state: bool = True
+    serves: tuple[str, ...] | None = None
 
     @classmethod
     def of(cls, parent: int, environ: Mapping[str, str]) -> Predecessor | None:

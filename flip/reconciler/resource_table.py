@@ -51,6 +51,11 @@ class ResourceTable:
         return self._claims
 
     @property
+    def equipped(self) -> bool:
+        """True unless the program of `alive` or `down` is missing."""
+        return self.hooks["alive"].runnable and self.hooks["down"].runnable
+
+    @property
     def held(self) -> int:
         """The number of configured data points that this node holds."""
         return self.claims().bits.get(Phase.HELD, 0).bit_count()
@@ -107,8 +112,8 @@ class ResourceTable:
                     self._record(datum, holding.phase)
 
     def _assumed(self) -> Holding:
-        # Without `down`, a claim would block the peers until the program appears.
-        return Holding(Phase.UNSURE) if self.hooks["down"].runnable else Holding(cleaning=True)
+        # Without its hooks, a claim would block the peers until the programs appear.
+        return Holding(Phase.UNSURE) if self.equipped else Holding(cleaning=True)
 
     def _suspect(self, data: Iterable[str], *, complete: bool) -> None:
         """Handle data points that a previous run may have left without a record."""

@@ -334,14 +334,13 @@ class SystemReconciler:
             self.mark((datum,))
         elif self._announcing(datum, holding) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.ALIVE)
-        elif self._cleanable(datum, holding) and holding.retry is None:
+        elif now.equipped and self._cleanable(datum, holding) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.CLEANING)
 
     def _situations(self) -> Situations:
-        ending = self.ending or (self._releases and self.acting)
+        ending, table = self.ending or (self._releases and self.acting), self._resource_table
         parts = self._cluster_view, self.division, self._conflict_check, self._permit
-        equipped = self.hooks["alive"].runnable and self.hooks["down"].runnable
-        return Situations(self.system, *parts, self.acting, ending, equipped=equipped)
+        return Situations(self.system, *parts, self.acting, ending, equipped=table.equipped)
 
     def _announcing(self, datum: str, holding: Holding) -> bool:
         if not holding.again or holding.phase is not Phase.HELD:
@@ -352,8 +351,7 @@ class SystemReconciler:
         return self.acting or keeps or holding.error is not None
 
     def _cleanable(self, datum: str, holding: Holding) -> bool:
-        due = holding.cleaning and self.hooks["down"].runnable
-        return due and datum not in self.wanted and self.acting and not self.ending
+        return holding.cleaning and datum not in self.wanted and self.acting and not self.ending
 
     def _release(self, datum: str, holding: Holding) -> None:
         if holding.phase is not Phase.RELEASING:

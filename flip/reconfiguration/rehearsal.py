@@ -23,6 +23,7 @@ from flip.journal.disk import StateDirectory
 from flip.journal.relocation import must_move
 from flip.membership.listening import NodeSockets
 from flip.process.predecessor import Predecessor
+from flip.programs.hooks import search_hooks
 
 
 def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
@@ -30,6 +31,7 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
 
     :raises FlipError: the start would fail, or would lose the state of the running node.
     """
+    _find_programs(config, running)
     _lock(config.state_dir, running)
     _listen(config, reactor, running)
     control = config.control
@@ -40,6 +42,14 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
     control.unlink()
     if running is not None:
         _open_twistd_files(running)
+
+
+def _find_programs(config: Config, running: Predecessor | None) -> None:
+    """Refuse to restart without the programs of a served system, although a start would work."""
+    serves = running.serves if running is not None else ()
+    for name, problems in search_hooks(config, os.environ.get("PATH", os.defpath))[1].items():
+        if serves is None or name in serves:
+            raise CannotRestart(f"It would lose the resources of {name}: {problems[0]}")
 
 
 def _lock(path: Path, running: Predecessor | None) -> None:

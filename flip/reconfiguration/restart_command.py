@@ -83,7 +83,9 @@ class ProcessRestart:
         async def check() -> None:
             nonlocal version, control
             config = self._running().config
-            me = Predecessor(os.getpid(), str(config.state_dir), tuple(sys.orig_argv))
+            claims = self._running().reconciler.claims()
+            serves = tuple(name for name in claims if claims[name])
+            me = Predecessor(os.getpid(), str(config.state_dir), tuple(sys.orig_argv), True, serves)
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
             _, control = await self._in_thread(_next_paths, config)
 

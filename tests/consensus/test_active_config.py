@@ -19,7 +19,9 @@ from flip.config.system_settings import SYSTEM
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.active_config import read, start
 from flip.consensus.revision import Revision, encode, first, shared
-from flip.errors import ConfigError
+from flip.errors import CannotRestart, ConfigError
+from flip.process.predecessor import Predecessor
+from flip.reconfiguration.rehearsal import rehearse
 from tests.cluster.case import system
 
 
@@ -62,6 +64,16 @@ class LoadedTests(SynchronousTestCase):
             self.agree(first(file, dict.fromkeys(file["servers"], "disk")))
             loaded, _ = start(str(self.path), "flip1", str)
             assert_that(str(loaded.missing["ip"]), contains_string("gone"), str(settings))
+
+    def test_restart_without_a_program(self):
+        """It is refused while the node has resources that need it."""
+        self.write()
+        self.description["cluster"]["system"]["ip"]["down"] = "./gone"
+        self.agree(first(shared(self.description), dict.fromkeys(self.description["servers"], "")))
+        config = start(str(self.path), "flip1", str)[0].config
+        running = Predecessor(1, str(self.directory), (), serves=("ip",))
+        refused = raises(CannotRestart, "would lose the resources of ip")
+        assert_that(calling(rehearse).with_args(config, None, running), refused)
 
     def test_still_refused(self):
         """A node-local program is the operator's to fix, and an unknown setting cannot be run."""
