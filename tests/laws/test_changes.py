@@ -240,6 +240,10 @@ def play(seed):
             faults += derived.stale(started, before, derived.snapshot(node), fresh)
         renamed = names(state.file, change.file)
         excluded = {(id, renamed[name], cause) for id, name, cause in excluded}
+        if any(state.file.get(one) != change.file.get(one) for one in ("quorum", "witness")) or (
+            state.file["servers"].keys() != change.file["servers"].keys()
+        ):
+            excluded = set()  # the twin may have had no quorum while a node was away
         with closing(twin_of(state, world, change.file)) as twin:
             twin.run(world.now)
             faults += outdated_timers(world, twin)
