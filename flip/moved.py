@@ -286,6 +286,7 @@ RENAMED = {
     "flip.reconciler.readiness.CANNOT_SETTLE": "flip.adapters.eligibility.CANNOT_SETTLE",
     "flip.reconciler.resource_table.PLACE": "flip.reconciler.acquisitions.PLACE",
     "flip.reconfiguration.restart_command.RestartCommand": "flip.adapters.restart.RestartCommand",
+    "flip.reconfiguration.effects.outages": "flip.adapters.effects.outages",
     "flip.reconciler.restart.RESTARTING": "flip.adapters.eligibility.RESTARTING",
     "flip.wire.eligibility.UnhealthyReason": "ExclusionCause",
     "flip.addresses.addresses.Addresses": "AddressService",

@@ -41,7 +41,8 @@ def add(subparsers: Any) -> None:
         "apply",
         help="apply a configuration file to all nodes",
         description="Apply FILE to all nodes of the cluster, through a running node. The command"
-        " first shows the changes and the resources that would move. Unaffected resources are not"
+        " first shows the changes and the resources that would move or be released. It refuses a"
+        " change after which a served resource would not be served. Unaffected resources are not"
         " disturbed, and nothing is restarted. A change requires a majority of the nodes, once all"
         " of them have run the same file.",
         notes=[
@@ -59,8 +60,9 @@ def add(subparsers: Any) -> None:
         "diff",
         help="preview the effect of applying a configuration file",
         description="Show how FILE differs from the committed configuration and which resources"
-        " would move, without changing anything. Runs the same checks on all hosts as 'flip"
-        " apply', and exits with status 1 if they would refuse the change.",
+        " would move or be released, even briefly, without changing anything. Runs the same checks"
+        " on all hosts as 'flip apply', including new health checks,"
+        " and exits with status 1 if they would refuse the change.",
         examples=["flip diff changed.json"],
     )
     _add_file(parser)
@@ -237,6 +239,7 @@ def _list(revisions: list[dict[str, Any]]) -> int:
 
 def _describe(answer: dict[str, Any]) -> None:
     from flip.log import few
+    from flip.reconfiguration.summary import release_lines
 
     for change in answer["changes"]:
         print(escape_line(change))
@@ -248,7 +251,12 @@ def _describe(answer: dict[str, Any]) -> None:
     for (system, source, target), data in moves.items():
         direction = f"{source or '(none)'} to {target or '(none)'}"
         print(f"{system}: {escape_line(few(data, 5))} ({len(data)}): from {direction}")
-    if not answer["moves"]:
+    releases = release_lines(answer.get("releases", ()))
+    for line in releases:
+        print(escape_line(line))
+    for name in answer.get("uncertain", ()):
+        print(f"{escape_line(name)}: the owners may differ; they depend on timing or a silent node")
+    if not answer["moves"] and not releases:
         print("No data point moves.")
 
 

@@ -14,6 +14,7 @@ from flip.consensus.revision import Revision, decode
 from flip.errors import FlipError
 from flip.log import Logger
 from flip.membership.service import Membership
+from flip.wire.forecast import Forecast
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType, Unservable
 from flip.wire.seal import stretch
 
@@ -40,6 +41,9 @@ class Configurable(Protocol):
 
     async def unservable(self, revision: Revision) -> tuple[Unservable, ...]:
         """Return the systems and interfaces that this host could not serve under a revision."""
+
+    async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
+        """Return the result of `unservable`, and the effect of a revision on this host."""
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters of exclusive systems must not change yet."""

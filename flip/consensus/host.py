@@ -67,6 +67,9 @@ class HostAccess(Protocol):
     def subnets(self, vips: Container[str]) -> Subnets | None:
         """Return the subnets that the host has besides those of `vips`; None if unknown."""
 
+    def address_error(self) -> str | None:
+        """Return the reason why this process may not manage addresses, if any."""
+
 
 class LocalHost:
     """The `HostAccess` implementation for the real host."""
@@ -135,6 +138,11 @@ class LocalHost:
         except AddressError:
             return None
         return Subnets(attachments(table.addresses, table.links, vips))
+
+    def address_error(self) -> str | None:
+        from flip.kernel import capabilities
+
+        return capabilities.complaint(capabilities.missing())
 
 
 def _socket(ip: str, kind: int) -> socket.socket:

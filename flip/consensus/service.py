@@ -339,8 +339,8 @@ class ConsensusService:
         self, question: ConsensusRequest, answer: ConsensusResponse
     ) -> ConsensusResponse:
         if question.matter is RequestType.EXAMINE and not answer.complaints:
-            unservable = await self._host.unservable(decode(question.document))
-            answer = replace(answer, unservable=unservable)
+            unservable, forecast = await self._host.foresee(decode(question.document))
+            answer = replace(answer, unservable=unservable, forecast=forecast)
         return self._host.annotate(answer)
 
     def _heard(self, change: Change) -> None:

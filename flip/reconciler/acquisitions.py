@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -67,9 +67,13 @@ def outdated(before: System, after: System | None) -> set[str]:
     """
     if after is None or is_recreated(before, after):
         return set(before.data)
+    candidates: Iterable[str] = before.data
+    if (as_json(before.config), before.provider) == (as_json(after.config), after.provider):
+        plain = {*after.data}.difference(before.special, after.special)
+        candidates = {*before.data} - plain
     return {
         datum
-        for datum in (before.data if before != after else ())
+        for datum in candidates
         if datum not in after.points
         or not carries_over(acquisition(before, datum), acquisition(after, datum))
     }

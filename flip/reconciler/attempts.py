@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import enum
-from collections import defaultdict
 from collections.abc import Sequence
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.durations import Durations
 from flip.errors import HookFailed
 from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.journal.journal import EventDetails, Journal
@@ -22,6 +20,7 @@ from flip.reconciler.hook_log import HookLog
 from flip.reconciler.hook_queue import HookQueue
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.reconciler.run_times import RunTimes
 from flip.wire.claims import Phase
 
 VAIN = 5  # `down` failures (7.5 s) after which a resource that was never live counts as absent
@@ -76,7 +75,7 @@ class Attempts:
         journal: Journal,
     ) -> None:
         self.hook_log = HookLog(resource_table.system.name, clock)
-        self.durations: defaultdict[tuple[str, bool], Durations] = defaultdict(Durations)
+        self.durations = RunTimes()
         self._resource_table = resource_table
         self._clock = clock
         self._runner = runner
@@ -200,6 +199,8 @@ class Attempts:
         self.durations[call.event, succeeded].add(seconds)
         due = self._hook_queue.outstanding
         if isinstance(ended, HookResult):
+            redundant = holding.phase is Phase.HELD or holding.kept or not holding.recorded
+            self.durations.succeeded(call, ended.duration, redundant=redundant)
             holding.failures, holding.error, holding.missing = 0, None, False
             self.hook_log.done(call.event, call.datum, ended.duration, due)
             return None

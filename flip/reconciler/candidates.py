@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from flip.allocation.preferences import PlacementPreferences
+from flip.allocation.topology import Topology
 from flip.wire.claims import Phase
 from flip.wire.eligibility import NO_PENALTIES, EligibilityState
 
@@ -79,6 +81,35 @@ def least_penalized(servers: Collection[str], penalties: Mapping[str, int]) -> f
     """Return the servers that share the lowest penalty."""
     lowest = min((penalties.get(id, 0) for id in servers), default=0)
     return frozenset(id for id in servers if penalties.get(id, 0) == lowest)
+
+
+def deal(
+    topology: Topology,
+    data: Sequence[str],
+    servers: Sequence[str],
+    eligible: frozenset[str],
+    preferences: PlacementPreferences,
+) -> dict[str, str]:
+    """Return the owner of each data point if exactly these nodes are eligible."""
+    division = topology.divide(data, servers, eligible, preferences)
+    return {datum: server for server, share in division.items() for datum in share}
+
+
+def stay(
+    data: Sequence[str],
+    servers: Sequence[str],
+    standings: Mapping[str, EligibilityState],
+    claims: Callable[[str], Mapping[str, Phase]],
+    dealt: Callable[[frozenset[str]], Mapping[str, str]],
+) -> dict[str, str]:
+    """Return the owner of each data point while no node is healthy.
+
+    :param claims: returns the claims on a data point, by node.
+    :param dealt: `deal` for the given eligible nodes; it places the unclaimed data points.
+    """
+    fresh = dealt(frozenset(id for id, one in standings.items() if one is EligibilityState.UNFIT))
+    owners = ((one, stays_with(claims(one), standings, servers) or fresh.get(one)) for one in data)
+    return {datum: owner for datum, owner in owners if owner is not None}
 
 
 def stays_with(

@@ -79,6 +79,13 @@ class Drains:
         if self._store(self._stored()):
             self._journal.durable()  # until then, a start derives the same from the old record
 
+    def foresee(self, systems: Mapping[str, System]) -> frozenset[str]:
+        """Return the systems that would be drained after `switch`."""
+        drain = self._stored()
+        if drain.systems or drain.node:
+            drain = drain.configured(resources_by_system(systems))
+        return drain.systems
+
     def add(self, systems: Iterable[str] | None) -> None:
         """Drain some systems, or with None the node; wait for `Journal.durable`."""
         before = self._stored()

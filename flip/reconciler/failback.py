@@ -14,12 +14,12 @@ penalty than its own, because a move away from that peer is a failover.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from msgspec import field
 from twisted.internet.defer import Deferred
 
-from flip.config import Config
+from flip.config import Config, System
 from flip.config.resources import system_origins
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
@@ -44,6 +44,8 @@ from flip.reconciler.failback_states import (
 )
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.messages import Status
+
+SOON = 5.0  # seconds; a preview shows the end of a wait that has no longer to go
 
 _log = Logger()
 
@@ -116,6 +118,26 @@ class Failback:
         self._excluded = {name: end for name, end in self._excluded.items() if name in self.states}
         self.drains.switch(self._systems)
         self._impose()
+
+    def foresee(
+        self, systems: Mapping[str, System], health: Mapping[str, tuple[EligibilityState, int]]
+    ) -> dict[str, frozenset[str]]:
+        """Return the peers that this node would defer to after `switch`, if they stay as healthy.
+
+        :param health: its eligibility state and penalty then, by system.
+        """
+        now, found = self._eligibility.clock.seconds(), {}
+        peers, senior = frozenset(self._membership.roster.others), frozenset(self._senior)
+        for name, origins in system_origins(self._systems, systems).items():
+            failback, (standing, penalty) = systems[name].failback, health[name]
+            serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
+            able = standing < EligibilityState.FAILING
+            state = inherit((self.states[one] for one in origins), self._node)
+            state = step(state, Health(standing, penalty, View.CURRENT))
+            state = step(state, Peers(now, failback, View.CURRENT, able, peers, serving, senior))
+            waits = excluded_until(state, failback, View.CURRENT) > now + SOON
+            found[name] = state.incumbents if waits else frozenset()
+        return found
 
     def heed(self, change: Change) -> None:
         """Record whether a newly seen peer was active before this node joined."""

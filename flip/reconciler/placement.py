@@ -11,7 +11,7 @@ from flip.allocation.preferences import wishes
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config
 from flip.log import LISTED, Logger
-from flip.reconciler.candidates import Candidates, PlacementMode, replicates, stays_with
+from flip.reconciler.candidates import Candidates, PlacementMode, deal, replicates, stay
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.resource_table import ResourceTable
@@ -148,28 +148,20 @@ class SystemPlacement:
 
     def deal(self, eligible: frozenset[str]) -> dict[str, str]:
         """Return the owner of each data point if exactly these nodes were eligible."""
-        division = self._topology.divide(
-            self._system.data, self._servers, eligible, self._preferences
-        )
-        return {datum: server for server, data in division.items() for datum in data}
+        return deal(self._topology, self._system.data, self._servers, eligible, self._preferences)
 
     def _stay(self) -> None:
         """Keep each data point with its current owner, because no node is healthy."""
         self.stop()
         self._eligible, self._stayed = self.candidates.servers, True
         name, mine = self._system.name, self._resource_table.claims()
+
+        def claims(datum: str) -> dict[str, Phase]:
+            own = {self._me: mine[datum]} if datum in mine else {}
+            return {**self._cluster_view.claimants(name, datum), **own}
+
         standings = self._cluster_view.standings(name)
-        dealt = self.deal(
-            frozenset(id for id, state in standings.items() if state is EligibilityState.UNFIT)
-        )
-        owners = {}
-        for datum in self._system.data:
-            claims = dict(self._cluster_view.claimants(name, datum))
-            if datum in mine:
-                claims[self._me] = mine[datum]
-            owner = stays_with(claims, standings, self._servers) or dealt.get(datum)
-            if owner is not None:
-                owners[datum] = owner
+        owners = stay(self._system.data, self._servers, standings, claims, self.deal)
         if owners != self.owners:
             self._assign(owners)
 

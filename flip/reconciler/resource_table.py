@@ -160,6 +160,7 @@ class ResourceTable:
             elif not stays or not self._is_alike(datum, down, *made[datum]):
                 members, config = made[datum]
                 holding.outdated = Held(system.name, datum, holding.phase, down, config, members)
+                holding.timeout = before.hook_timeout
                 self._changed[datum] = holding.published
             elif not alike:
                 holding.again = holding.again or holding.begun or holding.phase is Phase.HELD
@@ -263,7 +264,8 @@ class ResourceTable:
             # current one.
             if old.down and not (old.down == hook.recorded and hopeless):
                 hook, config = Hook.of_record(old.down), old.config
-        return self._call("down", datum, hook, members, config)
+        call = self._call("down", datum, hook, members, config)
+        return call if old is None else call._replace(timeout=max(call.timeout, holding.timeout))
 
     def _call(
         self, event: str, datum: str, hook: Hook, members: tuple[str, ...], config: str
@@ -302,6 +304,7 @@ class Holding:
     :ivar recorded: the journal has or had a claim on it that was more than unsure.
     :ivar outdated: the journal record, if the resource was acquired with a different hook
         configuration than the active one.
+    :ivar timeout: the `hook_timeout` of that configuration, which its release may still need.
     :ivar kept: a previous run held the resource, and this run is keeping it.
     :ivar fresh: as far as this node knows, the resource was never live here.
     :ivar vague: the journal recorded it as being acquired, so it may or may not have been live.
@@ -339,6 +342,7 @@ class Holding:
     took: float = 0.0
     failing_since: float = -math.inf
     missing: bool = False
+    timeout: float = 0.0
 
     @property
     def published(self) -> Phase | None:

@@ -15,7 +15,6 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
-from flip.durations import Durations
 from flip.exclusive.permit import Permit
 from flip.journal.journal import EventDetails, Held, Journal
 from flip.log import Logger
@@ -38,6 +37,7 @@ from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.reconciler.run_times import RunTimes
 from flip.reconciler.situations import Situations, checks_conflicts
 from flip.reconciler.verification import CHECK, Verification
 from flip.wire.claims import Phase
@@ -120,7 +120,7 @@ class SystemReconciler:
         return self._resource_table.hooks
 
     @property
-    def durations(self) -> Mapping[tuple[str, bool], Durations]:
+    def durations(self) -> RunTimes:
         """The hook durations, by event and success."""
         return self._attempts.durations
 

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
-from flip.allocation import moves, plan
 from flip.config import Config
 from flip.config.canonical import equivalent
 from flip.config.change_rules import changes, obstacles, own_obstacles
@@ -29,12 +28,14 @@ from flip.consensus.revision import (
     shared,
 )
 from flip.consensus.service import ConsensusService, complaints
-from flip.consensus.successors import with_file, with_revoked, without_old_key
+from flip.consensus.successors import with_file, with_revoked, without, without_old_key
 from flip.errors import BadRequest, CannotAgree, ConfigError
 from flip.log import few
 from flip.monitoring.parts import NodeParts
 from flip.reconfiguration import effects
+from flip.reconfiguration.prediction import predict
 from flip.reconfiguration.reload import Reload
+from flip.reconfiguration.survey import claims_of, records_of, survey
 
 IN_FORCE, NOT_ASKED, OVERTAKEN = "in force", "not asked", "overtaken"
 ATTEMPTS = 10  # while concurrent changes keep invalidating the review
@@ -91,9 +92,10 @@ class ConfigCommands:
         With `seen`, the change is made only if that is still the digest of the committed file.
 
         :returns: `outcome`, which is an `Outcome` value, "in force", "not asked" or "overtaken";
-            `revision`; `seen`; `changes`, `doubts` (warnings) and `moves`; `refusals`, which need
-            `force`; `ignored`, the node-local settings that differ from this node's; `missing`, the
-            nodes that did not vote, with their `complaints`; and `without_vote`.
+            `revision`; `seen`; `changes`, `doubts` (warnings), `moves`, `releases` and `uncertain`
+            (see `Prediction`); `refusals`, which need `force`; `ignored`, the node-local settings
+            that differ from this node's; `missing`, the nodes that did not vote, with their
+            `complaints`; and `without_vote`.
         """
         file = request.get("file")
         if not isinstance(file, dict):
@@ -122,7 +124,7 @@ class ConfigCommands:
             now = self._predecessor()
             file, unchanged = await self._host.elsewhere(self._resolve, target, now)
             answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": now.files[-1]}
-            answer |= {"revision": consensus.number}
+            answer |= {"releases": [], "uncertain": [], "revision": consensus.number}
             if unchanged:
                 decision = await consensus.confirm()
                 if decision.outcome is not Outcome.DECIDED:
@@ -139,7 +141,8 @@ class ConfigCommands:
                 raise refusal(answer["refusals"])
             if (committed := await self._commit(now, file)) is not None:
                 return answer | self._decision_fields(committed)
-        return {"outcome": OVERTAKEN, "changes": [], "moves": [], "revision": consensus.number}
+        nothing: Answer = {"changes": [], "moves": [], "releases": [], "uncertain": []}
+        return nothing | {"outcome": OVERTAKEN, "revision": consensus.number}
 
     def _predecessor(self) -> Revision:
         """Return the base of the next change; before the first revision, what that would be."""
@@ -185,13 +188,20 @@ class ConfigCommands:
         find_obstacles = own_obstacles if consensus.majority_lost else obstacles
         if problems := tuple(one.problem for one in find_obstacles(before, after)):
             raise ConfigError(NEW_FILE, problems)
-        answers = await consensus.examine(wanted)
+        answers = await survey(parts, consensus, wanted)
         roster, current = parts.membership.roster, [id for id in answers if answers[id].running]
         if unsupported := [*older_nodes.refusals(roster, now.file, file, current)]:
             raise ConfigError(NEW_FILE, tuple(one.problem for one in unsupported))
         present = [*filter(consensus.acceptor_set.present, wanted.members)]
-        change = effects.Proposal(before, after, final, self._held(), present, answers)
-        outages, moved = await self._host.elsewhere(_predict, change)
+        departed = None
+        if wanted.leaving and 2 * len({*present} & {*wanted.wanted}) > len(wanted.wanted):
+            departed = await self._host.view(await self._host.elsewhere(_departed, wanted))
+        held, records = claims_of(roster, present), records_of(roster, present)
+        change = effects.Proposal(before, after, final, held, present, answers, records, departed)
+        prediction = await self._host.elsewhere(predict, change)
+        vanished = roster.absent - roster.left - roster.confirmed
+        doubled = await self._host.elsewhere(_double_owners, change, vanished)
+        outages = [*prediction.outages, *doubled]
         # Before the first revision, an older node objects to any file but its own.
         considered = [id for id, one in answers.items() if one.running or consensus.number]
         informed = {id for id, one in answers.items() if one.in_force >= consensus.number}
@@ -204,7 +214,7 @@ class ConfigCommands:
             *effects.lockouts(now, wanted, behind),
         ]
         warnings = [str(one) for one in final.warnings if one not in before.warnings]
-        warnings += effects.degradations(change)
+        warnings += effects.degradations(change) + prediction.warnings
         if unseen := older_nodes.unseen(roster, now.file, file):
             warnings.append(
                 f"the flip version on {few(unseen)} is unknown; an older one cannot run this change"
@@ -217,13 +227,11 @@ class ConfigCommands:
         ):
             warnings.append("key: this is the previous key, so the last rotation is undone")
         described = _settings(before, after, wanted) + _servers(now, wanted)
-        answer = {"changes": described, "doubts": warnings, "moves": moved, "refusals": refusals}
+        answer: Answer = {"changes": described, "doubts": warnings, "refusals": refusals}
+        answer["moves"] = [one._asdict() for one in prediction.moves]
+        answer["releases"] = [one._asdict() for one in prediction.releases]
+        answer["uncertain"] = prediction.uncertain
         return Review(answer, outages)
-
-    def _held(self) -> set[tuple[str, str]]:
-        roster = self._running().membership.roster
-        claims = (member.claims or {} for member in roster if roster.present(member.id))
-        return {(name, datum) for one in claims for name, data in one.items() for datum in data}
 
     async def _commit(self, reviewed: Revision, file: Values) -> Decision | None:
         """Commit a file; return None if the cluster has changed since it was reviewed."""
@@ -323,9 +331,15 @@ def _review_inputs(revision: Revision) -> object:
     return revision.file, revision.members.keys(), {*revision.keys}
 
 
-def _predict(change: effects.Proposal) -> tuple[list[str], list[dict[str, Any]]]:
-    outages = [*effects.outages(change), *effects.double_owners(change)]
-    return outages, [move._asdict() for move in moves(plan(change.before), plan(change.after))]
+def _double_owners(change: effects.Proposal, vanished: set[str]) -> list[str]:
+    return [*effects.double_owners(change), *effects.unseen_owners(change, vanished)]
+
+
+def _departed(revision: Revision) -> Revision:
+    """Return a revision as it will be once the removed servers have left."""
+    for id in revision.leaving:
+        revision = without(revision, encode(revision), id)
+    return revision
 
 
 def _completed(revision: Revision) -> Revision:

@@ -37,6 +37,7 @@ from flip.reconfiguration.config_commands import (
     refusal,
 )
 from flip.reconfiguration.reload import Reload
+from flip.reconfiguration.summary import release_lines
 
 LISTED = 10  # differences or conflicts in one message
 RESOLVE = (
@@ -110,7 +111,8 @@ class FileEdits:
             _log.info("committed from this node's file: {change}", change=change)
         done = "already committed" if answer["outcome"] == IN_FORCE else "committed for all nodes"
         warnings = [f"warning: {doubt}" for doubt in answer["doubts"]]
-        return [*answer["changes"], *warnings, f"{done}: revision {answer['revision']}"]
+        releases = release_lines(answer["releases"])
+        return [*answer["changes"], *warnings, *releases, f"{done}: revision {answer['revision']}"]
 
     async def _submit(self, wanted: Values, overrule: bool) -> Answer:
         def target(committed: Values) -> Values:

@@ -1,19 +1,21 @@
-"""Predicts the outages that a change would cause in the cluster; pure."""
+"""A proposed change, and the reasons to refuse it that do not follow from placement; pure."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
+from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.config import Config, System
-from flip.config.resources import slots
+from flip.config.resources import exclusive_slots, slots
 from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
 from flip.log import few
 from flip.membership.quorum import has_quorum
-from flip.reconfiguration.inspection import interface_of, sets_addresses
-from flip.wire.messages import ConsensusResponse
+from flip.reconfiguration.inspection import sets_addresses
+from flip.wire.claims import Phase
+from flip.wire.messages import ConsensusResponse, Record, Status
 
 LISTED = 5  # data points or nodes in one message
 
@@ -23,61 +25,50 @@ class Proposal(NamedTuple):
 
     :ivar after: the configuration that follows at once.
     :ivar final: the configuration once all servers have joined or left.
-    :ivar held: the systems and data points that a present node claims.
+    :ivar held: by system and data point, the claims of the present nodes.
     :ivar present: the members that are not down.
     :ivar answers: the results of examining the change on each host that replied.
+    :ivar records: the latest gossiped record of each present member that has one.
+    :ivar departed: the configuration once the removed servers have left, if they can.
     """
 
     before: Config
     after: Config
     final: Config
-    held: Collection[tuple[str, str]]
+    held: Mapping[tuple[str, str], Mapping[str, Phase]]
     present: Collection[str]
     answers: Mapping[str, ConsensusResponse]
+    records: Mapping[str, Record] = MappingProxyType({})
+    departed: Config | None = None
+
+    @property
+    def settled(self) -> Config:
+        """The configuration that the cluster reaches unless a new server is started."""
+        return self.departed or self.after
+
+    def holders(self, system: str, datum: str) -> list[str]:
+        """Return the nodes that hold a data point now."""
+        return [id for id, one in self.held.get((system, datum), {}).items() if one is Phase.HELD]
+
+    def staying(self, config: Config, system: str) -> list[str]:
+        """Return the servers of a system that are present and not shutting down."""
+        leaving = [id for id, one in self.records.items() if one.status == Status.LEAVING]
+        return [id for id in config.servers_of(system) if id in self.present and id not in leaving]
 
 
-def outages(change: Proposal) -> list[str]:
-    """Return the reasons why a resource that is served now would have no eligible node."""
-    systems = change.before.systems.values()
-    served = {one.resource for each in systems for one in slots(each) if one[1:] in change.held}
-    found: list[str] = []
-    for name, system in change.final.systems.items():
-        points = [*dict.fromkeys(one.datum for one in slots(system) if one.resource in served)]
-        if points:
-            found += _without_server(change, system, points)
-            found += _without_voters(change, name)
-    return found
+def missing_voters(change: Proposal, system: System) -> list[str]:
+    """Return the absent voters of a system, if the others are too few to grant its leases."""
+    absent = [id for id in system.voters if id not in change.present]
+    return absent if len(system.voters) - len(absent) < majority(len(system.voters)) else []
 
 
-def _without_server(change: Proposal, system: System, points: list[str]) -> Iterator[str]:
-    alike: dict[str, list[str]] = {}  # data points that share an interface on every server
-    for datum in points:
-        alike.setdefault(interface_of(system.points[datum].own_config), []).append(datum)
-    servers = change.final.servers_of(system.name)
-    for data in alike.values():
-        reasons = {id: _obstacle(change, id, system.name, data[0]) for id in servers}
-        if all(reasons.values()):
-            why = few([f"{id}: {reason}" for id, reason in reasons.items()], LISTED)
-            yield f"{system.name}: no node could serve {few(data, LISTED)} ({why})"
-
-
-def _obstacle(change: Proposal, id: str, system: str, datum: str) -> str | None:
-    if id not in change.present:
-        return "not running" if id in change.before.servers else "has not joined yet"
-    interface = interface_of(change.final.config_on(id, system, datum))
-    reported = change.answers[id].unservable if id in change.answers else ()
-    matching = (
-        one for one in reported if one.system == system and one.interface in ("", interface)
+def loses_quorum(change: Proposal) -> bool:
+    """Return whether the running nodes have a quorum now, and would not have one afterwards."""
+    had, has = (
+        has_quorum(one, sum(id in change.present for id in one.servers), witnessed=True)
+        for one in (change.before, change.settled)
     )
-    return next((one.reason for one in matching), None)
-
-
-def _without_voters(change: Proposal, name: str) -> Iterator[str]:
-    system = change.after.systems.get(name)
-    if system is not None and system.exclusive:
-        absent = [id for id in system.voters if id not in change.present]
-        if len(system.voters) - len(absent) < majority(len(system.voters)):
-            yield f"{name}: a majority of its voters must be running ({few(absent)} missing)"
+    return had and not has
 
 
 def partitions(change: Proposal) -> Iterator[str]:
@@ -94,10 +85,8 @@ def partitions(change: Proposal) -> Iterator[str]:
             f"servers: {few(moved, LISTED)} would change their address at once and could lose"
             " contact; change one server at a time"
         )
-    running = sum(id in change.present for id in after)
-    had, has = (has_quorum(one, running, witnessed=True) for one in (change.before, change.after))
-    if had and not has:
-        yield f"quorum: {change.after.quorum} cannot be reached with the nodes that are running"
+    if loses_quorum(change):
+        yield f"quorum: {change.settled.quorum} cannot be reached with the nodes that are running"
 
 
 def double_owners(change: Proposal) -> Iterator[str]:
@@ -105,6 +94,26 @@ def double_owners(change: Proposal) -> Iterator[str]:
     new = _shared_addresses(change.final) - _shared_addresses(change.before)
     for system, datum in sorted(new)[:LISTED]:
         yield f"{system}: {datum} is exclusive, but a second system would serve it as well"
+
+
+def unseen_owners(change: Proposal, vanished: Collection[str]) -> Iterator[str]:
+    """Yield each system with a newly exclusive resource that an absent node may still serve.
+
+    :param vanished: the members that are down without having left or being confirmed down.
+    """
+    before = change.before
+    exclusive = {one.resource for one in exclusive_slots(change.final.systems)}
+    if not (vanished and exclusive):
+        return
+    for name, system in before.systems.items():
+        ids = [id for id in before.servers_of(name) if id in vanished]
+        data = {one.datum: None for one in slots(system) if one.resource in exclusive}
+        if ids and data and not system.exclusive:
+            yield (
+                f"{name}: {few([*data], LISTED)} would be exclusive, but {few(ids)} may still serve"
+                f" it without a lease; wait for its return, or run 'flip confirm-down"
+                f" {' '.join(ids)}' if its host is off"
+            )
 
 
 def _shared_addresses(config: Config) -> set[tuple[str, str]]:

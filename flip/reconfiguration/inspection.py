@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from ipaddress import ip_address
-from typing import Any
+from typing import Any, NamedTuple
 
-from flip.addresses.detection import detect, vips_of, with_interfaces
+from flip.addresses.detection import detect, vips_of, with_interfaces, without_interface
+from flip.addresses.links import interfaces
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
 from flip.config.routes import unknown_sources, unknown_tables
@@ -14,6 +15,7 @@ from flip.consensus.host import HostAccess
 from flip.wire.messages import Unservable
 
 ADDRESS_HOOK = "ip_up"
+MISSING, DOWN = "does not exist", "is down"  # the latter is a result of `HostAccess.interfaces`
 
 
 def connectivity(host: HostAccess, before: Config, after: Config) -> list[str]:
@@ -58,36 +60,74 @@ def unusable_routes(host: HostAccess, before: Config, after: Config) -> list[str
     return [str(one.problem) for one in issues(after) if one.message not in known]
 
 
+class InterfaceFault(NamedTuple):
+    """A missing or unusable interface on which data points of a system depend.
+
+    :ivar interface: its name if the configuration has it; peers do not know the detected ones.
+    :ivar data: the affected data points.
+    :ivar fails: whether acquiring them fails, instead of succeeding without effect.
+    :ivar unreachable: whether clients cannot reach them at all.
+    :ivar excludes: whether the address provider declares the node unhealthy for it.
+    """
+
+    system: str
+    interface: str
+    reason: str
+    data: tuple[str, ...]
+    fails: bool = False
+    unreachable: bool = False
+    excludes: bool = False
+
+
 def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list[Unservable]:
     """Return the data points that depend on an interface which is missing or unusable."""
+    return [Unservable(*one[:3]) for one in interface_faults(host, before, after)]
+
+
+def interface_faults(host: HostAccess, before: Config, after: Config) -> list[InterfaceFault]:
+    """Return the problems that this node's systems in `after` have with the host's interfaces."""
     links = host.interfaces() if after.me.systems else None
     if links is None:
         return []
-
-    def problem(name: str) -> str | None:
-        reason = links.get(name, "does not exist")
-        return reason and f"interface {shown(name)} {reason}"
-
     found = []
     for name, (system, undetected) in detected_systems(host, after).items():
         former = before.systems.get(name)
         if undetected is not None:
-            found.append(Unservable(name, "", undetected))
+            data = tuple(one.id for one in without_interface(system))
+            found.append(InterfaceFault(name, "", undetected, data, fails=True, excludes=True))
         # For other hooks, `interface` is a device only if its present value is one.
         if sets_addresses(system) or (
             former is not None and any(one in links for one in interfaces_of(former))
         ):
-            named = interfaces_of(after.systems[name])  # peers do not know the detected ones
-            found += [
-                Unservable(name, one if one in named else "", why)
-                for one in interfaces_of(system)
-                if (why := problem(one))
-            ]
+            found += _link_faults(system, interfaces_of(after.systems[name]), links)
         for route in system.addressing.companions if system.addressing is not None else ():
             device = route.words.get("dev")
             if device and device not in links:
-                found.append(Unservable(name, "", f"a route's {problem(device)}"))
+                reason = f"a route's interface {shown(device)} {MISSING}"
+                found.append(InterfaceFault(name, "", reason, system.data))
     return found
+
+
+def _link_faults(
+    system: System, named: Collection[str], links: Mapping[str, str | None]
+) -> Iterator[InterfaceFault]:
+    for name in interfaces_of(system):
+        if (problem := links.get(name, MISSING)) is None:
+            continue
+        points = system.points.values()
+        data = tuple(one.id for one in points if interface_of(one.config) == name)
+        # The master device of a port answers for its IPv4 addresses.
+        dead = problem in (MISSING, DOWN) or name in interfaces(system, version=6)
+        if data:
+            yield InterfaceFault(
+                system.name,
+                name if name in named else "",
+                f"interface {shown(name)} {problem}",
+                data,
+                fails=problem == MISSING,
+                unreachable=dead,
+                excludes=dead and system.provider is not None,
+            )
 
 
 def detected_systems(host: HostAccess, config: Config) -> dict[str, tuple[System, str | None]]:

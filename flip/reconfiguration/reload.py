@@ -36,19 +36,15 @@ from flip.consensus.active_config import (
 from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.revision import Revision, Values, fingerprint, local
 from flip.consensus.voters import blockers, follows
-from flip.errors import CheckFailed, ConfigError
+from flip.errors import ConfigError
 from flip.exclusive.lease import kept
 from flip.log import Logger
 from flip.monitoring.parts import NodeParts
 from flip.observers import call_each
-from flip.reconfiguration.inspection import (
-    connectivity,
-    decisive_checks,
-    untried_checks,
-    unusable_interfaces,
-    unusable_routes,
-)
+from flip.reconfiguration.forecast import foresee
+from flip.reconfiguration.inspection import connectivity, unusable_routes
 from flip.reconfiguration.missing_programs import MissingPrograms
+from flip.wire.forecast import Forecast
 from flip.wire.messages import ConsensusResponse, Unservable
 
 _log = Logger()
@@ -154,19 +150,15 @@ class Reload:
 
     async def unservable(self, revision: Revision) -> tuple[Unservable, ...]:
         """Return the systems that would lack an interface or fail a new health check here."""
+        return (await self.foresee(revision))[0]
+
+    async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
+        """Return the result of `unservable`, and the effect of a revision on this host."""
         if revision.number == 1 or not revision.includes(self._id):
-            return ()
-        before, loaded = self.loaded.config, await self.load(revision)
-        found = await self.elsewhere(unusable_interfaces, self.host, before, loaded.config)
-        if self._prober is not None:
-            for name in decisive_checks(before, loaded.config):
-                for check in untried_checks(before, loaded.config.systems[name]):
-                    try:
-                        await self._prober(loaded).probe(name, check.name)
-                    except CheckFailed:
-                        found.append(Unservable(name, "", f"the new {check.title} fails"))
-                        break
-        return tuple(found)
+            return (), None
+        loaded = await self.load(revision)
+        prober = None if self._prober is None else self._prober(loaded)
+        return await foresee(self._running, self.host, self.elsewhere, loaded, prober)
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters of exclusive systems must not change yet."""

@@ -94,6 +94,9 @@ class SimulatedHost:
     def subnets(self, vips: Container[str]) -> Subnets | None:
         return Subnets(SUBNETS if DETECTED in (self.interfaces() or ()) else ())
 
+    def address_error(self) -> str | None:
+        return None
+
 
 def validated(description: Mapping[str, Any]) -> Config:
     """Validate a configuration file and return the configuration of its first server.

@@ -17,6 +17,7 @@ from typing import Annotated, NamedTuple
 import msgspec
 
 from flip.errors import MalformedPacket
+from flip.wire.forecast import Forecast
 
 INCARNATIONS = 2**62  # millisecond timestamps need 41 bits, so valid values stay far below
 Incarnation = Annotated[int, msgspec.Meta(ge=0, lt=INCARNATIONS)]
@@ -355,7 +356,8 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     the member runs, and `pending` that of a file with which it started and whose edits are not
     committed. `released` is the number of its revision once it has released everything that the
     revision no longer configures. `unservable` answers `RequestType.EXAMINE`. `yields` is true if
-    the node leaves the witness to the sender; see `flip.membership.refusals`.
+    the node leaves the witness to the sender; see `flip.membership.refusals`. `forecast` is the
+    detailed answer to `RequestType.EXAMINE`, of which older reviewers read only `unservable`.
     """
 
     incarnation: Incarnation
@@ -371,6 +373,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     released: Incarnation = 0
     unservable: tuple[Unservable, ...] = ()
     yields: bool = False
+    forecast: Forecast | None = None
 
 
 class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):

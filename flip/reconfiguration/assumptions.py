@@ -1,0 +1,101 @@
+"""Substitutes for the forecast of a host that sent none, from its gossiped state; pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from msgspec import structs
+
+from flip.config import Config, System
+from flip.config.build import seen_by
+from flip.reconciler.acquisitions import PLACE, outdated
+from flip.reconfiguration.effects import Proposal
+from flip.reconfiguration.inspection import interface_of
+from flip.reconfiguration.survey import can_answer
+from flip.wire.eligibility import EligibilityState, ailment, penalties, standing
+from flip.wire.forecast import Forecast, Impediment, Outlook
+from flip.wire.messages import Record, Unservable
+
+SILENT, OBJECTING = "did not answer", "cannot use the configuration"
+
+
+def forecast_of(change: Proposal, id: str) -> Forecast:
+    """Return a present node's forecast, with an outlook for each of its systems."""
+    answer, record = change.answers.get(id), change.records.get(id)
+    if answer is not None and (sent := answer.forecast) is not None:
+        # Each side derives the systems from the same revision, unless their versions disagree.
+        unknown = Outlook(EligibilityState.FAILING, 0, SILENT, (), (Impediment(SILENT, (), False),))
+        outlooks = dict.fromkeys(change.final.systems, unknown) | sent.outlooks
+        return structs.replace(sent, outlooks=outlooks)
+    before, after = _systems(change.before, id), _systems(change.settled, id)
+    released = {}
+    for name, system in before.items():
+        data = outdated(system, after.get(name))
+        if answer is not None and name in after:
+            data.update(_respelled(system, after[name]))
+        released[name] = tuple(sorted(data))
+    outlooks = {}
+    for name, system in after.items():
+        outlook = _gossiped(record, name)
+        unchanged = name in before and _terms(before[name]) == _terms(system)
+        if answer is None and can_answer(record):
+            outlook = _unable(outlook, SILENT, unchanged=unchanged)
+        elif answer is not None and answer.complaints and answer.running:
+            outlook = _unable(outlook, OBJECTING, unchanged=unchanged)
+        elif answer is not None:
+            outlook = _with_reports(outlook, system, answer.unservable)
+        outlooks[name] = outlook
+    return Forecast(outlooks, released)
+
+
+def _systems(config: Config, id: str) -> dict[str, System]:
+    if id not in config.servers:
+        return {}
+    seen = seen_by(config, id)
+    return {name: seen.systems[name] for name in seen.me.systems}
+
+
+def _respelled(before: System, after: System) -> Iterator[str]:
+    """Yield the VIPs that an older node releases because their place is written differently."""
+    for datum in before.data if before.provider and before != after else ():
+        if datum in after.points:
+            old, new = before.points[datum].config, after.points[datum].config
+            if any(old.get(name) != new.get(name) for name in PLACE):
+                yield datum
+
+
+def _terms(system: System) -> System:
+    """Return a system without the settings that concern only its placement."""
+    return replace(system, homes={}, fenced=frozenset(), voters=(), order=())
+
+
+def _gossiped(record: Record | None, system: str) -> Outlook:
+    state = standing(record, system)
+    reason = ailment(record, system).message if record is not None and state else ""
+    return Outlook(state, penalties(record).get(system, 0), reason)
+
+
+def _unable(outlook: Outlook, reason: str, *, unchanged: bool) -> Outlook:
+    """Assume that a node acquires nothing, and keeps only what the change does not concern."""
+    acquiring, keeping = (Impediment(reason, (), fails) for fails in (True, False))
+    if unchanged:
+        return structs.replace(outlook, obstacles=(acquiring,))
+    state = max(outlook.state, EligibilityState.FAILING)
+    return Outlook(state, outlook.penalty, reason, (), (acquiring, keeping))
+
+
+def _with_reports(outlook: Outlook, system: System, reports: Sequence[Unservable]) -> Outlook:
+    """Add what an older node has found: interfaces that it lacks, and new checks that fail."""
+    obstacles = []
+    for _, name, reason in (one for one in reports if one.system == system.name):
+        points = system.points.values()
+        data = tuple(one.id for one in points if name in ("", interface_of(one.config)))
+        if not data:
+            continue
+        obstacles.append(Impediment(reason, data, fails=True))
+        if "a route's" in reason:
+            obstacles[-1] = Impediment(reason, data, fails=False)
+        elif system.provider is not None or not name:
+            outlook = structs.replace(outlook, state=EligibilityState.UNFIT, reason=reason)
+    return structs.replace(outlook, obstacles=tuple(obstacles))

@@ -1,0 +1,298 @@
+"""Applies the reconciler's placement to the hosts' forecasts for one system; pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from itertools import product
+from typing import NamedTuple
+
+from flip.allocation.preferences import wishes
+from flip.allocation.topology import TOPOLOGIES, Division
+from flip.guard.running import grace
+from flip.log import few
+from flip.reconciler.candidates import (
+    Candidates,
+    PlacementMode,
+    candidates,
+    deal,
+    replicates,
+    stay,
+)
+from flip.reconfiguration.effects import LISTED, Proposal, loses_quorum, missing_voters
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState, penalties, standing
+from flip.wire.forecast import Forecast
+
+ORDERS = 32  # intermediate states to examine; with more, any data point may be released
+
+Owners = Mapping[str, tuple[str, ...]]  # by data point
+SlowHooks = dict[tuple[str, str], dict[str, str]]  # descriptions, by event and node, and data point
+
+
+class NodeHealth(NamedTuple):
+    """The inputs to placement that a node gossips."""
+
+    state: EligibilityState
+    penalty: int
+
+
+class Fate(NamedTuple):
+    """The placement of a system once the cluster is at rest after a change.
+
+    :ivar detours: the data points, with their holders, that an intermediate placement may move.
+    :ivar certain: whether `owners` is independent of timing and of nodes that did not answer.
+    :ivar unserved: the data points that no node would serve, each with the reason.
+    """
+
+    owners: Owners
+    detours: frozenset[tuple[str, str]]
+    certain: bool
+    unserved: Mapping[str, str]
+
+    def serving(self, datum: str) -> tuple[str, ...]:
+        """Return the owners of a data point, unless it does not work on any of them."""
+        return () if datum in self.unserved else self.owners.get(datum, ())
+
+    @property
+    def division(self) -> Division:
+        """The data points of each owner."""
+        found: Division = {}
+        for datum, ids in self.owners.items():
+            for id in ids:
+                found.setdefault(id, []).append(datum)
+        return found
+
+
+def fate_of(change: Proposal, forecasts: Mapping[str, Forecast], name: str) -> Fate:
+    """Return what becomes of a system of the final configuration."""
+    if name in change.settled.systems:
+        return _Rehearsal(change, forecasts, name).fate()
+    why = _listed(_absences(change, name))
+    return Fate({}, frozenset(), True, dict.fromkeys(change.final.systems[name].data, why))
+
+
+def slow_hooks(change: Proposal, forecasts: Mapping[str, Forecast], name: str) -> SlowHooks:
+    """Return the hooks that are known to need more time than the new configuration allows.
+
+    A node that has not run a hook for a data point is assumed to be as slow as its slowest peer.
+    """
+    system, ids = change.final.systems[name], change.staying(change.settled, name)
+    limit = system.hook_timeout - (grace(system.hook_timeout) if system.exclusive else 0)
+    setting = f"a hook_timeout of {system.hook_timeout * 1000:g} ms"
+    setting += f", which allows {limit:g} s in an exclusive system" if system.exclusive else ""
+    found: SlowHooks = {}
+    for event in ("alive", "down"):
+        times = {id: forecasts[id].outlooks[name].run_times.get(event, {}) for id in ids}
+        slow = {datum for one in times.values() for datum, took in one.items() if took > limit}
+        for datum in filter(slow.__contains__, system.data):
+            slowest = max(one.get(datum, 0.0) for one in times.values())
+            for id in ids:
+                if (took := times[id].get(datum, slowest)) > limit:
+                    why = f"the {event} hook took {took:.1f} s and would be killed by {setting}"
+                    found.setdefault((event, id), {})[datum] = why
+    return found
+
+
+class _Rehearsal:
+    """The placement of one system under the new configuration, for any health of its nodes."""
+
+    def __init__(self, change: Proposal, forecasts: Mapping[str, Forecast], name: str) -> None:
+        self._change, self._name = change, name
+        self._system = system = change.settled.systems[name]
+        self._servers = change.settled.servers_of(name)
+        self._topology = TOPOLOGIES[system.type]
+        self._wishes = wishes(change.settled, name)
+        ids = change.staying(change.settled, name)
+        self._outlooks = {id: forecasts[id].outlooks[name] for id in ids}
+        self._slow = slow_hooks(change, forecasts, name)
+        outdated = {id: {*forecasts[id].outdated.get(name, ())} for id in ids}
+        # The holders that release a data point only if the placement moves it.
+        self._kept = {
+            datum: tuple(
+                id for id in change.holders(name, datum) if id in ids and datum not in outdated[id]
+            )
+            for datum in system.data
+        }
+        self._obstacles = {
+            id: [(one, frozenset(one.data)) for one in outlook.obstacles]
+            for id, outlook in self._outlooks.items()
+        }
+
+    def fate(self) -> Fate:
+        """Follow the placement until it is stable."""
+        if (paralysed := self._paralysed()) is not None:
+            return paralysed
+        health = self._settled_health()
+        detours = {*self._detours(health)}
+        certain = all(id in self._change.answers for id in self._outlooks)
+        if self._candidates(health).way is PlacementMode.STAY:  # the first to acquire keeps it
+            contested = not self._topology.single_owner and not all(self._kept.values())
+            certain = certain and not detours and not contested
+        owners = self._place(health)
+        while (id := self._quarantined(owners, health)) is not None:
+            detours.update(self._displaced(owners))
+            health[id] = health[id]._replace(state=EligibilityState.FAILING)
+            owners = self._place(health)
+        acquired = {
+            datum: tuple(id for id in ids if not self._fails(id, datum))
+            for datum, ids in owners.items()
+        }
+        reasons = ((one, self._outage(one, owners.get(one, ()), health)) for one in self._kept)
+        unserved = {datum: why for datum, why in reasons if why}
+        # After a timeout, the node's quarantine races with the lease watchdog's longer attempts.
+        certain = certain and not (self._system.exclusive and self._slow and unserved)
+        return Fate(acquired, frozenset(detours), certain, unserved)
+
+    def _paralysed(self) -> Fate | None:
+        """Return the fate if no node could acquire anything, for lack of leases or of quorum."""
+        system = self._system
+        if absent := missing_voters(self._change, system):
+            why = f"a majority of its voters must be running; {few(absent)} missing"
+        elif loses_quorum(self._change):
+            why = "there would be no quorum"
+        else:
+            return None
+        holds = system.on_isolation == "hold" and not system.exclusive
+        owners = self._kept if holds else {}
+        return Fate(
+            owners, frozenset(), True, {one: why for one in system.data if not owners.get(one)}
+        )
+
+    def _settled_health(self) -> dict[str, NodeHealth]:
+        """Return the forecast health; a node defers failback while an incumbent is as healthy."""
+        fit, outlooks = EligibilityState.FIT, self._outlooks
+        health = {id: NodeHealth(_state(one.state), one.penalty) for id, one in outlooks.items()}
+        waiting = [
+            id
+            for id, own in health.items()
+            if own.state is fit
+            and any(health[peer] <= own for peer in outlooks[id].incumbents if peer in health)
+        ]
+        returned = {id: health[id]._replace(state=EligibilityState.RETURNED) for id in waiting}
+        return health | returned
+
+    def _detours(self, settled: Mapping[str, NodeHealth]) -> Iterator[tuple[str, str]]:
+        """Yield what may be released while the nodes reach their new health, in any order."""
+        before, name = self._change.before, self._name
+        options = []
+        for id, final in settled.items():
+            record = self._change.records.get(id)
+            states = {final, NodeHealth(standing(record, name), penalties(record).get(name, 0))}
+            if id not in before.servers_of(name) and self._system.checks:
+                states.add(NodeHealth(EligibilityState.UNKNOWN, 0))
+            options.append(states)
+        count = math.prod(map(len, options))
+        if count > ORDERS:
+            yield from self._displaced({})
+        elif count > 1 and any(self._kept.values()):
+            for some in product(*options):
+                yield from self._displaced(self._place(dict(zip(settled, some, strict=True))))
+
+    def _displaced(self, owners: Owners) -> Iterator[tuple[str, str]]:
+        for datum, ids in self._kept.items():
+            yield from ((datum, id) for id in ids if id not in owners.get(datum, ()))
+
+    def _candidates(self, health: Mapping[str, NodeHealth]) -> Candidates:
+        demotions = {id: one.penalty for id, one in health.items()}
+        return candidates(_standings(health), self._system.all_unfit, demotions)
+
+    def _place(self, health: Mapping[str, NodeHealth]) -> Owners:
+        """Return the nodes that hold or try to acquire each data point."""
+        chosen, data = self._candidates(health), self._system.data
+        if not chosen.servers and not chosen.releases:
+            return self._kept
+        if not self._topology.single_owner:
+            return self._replicas(health, chosen)
+
+        def dealt(eligible: frozenset[str]) -> dict[str, str]:
+            return deal(self._topology, data, self._servers, eligible, self._wishes)
+
+        def claims(datum: str) -> dict[str, Phase]:
+            return dict.fromkeys(self._kept[datum], Phase.HELD)
+
+        if chosen.way is PlacementMode.STAY:
+            owners = stay(data, self._servers, _standings(health), claims, dealt)
+        else:
+            owners = dealt(chosen.servers)
+        return {datum: (id,) for datum, id in owners.items()}
+
+    def _replicas(self, health: Mapping[str, NodeHealth], chosen: Candidates) -> Owners:
+        wanting = tuple(id for id, one in health.items() if replicates(id, *one, chosen))
+        if chosen.way is not PlacementMode.STAY:
+            return dict.fromkeys(self._system.data, wanting)
+        return {
+            datum: tuple(id for id in health if id in wanting or id in ids or not ids)
+            for datum, ids in self._kept.items()
+        }
+
+    def _quarantined(self, owners: Owners, health: Mapping[str, NodeHealth]) -> str | None:
+        """Return a node that fails to acquire a data point, and leaves it to a peer (R3)."""
+        spare = [id for id, one in health.items() if one.state < EligibilityState.FAILING]
+        if len(spare) < 2 or not self._topology.single_owner:
+            return None
+        failing = (id for datum, ids in owners.items() for id in ids if self._fails(id, datum))
+        return next((id for id in failing if id in spare), None)
+
+    def _fails(self, id: str, datum: str) -> str | None:
+        """Return why a node would have to acquire a data point and could not."""
+        if id in self._kept[datum]:
+            return None
+        # The lease watchdog repeats a hook with longer timeouts, until it succeeds.
+        slow = {} if self._system.exclusive else self._slow.get(("alive", id), {})
+        return self._obstacle(id, datum, fails=True) or slow.get(datum)
+
+    def _obstacle(self, id: str, datum: str, *, fails: bool) -> str | None:
+        for one, data in self._obstacles[id]:
+            if one.fails == fails and (not data or datum in data):
+                return one.reason
+        return None
+
+    def _defect(self, id: str, datum: str) -> str | None:
+        """Return why a data point would not be served if it were placed on a node."""
+        found = self._fails(id, datum) or self._obstacle(id, datum, fails=False)
+        if found or id in self._kept[datum] or not self._slow:
+            return found
+        # Before a data point enters an exclusive system, every node runs `down` for it.
+        releasing = self._kept[datum] or (self._outlooks if self._system.exclusive else ())
+        hooks = [("alive", id), *(("down", one) for one in releasing)]
+        if not self._topology.single_owner:
+            return None
+        return next(filter(None, (self._slow.get(one, {}).get(datum) for one in hooks)), None)
+
+    def _outage(self, datum: str, owners: tuple[str, ...], health: Mapping[str, NodeHealth]) -> str:
+        """Return why no node would serve a data point; empty if one would."""
+        if not all(self._defect(id, datum) for id in owners):
+            return ""
+        reasons = _absences(self._change, self._name)
+        for id, outlook in self._outlooks.items():
+            ailing = health[id].state >= EligibilityState.FAILING
+            reasons[id] = self._defect(id, datum) or (ailing and outlook.reason) or "not its owner"
+        released = 'all_unfit is "release"; ' if self._candidates(health).releases else ""
+        return released + _listed(reasons)
+
+
+def _state(value: int) -> EligibilityState:
+    """Return an eligibility state; one from a later version counts as failing, as in gossip."""
+    known = 0 <= value < len(EligibilityState)
+    return EligibilityState(value) if known else EligibilityState.FAILING
+
+
+def _standings(health: Mapping[str, NodeHealth]) -> dict[str, EligibilityState]:
+    return {id: one.state for id, one in health.items()}
+
+
+def _absences(change: Proposal, name: str) -> dict[str, str]:
+    """Return for each server of a system why it would take no part if it were absent."""
+    return {
+        id: "not running" if id in change.before.servers else "has not joined yet"
+        for id in change.final.servers_of(name)
+    }
+
+
+def _listed(reasons: Mapping[str, str]) -> str:
+    """Describe reasons by node, naming the nodes that share one together."""
+    alike: dict[str, list[str]] = {}
+    for id, reason in reasons.items():
+        alike.setdefault(reason, []).append(id)
+    return "; ".join(f"{few(ids, LISTED)}: {why}" for why, ids in [*alike.items()][:LISTED])

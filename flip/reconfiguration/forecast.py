@@ -1,0 +1,273 @@
+"""Works out on one host what a change would mean there, without applying it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
+from twisted.internet.defer import TimeoutError as TimedOut
+from twisted.python.failure import Failure
+
+from flip.addresses.detection import vips_of
+from flip.checks.prober import Prober
+from flip.config import Check, Config, System
+from flip.consensus.active_config import ActiveConfig
+from flip.consensus.host import HostAccess
+from flip.errors import CheckFailed
+from flip.monitoring.parts import NodeParts
+from flip.reconciler.acquisitions import is_recreated, outdated
+from flip.reconfiguration.inspection import (
+    DOWN,
+    MISSING,
+    InterfaceFault,
+    decisive_checks,
+    detected_systems,
+    interface_faults,
+    untried_checks,
+)
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState, ExclusionCause
+from flip.wire.forecast import Forecast, Impediment, Outlook
+from flip.wire.messages import Unservable
+
+PROBE_LIMIT = 7.0  # seconds; the whole exchange with the reviewer must end within 10
+NODE_WIDE = (ExclusionCause.FLAPPING, ExclusionCause.NOT_READY)
+
+FailedChecks = Mapping[tuple[str, Check], str]  # the reason, by system and check
+
+
+class Findings(NamedTuple):
+    """The state of the host, compared with the active and the new configuration.
+
+    :ivar outdated: see `Forecast`.
+    :ivar address_error: see `HostAccess`.
+    """
+
+    faults_before: Sequence[InterfaceFault]
+    faults: Sequence[InterfaceFault]
+    outdated: dict[str, tuple[str, ...]]
+    links: Mapping[str, str | None] | None
+    address_error: str | None
+
+
+async def foresee(
+    running: Callable[[], NodeParts],
+    host: HostAccess,
+    elsewhere: Callable[..., Deferred[Any]],
+    loaded: ActiveConfig,
+    prober: Prober | None,
+) -> tuple[tuple[Unservable, ...], Forecast]:
+    """Return what a host could not serve under a configuration, and its whole forecast.
+
+    :param elsewhere: runs a function in a thread.
+    :param prober: makes the health checks of the new configuration.
+    """
+    before, after = running().config, loaded.config
+    found: Findings = await elsewhere(_inspect, host, before, after)
+    failed = await _failing_checks(running(), after, found, prober)
+    unservable = [Unservable(*one[:3]) for one in found.faults]
+    for name in decisive_checks(before, after):
+        decisive = [
+            one for one in untried_checks(before, after.systems[name]) if (name, one) in failed
+        ]
+        unservable += [Unservable(name, "", f"the new {one.title} fails") for one in decisive[:1]]
+    return tuple(unservable), _Forecaster(running(), loaded, found, failed).forecast()
+
+
+def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
+    old, new = (detected_systems(host, one) for one in (before, after))
+    detects = any(vips_of(one.systems.values()) for one in (before, after))
+    released = {}
+    for name, (former, _) in old.items():
+        data = outdated(before.systems[name], after.systems[name] if name in new else None)
+        if name in new and former.provider and new[name][0].provider and detects:
+            data |= outdated(former, new[name][0])  # the address leaves its detected interface
+        released[name] = tuple(sorted(data))
+    systems = [system for system, _ in new.values()]
+    checks_links = any(check.kind == "link" for one in systems for check in one.checks)
+    return Findings(
+        interface_faults(host, before, before),
+        interface_faults(host, before, after),
+        {name: data for name, data in released.items() if data},
+        host.interfaces() if checks_links else None,
+        host.address_error() if any(one.provider for one in systems) else None,
+    )
+
+
+async def _failing_checks(
+    parts: NodeParts, after: Config, found: Findings, prober: Prober | None
+) -> FailedChecks:
+    """Return the checks that would fail. Those that have no result yet are run once."""
+    failed: dict[tuple[str, Check], str] = {}
+    probes = []
+
+    def note(failure: Failure, key: tuple[str, Check]) -> None:
+        if failure.trap(CheckFailed, TimedOut) is TimedOut:
+            failed[key] = f"no result within {PROBE_LIMIT:g} s"
+        else:
+            failed[key] = getattr(failure.value, "details", "")
+
+    for name in after.me.systems:
+        system, former = after.systems[name], parts.config.systems.get(name)
+        results = {_probe(former, one): result for one, result in parts.health.results(name)}
+        for check in system.checks:
+            known = results.get(_probe(system, check))
+            if known is not None and known.fit is not None:
+                if not known.fit:
+                    failed[name, check] = known.reason
+            elif check.kind == "link" and found.links is not None:
+                if (problem := found.links.get(check.target, MISSING)) in (MISSING, DOWN):
+                    failed[name, check] = f"interface {check.target} {problem}"
+            elif prober is not None:
+                probe = maybeDeferred(prober.probe, name, check.name)
+                probe.addTimeout(PROBE_LIMIT, parts.clock)
+                probes.append(probe.addErrback(note, (name, check)))
+    await gatherResults(probes, consumeErrors=True)
+    return failed
+
+
+def _probe(system: System | None, check: Check) -> object:
+    """Return what decides the result of a check. A program also receives the system's config."""
+    config = sorted(map(repr, system.config.items())) if system and check.kind == "run" else ()
+    return replace(check, interval=0, rise=0, fall=0, penalty=0), *config
+
+
+class _Forecaster:
+    """Combines the findings with the node's history: drains, failback, quarantine and run times."""
+
+    def __init__(
+        self, parts: NodeParts, loaded: ActiveConfig, found: Findings, failed: FailedChecks
+    ) -> None:
+        self._parts, self._reconciler = parts, parts.reconciler
+        self._hooks, self._missing = loaded.hooks, loaded.missing
+        self._systems = {name: loaded.config.systems[name] for name in loaded.config.me.systems}
+        self._found, self._failed = found, failed
+
+    def forecast(self) -> Forecast:
+        """Return the host's forecast."""
+        health = {name: self._health(system) for name, system in self._systems.items()}
+        failback = self._reconciler.failback
+        drained = failback.drains.foresee(self._systems)
+        incumbents = failback.foresee(
+            self._systems, {name: one[:2] for name, one in health.items()}
+        )
+        outlooks = {}
+        for name, (state, penalty, reason) in health.items():
+            system = self._systems[name]
+            outlooks[name] = Outlook(
+                max(state, EligibilityState.DRAINED) if name in drained else state,
+                penalty,
+                reason,
+                tuple(sorted(incumbents[name])),
+                (*self._interface_obstacles(name), *self._hook_obstacles(system)),
+                self._run_times(system),
+            )
+        dormant = {name: tuple(self._dormant(name)) for name in self._reconciler.systems}
+        return Forecast(outlooks, self._found.outdated, dormant)
+
+    def _health(self, system: System) -> tuple[EligibilityState, int, str]:
+        """Return the state and the penalty for a system apart from drains and failback, and why."""
+        cause, reason = max(
+            self._exclusions(system), key=lambda one: one[0].state, default=(None, "")
+        )
+        penalty = sum(one.penalty for one in system.checks if (system.name, one) in self._failed)
+        return EligibilityState.FIT if cause is None else cause.state, penalty, reason
+
+    def _exclusions(self, system: System) -> Iterator[tuple[ExclusionCause, str]]:
+        name = system.name
+        for fault in self._found.faults:
+            if fault.system == name and fault.excludes:
+                yield ExclusionCause.LINK, fault.reason
+        for check in system.checks:
+            if not check.penalty and (why := self._failed.get((name, check))) is not None:
+                yield ExclusionCause.CHECK, f"the {check.title} fails" + (why and f": {why}")
+        for problem in self._missing.get(name, ()):
+            yield ExclusionCause.PROGRAM, str(problem)
+        if system.provider is not None and self._found.address_error:
+            yield ExclusionCause.KERNEL, self._found.address_error
+        for one, text in self._reconciler.eligibility.exclusions.items():
+            if self._lasts(one.cause, one.system, system):
+                yield one.cause, text
+
+    def _lasts(self, cause: ExclusionCause, former: str, system: System) -> bool:
+        """Return whether an exclusion from the system `former` applies to one after the change."""
+        if cause is ExclusionCause.KERNEL:
+            return system.provider is not None
+        if cause is ExclusionCause.UNGUARDED:
+            return system.exclusive and system.provider is None
+        if cause in (ExclusionCause.ALIVE_FAILED, ExclusionCause.VANISHING):
+            reconciler = self._reconciler.systems.get(former)
+            if reconciler is None or former != system.name:
+                return False
+            old = reconciler.system
+            same = (old.hook_timeout, old.config, old.special) == (
+                system.hook_timeout,
+                system.config,
+                system.special,
+            )
+            return (
+                same and reconciler.hooks == self._hooks[former] and not is_recreated(old, system)
+            )
+        return cause in NODE_WIDE or (cause is ExclusionCause.RESTARTING and former == system.name)
+
+    def _interface_obstacles(self, name: str) -> Iterator[Impediment]:
+        """Yield the faults of interfaces, except where the node already lives with them."""
+        for fault in self._found.faults:
+            if fault.system != name:
+                continue
+            existing = (one for one in self._found.faults_before if one[:3] == fault[:3])
+            unaffected = {datum for one in existing for datum in one.data} & self._held(name)
+            unaffected.difference_update(self._found.outdated.get(name, ()))
+            if data := tuple(datum for datum in fault.data if datum not in unaffected):
+                # A VIP that is kept without a detectable interface would not survive a restart.
+                yield from (Impediment(fault.reason, data, one) for one in {False, fault.fails})
+
+    def _hook_obstacles(self, system: System) -> Iterator[Impediment]:
+        """Yield the reasons to expect that `alive` fails; a program that has failed will again."""
+        for cause, reason in self._exclusions(system):
+            if cause in (ExclusionCause.KERNEL, ExclusionCause.UNGUARDED):
+                yield Impediment(reason, (), fails=True)
+        if not all(self._hooks[system.name][event].runnable for event in ("alive", "down")):
+            yield Impediment(ExclusionCause.PROGRAM.message, (), fails=True)
+        for name, reconciler in self._reconciler.systems.items():
+            explained = any(one.system == name for one in self._found.faults_before)
+            if explained or reconciler.hooks["alive"] != self._hooks[system.name]["alive"]:
+                continue
+            errors = reconciler.failures().items()
+            failing = [datum for datum, error in errors if error.startswith("alive")]
+            if failing and (name == system.name or not system.points.keys().isdisjoint(failing)):
+                data = () if not self._held(name) else tuple(failing)
+                yield Impediment("its alive hook is failing", data, fails=True)
+
+    def _run_times(self, system: System) -> dict[str, dict[str, float]]:
+        """Return the known run times of a changed system's hooks, under whichever name they ran."""
+        if system.provider is not None or system == self._parts.config.systems.get(system.name):
+            return {}
+        found = {}
+        for event in ("alive", "down"):
+            known: dict[str, float] = {}
+            for one in self._reconciler.systems.values():
+                known |= one.durations.known(self._hooks[system.name][event], event)
+            if known:
+                least = min(known.values())  # for resources that the hook has not seen here
+                found[event] = {
+                    point.id: sum(known.get(member, least) for member in point.members)
+                    for point in system.points.values()
+                }
+        return found
+
+    def _held(self, name: str) -> set[str]:
+        reconciler = self._reconciler.systems.get(name)
+        claims = {} if reconciler is None else reconciler.claims()
+        return {datum for datum, phase in claims.items() if phase is Phase.HELD}
+
+    def _dormant(self, name: str) -> Iterator[str]:
+        """Yield the claimed data points that cannot be reached, or whose acquisition fails."""
+        faults = (one for one in self._found.faults_before if one.system == name)
+        unreachable = {datum for one in faults if one.unreachable for datum in one.data}
+        for datum, holding in self._reconciler.systems[name].holdings.items():
+            failing = holding.error is not None and holding.phase is not Phase.HELD
+            if holding.phase is not None and (failing or datum in unreachable):
+                yield datum

@@ -1,0 +1,165 @@
+"""Predicts the moves, releases and outages that a change causes in the cluster; pure.
+
+Each host forecasts its own situation (`forecast.py`). `fates.py` applies the reconciler's placement
+to these answers, and this module compares the result with the present owners.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache, partial
+from typing import NamedTuple
+
+from flip.allocation import Move, Plan, moves
+from flip.config.resources import resource_of, slots
+from flip.log import few
+from flip.reconfiguration.assumptions import forecast_of
+from flip.reconfiguration.effects import LISTED, Proposal, missing_voters
+from flip.reconfiguration.fates import Fate, fate_of, slow_hooks
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.forecast import Forecast
+
+Forecasts = Mapping[str, Forecast]  # by present node
+
+
+class PredictedRelease(NamedTuple):
+    """A data point that a node holds now and releases because of a change.
+
+    :ivar then: what becomes of its resources: "reacquired" by the same node, "moved" to or left on
+        other nodes, "unserved", or "removed" from the configuration.
+    :ivar certain: false if it depends on the order in which the nodes' states change.
+    """
+
+    system: str
+    datum: str
+    members: tuple[str, ...]
+    node: str
+    then: str
+    certain: bool
+
+
+class Prediction(NamedTuple):
+    """The effects of a change.
+
+    :ivar moves: from the present owners to those once the cluster is at rest again.
+    :ivar outages: the reasons why resources that are served now would not be.
+    :ivar uncertain: the systems whose `moves` depend on timing, or on a node that did not answer.
+    """
+
+    moves: list[Move]
+    releases: list[PredictedRelease]
+    outages: list[str]
+    warnings: list[str]
+    uncertain: list[str]
+
+
+def predict(change: Proposal) -> Prediction:
+    """Return the effects of a change."""
+    forecasts = {id: forecast_of(change, id) for id in change.present}
+    fates = {name: fate_of(change, forecasts, name) for name in change.final.systems}
+    before: Plan = {name: {} for name in change.before.systems}
+    for name, system in change.before.systems.items():
+        for datum in system.data:
+            for id in change.holders(name, datum):
+                before[name].setdefault(id, []).append(datum)
+    after = {name: fate.division for name, fate in fates.items()}
+    return Prediction(
+        moves(before, after),
+        [*_releases(change, forecasts, fates, before)],
+        [*_outages(change, forecasts, fates)],
+        [*_warnings(change, forecasts)],
+        [name for name, fate in fates.items() if not fate.certain],
+    )
+
+
+def _releases(
+    change: Proposal, forecasts: Forecasts, fates: Mapping[str, Fate], held: Plan
+) -> Iterator[PredictedRelease]:
+    owners = cache(partial(_owners_by_resource, change, fates))
+    for name, division in held.items():
+        fate, points = fates.get(name), change.before.systems[name].points
+        for id, data in division.items():
+            outdated = {*forecasts[id].outdated.get(name, ())}
+            for datum in data:
+                if datum in outdated or fate is None:
+                    certain = True
+                elif id not in fate.owners.get(datum, ()):
+                    certain = fate.certain
+                elif (datum, id) in fate.detours:
+                    certain = False
+                else:
+                    continue
+                members = points[datum].members
+                yield PredictedRelease(
+                    name, datum, members, id, _sequel(id, members, owners), certain
+                )
+
+
+def _owners_by_resource(change: Proposal, fates: Mapping[str, Fate]) -> dict[str, set[str]]:
+    found: dict[str, set[str]] = {}
+    for name, system in change.final.systems.items():
+        for one in slots(system):
+            found.setdefault(one.resource, set()).update(fates[name].serving(one.datum))
+    return found
+
+
+def _sequel(id: str, members: tuple[str, ...], owners: Callable[[], Mapping[str, set[str]]]) -> str:
+    remaining = [owners()[one] for one in map(resource_of, members) if one in owners()]
+    if not remaining:
+        return "removed"
+    if not all(remaining):
+        return "unserved"
+    return "reacquired" if all(id in one for one in remaining) else "moved"
+
+
+def _outages(change: Proposal, forecasts: Forecasts, fates: Mapping[str, Fate]) -> Iterator[str]:
+    if not any(fate.unserved for fate in fates.values()):
+        return
+    served = {*_served(change, forecasts)}
+    owners = _owners_by_resource(change, fates)
+    homeless = {resource for resource, _ in served if not owners.get(resource)}
+    alike: dict[tuple[str, str], dict[str, None]] = {}
+    for name, system in change.final.systems.items():
+        unserved = fates[name].unserved
+        for resource, _, datum in slots(system) if unserved else ():
+            if datum in unserved and (resource in homeless or (resource, name) in served):
+                alike.setdefault((name, unserved[datum]), {})[datum] = None
+    for (name, why), data in alike.items():
+        yield f"{name}: no node could serve {few([*data], LISTED)} ({why})"
+
+
+def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]:
+    """Yield the resources that are served now or are between two owners, with their systems."""
+    for name, system in change.before.systems.items():
+        staying = change.staying(change.before, name)
+        dormant = {id: {*forecasts[id].dormant.get(name, ())} for id in staying}
+        states = [standing(change.records.get(id), name) for id in staying]
+        able = any(state < EligibilityState.FAILING for state in states)
+        able = able and not missing_voters(change, system)
+        for resource, _, datum in slots(system):
+            claims = change.held.get((name, datum), {})
+            working = {id for id in staying if datum not in dormant[id]}
+            held = any(claims.get(id) is Phase.HELD for id in working)
+            if held or (able and len(working) == len(staying)):
+                yield resource, name
+
+
+def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
+    for name, system in change.final.systems.items():
+        for id in change.staying(change.settled, name):
+            outlook, answer = forecasts[id].outlooks[name], change.answers.get(id)
+            state = standing(change.records.get(id), name)
+            known = answer is not None and any(one.system == name for one in answer.unservable)
+            if outlook.state >= EligibilityState.FAILING > state and not known:
+                yield f"{id} would be ineligible for {name}: {outlook.reason}"
+        slow = slow_hooks(change, forecasts, name)
+        for event in sorted({event for event, _ in slow}):
+            reasons = (why for (of, _), one in slow.items() if of == event for why in one.values())
+            yield f"{name}: {next(reasons)}"
+        former = change.before.systems.get(name)
+        if former is None or slow or former.provider or system.provider:
+            continue
+        if system.exclusive and not former.exclusive and system.hook_timeout < former.hook_timeout:
+            old, new = (f"{one.hook_timeout * 1000:g}" for one in (former, system))
+            yield f"{name}: hook_timeout falls from {old} to {new} ms; a slower hook is killed"

@@ -1,0 +1,279 @@
+"""The preview of particular changes, on simulated nodes; `tests.laws` has the generated ones."""
+
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    has_item,
+    less_than,
+)
+from msgspec.structs import replace
+
+from flip.reconfiguration import effects
+from flip.reconfiguration.summary import release_lines
+from flip.simulation.distributions import Uniform
+from flip.simulation.faults import read
+from flip.wire.messages import ConsensusResponse, Unservable
+from tests.cluster.case import holdings, larger
+from tests.cluster.test_confirm_down import confirm
+from tests.reconfiguration.case import ReconfigurationCase, renamed, with_data, with_system
+from tests.reconfiguration.test_config_commands import addresses, with_servers
+
+ONE, TWO = "192.0.2.10", "192.0.2.11"
+TYPO = {"config": {"interface": "eht0"}}
+IDLE = {"systems": []}
+CHECK = {"tcp": "127.0.0.1:80", "interval": 200, "timeout": 100}
+
+
+class PredictionCase(ReconfigurationCase):
+    def preview(self, file):
+        return self.apply(file, dry=True)
+
+    def releases(self, file):
+        return [(one["datum"], one["node"], one["then"]) for one in self.preview(file)["releases"]]
+
+    def assert_refused(self, file, reason):
+        assert_that(self.refused(self.apply, file), contains_string(reason))
+
+    def without_typo(self, file):
+        world = self.running(file)
+        for machine in world.machines.values():
+            machine.lacks.add("eht0")
+        return world
+
+    def as_older(self, *ids):
+        """Make nodes answer a review without a forecast."""
+        for id in ids:
+            host = self.node(id).parts.consensus._host
+            self.patch(
+                host, "annotate", lambda one, f=host.annotate: replace(f(one), forecast=None)
+            )
+
+
+class PlacementTests(PredictionCase):
+    def test_new_vip_releases_all(self):
+        """One VIP on a missing interface makes every node unhealthy, also an older one."""
+        self.without_typo(with_system(addresses(), all_unfit="release", check=CHECK))
+        added = with_data(self.file, ONE, TWO, {"id": "198.51.100.1", **TYPO})
+        for _ in range(2):
+            self.assert_refused(added, f"no node could serve {ONE}, {TWO} (all_unfit")
+            assert_that(self.releases(added), has_item((ONE, "n0", "unserved")))
+            assert_that(self.preview(with_system(added, all_unfit="stay"))["refusals"], empty())
+            self.as_older("n0", "n1", "n2")
+
+    def test_drain(self):
+        """A drained node is no target, under whatever name."""
+        self.running()
+        self.result(self.node("n0").parts.reconciler.failback.drain())
+        self.world.run(2)
+        for file in (with_data(self.file, "d0", "d1", "d2", "d3"), renamed(self.file)):
+            targets = {one["target"] for one in self.preview(file)["moves"]}
+            assert_that(targets - {"n1", "n2", None}, empty())
+
+    def test_deferred_failback(self):
+        """The resources return if the change ends the wait, and not otherwise."""
+        world = self.running(with_system(larger(3, 3), failback="manual"))
+        self.restart("n0")
+        assert_that(self.releases(with_system(self.file, delay=60)), empty())
+        (holder,) = (id for id, data in holdings(world).items() if "d0" in data)
+        auto = with_system(self.file, failback="auto")
+        assert_that(self.releases(auto), equal_to([("d0", holder, "moved")]))
+
+    def test_new_check(self):
+        """It is tried on every host, and a penalty counts."""
+        world = self.running()
+        world["n1"].ailing.fails.add("ip")
+        answer = self.preview(with_system(self.file, check=CHECK))
+        assert_that(answer["doubts"], has_item(contains_string("n1 would be ineligible for ip")))
+        for check in (CHECK, CHECK | {"penalty": 5}):
+            found = self.releases(with_system(self.file, check=check))
+            assert_that(found, equal_to([("d1", "n1", "moved")]))
+
+    def test_check_that_fails_everywhere(self):
+        """The nodes notice one after the other, so resources may move before they stay."""
+        world = self.running()
+        for machine in world.machines.values():
+            machine.ailing.fails.add("ip")
+        answer = self.preview(with_system(self.file, check=CHECK))
+        assert_that(answer, has_entries(refusals=[], moves=[], uncertain=["ip"]))
+        assert_that([one["certain"] for one in answer["releases"]], equal_to([False] * 3))
+
+    def test_only_a_quarantined_node_remains(self):
+        world = self.running(with_system(larger(3, 1), alive_attempts=1))
+        world["n1"].failing.add(("alive", "d0"))
+        self.apply(with_system(self.file, order=["n1"]))
+        world.run(3)
+        self.assert_refused(with_servers(self.file, n0=IDLE, n2=IDLE), "n1: its alive hook is fail")
+
+    def test_missing_capability(self):
+        world = self.running(with_data(larger(3, 0), ONE, TWO))
+        for id in world.machines:
+            self.patch(self.node(id)._reload.host, "address_error", lambda: "CAP_NET_ADMIN missing")
+        self.assert_refused(addresses(), "CAP_NET_ADMIN missing")
+
+    def test_existing_outage(self):
+        """What is not served now does not block a change."""
+        world = self.running(addresses())
+        for machine in world.machines.values():
+            machine.stack.set_link("eth0", up=False)
+        world.run(2)
+        assert_that(self.preview(renamed(self.file))["refusals"], empty())
+
+    def test_namesake(self):
+        """A new system that cannot start yet takes nothing from one with the same names."""
+        self.running()
+        file = with_servers(self.file, n3={"ip": "10.0.0.4", "port": 2200, "systems": ["web"]})
+        file["cluster"]["system"]["web"] = file["cluster"]["system"]["ip"]
+        assert_that(self.preview(file), has_entries(refusals=[], releases=[]))
+
+    def test_voters_after_a_departure(self):
+        """The voters that count are those that remain once a removed server has left."""
+        world = self.running(with_system(larger(4, 2), exclusive=True, voters=["n0", "n1", "n2"]))
+        world["n1"].reboot()
+        world.run(15)
+        file = with_system(with_servers(self.file, n2=None), voters=["n0", "n1"])
+        self.assert_refused(file, "a majority of its voters")
+
+    def test_exclusive_while_a_node_is_down(self):
+        """It may be cut off, and still serve."""
+        world = self.running()
+        world["n2"].reboot()
+        world.run(5)
+        exclusive = renamed(with_system(self.file, exclusive=True))
+        self.assert_refused(exclusive, "n2 may still serve it")
+        confirm(world, "n0", "n2")
+        assert_that(self.preview(exclusive)["refusals"], empty())
+
+    def test_released_signature(self):
+        """`effects.outages` still takes the claims without their owners."""
+        config = self.running().base
+        lacking = (Unservable("ip", "", "no interface"),)
+        answer = ConsensusResponse(0, 0, "", 0, (0, 0, ""), unservable=lacking)
+        for answers, count in (({"n0": answer}, 1), ({"n0": replace(answer, unservable=())}, 0)):
+            change = effects.Proposal(config, config, config, {("ip", "d0")}, ["n0"], answers)
+            assert_that(len(effects.outages(change)), equal_to(count))
+
+
+class ReleaseTests(PredictionCase):
+    def test_brief_releases(self):
+        """They are listed although no owner changes, also for older nodes."""
+        self.running(addresses())
+        both = [(ONE, "n0", "reacquired"), (TWO, "n1", "reacquired")]
+        for _ in range(2):
+            for file in (
+                with_system(self.file, config={"interface": "eth1"}),
+                with_system(self.file, exclusive=True),
+                renamed(self.file),
+            ):
+                assert_that(self.releases(file), equal_to(both))
+            assert_that(
+                self.releases(with_data(self.file, ONE)), equal_to([(TWO, "n1", "removed")])
+            )
+            self.as_older("n0", "n1")
+
+    def test_same_interface(self):
+        """Detection finds the interface that was named; only an older node releases for that."""
+        self.running(addresses())
+        self.as_older("n1")
+        found = self.releases(with_system(self.file, config={}))
+        assert_that(found, equal_to([(TWO, "n1", "reacquired")]))
+
+    def test_reload_reports_them(self):
+        self.running(with_data(larger(3, 0), ["a", "b"]))
+        report = self.reload("n0", with_system(self.file, config={"x": 1}))
+        assert_that(report, contains_string("ip: released on n0, then acquired there again: a, b"))
+
+    def test_every_resource_is_named(self):
+        release = {"system": "ip", "node": "a", "then": "moved", "certain": False}
+        lines = release_lines(release | {"members": [f"d{n}"]} for n in range(9))
+        names = ", ".join(f"d{n}" for n in range(9))
+        expected = f"ip: possibly released on a, then served elsewhere: {names}"
+        assert_that(lines, contains_exactly(expected))
+
+
+class SilenceTests(PredictionCase):
+    def restarting(self, id, seconds):
+        """Begin a graceful restart that takes this long."""
+        now = self.world.now
+        read(f"upgrade {id}@{now}-{now + seconds}").impose(self.world)
+        self.world.await_end(self.world[id], 5)
+
+    def block(self, id):
+        """Make a node's consensus requests fail, although it gossips."""
+        self.node(id).parts.membership.sync.answers = None
+
+    def test_typo_with_a_silent_node(self):
+        self.without_typo(addresses())
+        self.block("n2")
+        self.assert_refused(with_system(self.file, **TYPO), "n2: did not answer")
+
+    def test_silent_node_keeps_what_is_unchanged(self):
+        """It is not trusted with anything else."""
+        self.running(with_servers(larger(3, 3), n0=IDLE, n1=IDLE))
+        self.block("n2")
+        answer = self.preview(self.file | {"ping_timeout": 1400})
+        assert_that(answer, has_entries(refusals=[], releases=[]))
+        self.assert_refused(with_system(self.file, alive="other"), "n2: did not answer")
+
+    def test_sole_server_restarts(self):
+        """The review waits for it, and no longer."""
+        world = self.running(with_servers(larger(3, 3), n0=IDLE, n1=IDLE))
+        self.restarting("n2", 4)
+        began = world.now
+        answer = self.apply(with_data(self.file, "d0", "d1", "d2", "d3"))
+        assert_that(answer, has_entries(outcome="decided", releases=[]))
+        assert_that(world.now - began, less_than(8))
+
+    def test_peer_has_just_died(self):
+        """The review sees the cluster after the failover."""
+        world = self.running()
+        world["n2"].kill()
+        answer = self.preview(with_system(self.file, delay=60))
+        assert_that(answer, has_entries(refusals=[], releases=[], uncertain=[]))
+
+
+class HookTimeoutTests(PredictionCase):
+    def slow(self, file, seconds=2.0):
+        world = self.cluster(file)
+        for machine in world.machines.values():
+            machine.hook_time = Uniform(seconds, seconds)
+        self.begin(world, file)
+        return world
+
+    def test_exclusive_default(self):
+        """The default falls to 1 s, of which the grace period takes a part."""
+        self.slow(larger(3, 3), 0.9)
+        exclusive = with_system(self.file, exclusive=True)
+        self.assert_refused(exclusive, "the alive hook took 0.9 s")
+        self.assert_refused(renamed(exclusive), "the alive hook took 0.9 s")
+        assert_that(self.preview(with_system(exclusive, hook_timeout=3000))["refusals"], empty())
+
+    def test_unknown_run_time(self):
+        self.running()
+        answer = self.preview(with_system(self.file, exclusive=True, alive="other"))
+        assert_that(answer["doubts"], has_item(contains_string("falls from 10000 to 1000 ms")))
+
+    def test_lower_timeout(self):
+        """It is refused if the change needs the hook, and a warning otherwise."""
+        self.slow(larger(3, 3))
+        lower = with_system(self.file, hook_timeout=1000)
+        answer = self.preview(lower)
+        assert_that(answer, has_entries(refusals=[], doubts=has_item(contains_string("took 2.0"))))
+        self.assert_refused(with_servers(lower, n0=IDLE), "took 2.0 s")
+        self.assert_refused(with_system(lower, order=["n1"], alive="quick"), "the down hook took")
+
+    def test_larger_group(self):
+        """The members of a group share one timeout."""
+        self.slow(with_system(larger(3, 3), hook_timeout=5000))
+        assert_that(self.preview(with_data(self.file, ["d0", "d1"], "d2"))["refusals"], empty())
+        self.assert_refused(with_data(self.file, ["d0", "d1", "d2"]), "took 6.0 s")
+
+    def test_release_under_old_terms(self):
+        """The old `down` hook gets the timeout that the resource was acquired under."""
+        world = self.slow(larger(3, 3))
+        self.apply(with_data(with_system(self.file, hook_timeout=1000), "d0", "d1"))
+        world.run(3)
+        assert_that(self.served(), equal_to(["d0", "d1"]))
