@@ -270,6 +270,7 @@ RENAMED = {
     "flip.addresses.links.EligibilityReporter": "flip.adapters.eligibility.EligibilityReporter",
     "flip.addresses.service.UNREACHED": "flip.adapters.eligibility.UNREACHED",
     "flip.checks.health.FAILS": "flip.adapters.eligibility.FAILS",
+    "flip.checks.health.PATIENCE": "flip.checks.check.PATIENCE",
     "flip.checks.health.UNKNOWN": "flip.adapters.eligibility.UNKNOWN",
     "flip.config.per_server.restrict_order": "flip.adapters.server_references.restrict_order",
     "flip.monitoring.move_causes.AILMENTS": "flip.adapters.eligibility.AILMENTS",

@@ -10,7 +10,8 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.checks.health import FAILS, PATIENCE, UNKNOWN, HealthChecks
+from flip.checks.check import PATIENCE
+from flip.checks.health import FAILS, UNKNOWN, HealthChecks
 from flip.config import Check
 from flip.errors import CheckFailed
 from flip.membership.roster import Change

@@ -262,3 +262,28 @@ class ReportingTests(PenaltyCase):
                 move = self.events(id, "taken")[-1]
                 assert_that(move.about.reason, equal_to("penalty"))
                 assert_that(move.text, contains_string(text))
+
+
+class ChangedCheckTests(PenaltyCase):
+    def offer(self, description):
+        base = self.world.configure(description | {"config_version": 1})
+        for id in self.world.machines:
+            self.world.offer(id, base)
+
+    def test_renamed_system_keeps_its_results(self):
+        self.begin()
+        self.break_checks(n0="cache")
+        self.world["n0"].ailing.fails.add("web/cache")
+        renamed = self.describe()
+        renamed["cluster"]["system"] = {"web": renamed["cluster"]["system"]["ip"]}
+        for server in renamed["servers"].values():
+            server["systems"] = ["web"]
+        self.offer(renamed)
+        results = self.world["n0"].running_node.parts.health.results("web")
+        assert_that([one.fit for _, one in results], equal_to([True, False, True, True]))
+
+    def test_shorter_interval_applies_at_once(self):
+        self.begin(check=[CHECKS[0] | {"interval": 3_600_000}])
+        self.offer(self.describe(check=[CHECKS[0]]))
+        self.break_checks(n0="web")
+        self.expect_owners("n1")

@@ -108,8 +108,8 @@ def twin_of(state, world, file):
         kind, id, name = re.match(r"(\S+) (\w+)/?(\w*)", text).groups()
         if id not in twin.machines or kind == "fail-hook":
             continue
-        if kind == "drain" and name:
-            text = text.replace(f"/{name}@", f"/{renamed[name]}@")
+        if name:
+            text = text.replace(f"/{name}", f"/{renamed[name]}", 1)
             if renamed[name] not in twin[id].config.me.systems:
                 continue
         faults.append(read(text))
@@ -228,8 +228,10 @@ def play(seed):
         before, excluded = derived.snapshot(node), exclusions(world)
         old_terms = {id: terms(one) for id, one in running(world).items()}
         resources.forget()
+        renamed = names(state.file, change.file)
         for machine in world.machines.values():
             machine.failing.clear()
+            machine.ailing.fails |= {renamed[one[0]] + one[1:] for one in machine.ailing.fails}
             machine.hook_time = Uniform(0.01, rng.choice([0.02, 0.2]))
         if not make(world, rng, change):
             return []
@@ -238,7 +240,6 @@ def play(seed):
         if world[watched].node is node:
             started, fresh = (at_start(one.file, seed, watched) for one in (state, change))
             faults += derived.stale(started, before, derived.snapshot(node), fresh)
-        renamed = names(state.file, change.file)
         excluded = {(id, renamed[name], cause) for id, name, cause in excluded}
         if any(state.file.get(one) != change.file.get(one) for one in ("quorum", "witness")) or (
             state.file["servers"].keys() != change.file["servers"].keys()
