@@ -19,6 +19,7 @@ HISTORY = {
     "contents",  # of the state database
     "_all_due",
     "_asked",
+    "_owned",  # the routes that flip removes if it finds them
     "_interfaces",  # detected after the start
     "_held_down",
     "_undecided",

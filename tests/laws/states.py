@@ -4,7 +4,7 @@ import random
 from typing import Any, NamedTuple
 
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.placement import SUBNETS
+from flip.simulation.placement import DETECTED, SUBNETS
 from flip.simulation.world import World
 
 BEGIN = 4  # seconds after the start at which the history begins
@@ -25,7 +25,9 @@ class State(NamedTuple):
         world = World(self.file, self.seed)
         world.agree(self.file)
         for machine in world.machines.values():
-            machine.stack.configure(*SUBNETS)  # a change may leave the interface to detection
+            for name in (DETECTED, "eth1"):  # for changes that name or detect an interface
+                machine.stack.plug_in(name)
+            machine.stack.configure(*SUBNETS)
         schedule_faults(world, map(read, self.faults))
         world.start()
         return world

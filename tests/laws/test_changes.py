@@ -151,7 +151,8 @@ def next_event(rng, world):
 def undergo(world, event):
     kind, id = event.split()
     if kind == "start":
-        world[id].start()
+        renumbered = world[id].address != world.base.servers[id].ip
+        world[id].start(world.configuration_of(id) if renumbered else None)
     else:
         schedule_faults(world, [read(f"{event}@{world.now + 0.01:.2f}")])
     settle(world)
