@@ -47,7 +47,7 @@ from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
 from flip.reconciler.guard_supervisor import GuardSupervisor, guards_of
-from flip.reconciler.hook_retries import HookRetries
+from flip.reconciler.hook_retries import resumed_late
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import RetryPolicy
@@ -157,14 +157,11 @@ class Node(OrderedService):
     def _components(self) -> list[Component]:
         """Return the child services in start and reconfiguration order; they stop in reverse."""
         parts, config = self.parts, self.config
-        membership, consensus = parts.membership, parts.consensus
+        membership, consensus, reconciler = parts.membership, parts.consensus, parts.reconciler
         maintenance = repeating(self.reactor, self._maintain, "periodic maintenance")
-        local_moves = LocalMoves(
-            config.id, self.reactor, self.journal, parts.reconciler, parts.moves
-        )
+        local_moves = LocalMoves(config.id, self.reactor, self.journal, reconciler, parts.moves)
         reporter = ImpairmentReporter(lambda: self.parts)
         ticket = self._ticket or RestartTicket(deadline=0.0)
-        retries = HookRetries(self.reactor, parts.reconciler)
         adopted = parts.adopted and not ticket.unsure
         known = {"adopted": adopted, "complete": adopted and not ticket.state_hooks_pending}
 
@@ -215,13 +212,14 @@ class Node(OrderedService):
                 switch=self._switch_systems,
                 remembers=parts.reconciler.remembering,
             ),
-            Component("hook retries", remembers={"hook retries": retries}.copy),
+            Component("hook retries", remembers=partial(resumed_late, self.reactor, reconciler)),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
             Component(
                 "moves",
                 start=parts.moves.start,
                 stop=parts.moves.stop,
                 switch=lambda: parts.moves.switch(self.config),
+                remembers={"handovers": parts.moves.handovers}.copy,
             ),
             Component(
                 "health checks",
@@ -318,8 +316,8 @@ class Node(OrderedService):
             silent_until=hold_down.until,
             barred=(lambda: False) if consensus is None else consensus.acceptor_set.has_lost_vote,
         )
-        host = reactor, self._kernel, rng, journal, log.warn, log.note, self._alarms.set
-        self._addresses = partial(address_service, *host)
+        given = reactor, self._kernel, rng, journal, log.warn, log.note, self._alarms.set
+        self._addresses = partial(address_service, *given)
         addresses = self._addresses(config, self._hooks)
         self._dispatcher = HookDispatcher(self._runner, addresses.provider if addresses else None)
         self._transport = transport = LeaseTransport(

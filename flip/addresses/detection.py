@@ -24,6 +24,7 @@ from flip.guard.interface import Point
 from flip.kernel.interface import Address, Assigned, Kernel, Link
 from flip.kernel.subnets import Subnets, attaches, attachments
 from flip.log import Logger, few
+from flip.process.memories import Memory
 from flip.programs.call import HookCall
 from flip.reconciler.eligibility import Eligibility
 from flip.wire.eligibility import ExclusionCause
@@ -253,6 +254,12 @@ class InterfaceDetector:
         _log_detected({at: on for at, on in self._detected.items() if before.get(at) != on})
 
 
+class DetectionMemory(Memory, frozen=True):
+    """Each system whose interface is undetected, with the problem."""
+
+    problems: tuple[tuple[str, str], ...] = ()
+
+
 class DetectionReport:
     """Raises an alarm, and makes this node ineligible, for systems with an undetected interface.
 
@@ -266,11 +273,20 @@ class DetectionReport:
         self._eligibility = eligibility
         self._recovered = recovered
         self._alarm = alarm
-        self._problems: Mapping[str, str] = {}
+        self._problems: Mapping[str, str] | None = None  # before the first detection
+
+    def memory(self) -> DetectionMemory:
+        """Return the current state."""
+        return DetectionMemory(tuple((self._problems or {}).items()))
+
+    def resume(self, memory: DetectionMemory) -> None:
+        """Stay ineligible until the first detection, or peers would see this node recover."""
+        if self._problems is None:
+            self.update(dict(memory.problems))
 
     def update(self, problems: Mapping[str, str]) -> None:
         """Report the current problems, by system, and withdraw all others."""
-        before, self._problems = self._problems, problems
+        before, self._problems = self._problems or {}, problems
         for name, problem in problems.items():
             if problem != before.get(name):
                 self._eligibility.add(ExclusionCause.LINK, (name,), message=problem)

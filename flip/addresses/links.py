@@ -9,8 +9,20 @@ from twisted.internet.interfaces import IReactorTime
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
 from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem
+from flip.process.memories import Memory
 from flip.reconciler.eligibility import Eligibility
 from flip.wire.eligibility import ExclusionCause
+
+
+class LinksMemory(Memory, frozen=True):
+    """The interfaces that have a problem.
+
+    :ivar causes: the system, interface and message of each exclusion.
+    :ivar problems: the interface, problem and beginning of each that was reported.
+    """
+
+    causes: tuple[tuple[str, str, str], ...] = ()
+    problems: tuple[tuple[str, str, float], ...] = ()
 
 
 class LinkMonitor:
@@ -60,6 +72,22 @@ class LinkMonitor:
         for system, name in list(self._causes):
             if name not in self._interfaces.get(system, ()):
                 self._update_eligibility((system, name), None)
+
+    def memory(self) -> LinksMemory:
+        """Return the current state."""
+        return LinksMemory(
+            tuple((*key, cause) for key, cause in self._causes.items()),
+            tuple((name, *problem) for name, problem in self._problems.items()),
+        )
+
+    def resume(self, memory: LinksMemory) -> None:
+        """Stay ineligible until the first `look`, or peers would see this node recover."""
+        if self._initialized:
+            return
+        self._problems = {name: (problem, since) for name, problem, since in memory.problems}
+        for system, name, cause in memory.causes:
+            if system in self._systems:  # a detected interface is not known yet
+                self._update_eligibility((system, name), cause)
 
     def look(self) -> None:
         """Evaluate all interfaces from the initial snapshot and the changes reported since.

@@ -277,8 +277,14 @@ class AddressService:
 
     def remembering(self) -> Parts:
         """Return the parts whose state survives a restart; they resume after `start`."""
-        parts = self._cluster
-        return {"conflicts": parts.conflicts, "lease wait": parts.lease_wait} if parts else {}
+        if (parts := self._cluster) is None:
+            return {}
+        return {
+            "conflicts": parts.conflicts,
+            "lease wait": parts.lease_wait,
+            "links": parts.links,
+            "interface detection": parts.detection,
+        }
 
     def stop(self) -> None:
         """Stop all components; addresses stay until their valid lifetimes end, if they have any."""

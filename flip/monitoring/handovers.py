@@ -14,7 +14,8 @@ from flip.config.resources import changed_slots
 from flip.membership.roster import Change
 from flip.monitoring.move_causes import Cause
 from flip.monitoring.verdict import Transitions, is_group
-from flip.wire.messages import Record, Status
+from flip.process.memories import Memory
+from flip.wire.messages import RESTART_GRACE, Record, Status
 
 # The reasons of planned moves. After a request, the previous owner may also be the next one.
 REQUESTED = frozenset({"configuration", "drained", "restarting", "stopped"})
@@ -43,6 +44,12 @@ class OwnerLoss:
     began: float = -math.inf
 
 
+class HandoversMemory(Memory, frozen=True):
+    """The system, data point, owner and beginning of each release in progress."""
+
+    releases: tuple[tuple[str, str, str, float], ...] = ()
+
+
 class Handovers:
     """The recent planned changes of ownership.
 
@@ -62,6 +69,28 @@ class Handovers:
         self._turned: dict[str, float] = {}  # by member: when its `_role` changed
         # By member: when its run began or joined, or its configuration changed.
         self._started = {config.id: clock.seconds()}
+        self._earlier: dict[tuple[str, str, str], float] = {}  # releases that the last run saw
+        self._resumed = -math.inf
+
+    def memory(self) -> HandoversMemory:
+        """Return the current state."""
+        releases = (
+            (name, datum, loss.owner, self._began(name, datum, loss))
+            for name, losses in self._losses.items()
+            for datum, loss in losses.items()
+            if loss.since == math.inf and loss.began > -math.inf
+        )
+        return HandoversMemory(tuple(releases))
+
+    def resume(self, memory: HandoversMemory) -> None:
+        """Give no release more time because this node has restarted."""
+        self._earlier = {(name, datum, owner): at for name, datum, owner, at in memory.releases}
+        self._resumed = self._clock.seconds()
+
+    def _began(self, system: str, datum: str, loss: OwnerLoss) -> float:
+        if loss.began > self._resumed + RESTART_GRACE:
+            return loss.began  # a later release
+        return min(loss.began, self._earlier.get((system, datum, loss.owner), math.inf))
 
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
@@ -111,9 +140,10 @@ class Handovers:
             if loss.taken is not None and reason != "double" and loss.taken[1] > now - gossip:
                 overtaken.add(datum)
             if loss.since == math.inf:
-                if loss.began > began or not is_group(system, datum):
+                since = self._began(system.name, datum, loss)
+                if since > began or not is_group(system, datum):
                     releasing[datum] = loss.owner
-                if -math.inf < loss.began <= began:
+                if -math.inf < since <= began:
                     overdue.add(datum)
             elif loss.since is not None and loss.since > began and reason in PLANNED:
                 moving[datum] = None if reason in REQUESTED else loss.owner

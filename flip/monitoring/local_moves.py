@@ -47,8 +47,11 @@ class LocalMoves:
     def start(self) -> None:
         """Start tracking, beginning with the resources that the previous run held."""
         adopted = self._reconciler.ownership.held  # in a graceful restart
+        claims = self._reconciler.claims()
+        self._reported = dict(adopted)
         for held in self._journal.held():
-            if held.phase in (Phase.HELD, Phase.RELEASING):
+            continued = claims.get(held.system, {}).get(held.datum) is Phase.RELEASING
+            if held.phase in (Phase.HELD, Phase.RELEASING) and not continued:
                 self._reported |= {(held.system, member): held.datum for member in held.members}
                 self._changed(
                     held.system, [one for one in held.members if (held.system, one) not in adopted]

@@ -92,10 +92,12 @@ class MoveTracker:
     def start(self) -> None:
         """Start tracking; call this after the node has restored the claims of its previous run."""
         loss = OwnerLoss(self._me, Cause("restarted", f"{self._me} restarted"), since=None)
-        claims = self._membership.own.claims
+        claims, now = self._membership.own.claims, self._clock.seconds()
         for held in self._journal.held():
-            adopted = claims.get(held.system, {}).get(held.datum) is Phase.HELD
-            if held.phase is Phase.HELD and self._has_one_owner(held.system) and not adopted:
+            phase = claims.get(held.system, {}).get(held.datum)
+            if phase is Phase.RELEASING:  # continued after a graceful restart
+                self._lose(held.system, (held.datum,), OwnerLoss(self._me, None, began=now))
+            elif held.phase is Phase.HELD is not phase and self._has_one_owner(held.system):
                 self._losses[held.system][held.datum] = loss
         self._membership.roster.subscribe(self._changed)
 

@@ -10,6 +10,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
+from flip.process.memories import Memory, deadline_of
 from flip.reconciler.candidates import Candidates, PlacementMode
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.system import SystemReconciler
@@ -23,6 +24,24 @@ DONE = {
 ROLLOUT = 10.0  # seconds allowed for a revision to become active on all nodes
 
 _log = Logger()
+
+
+class MismatchMemory(Memory, frozen=True):
+    """The state of `ConfigMismatchAlarm` under one configuration.
+
+    :ivar due: when the time for a rollout ends.
+    """
+
+    digest: bytes = b""
+    alarm: str = ""
+    since: float | None = None
+    due: float | None = None
+
+
+class NoHealthyNodeMemory(Memory, frozen=True):
+    """The system and message of each alarm of `NoHealthyNodeAlarm`."""
+
+    alarms: tuple[tuple[str, str], ...] = ()
 
 
 class ConfigMismatchAlarm:
@@ -41,6 +60,7 @@ class ConfigMismatchAlarm:
         self._digest = config.digest
         self._agreed = config.revision > 0
         self._grace_timer: IDelayedCall | None = None  # grace period for the rollout of a revision
+        self._resumed = False  # the state is the previous run's, until all peers are known again
         self._me = config.id
         self._clock = clock
         self._cluster_view = cluster_view
@@ -52,6 +72,21 @@ class ConfigMismatchAlarm:
             self._digest, self.since = config.digest, self._clock.seconds()
         self._agreed = config.revision > 0
 
+    def memory(self) -> MismatchMemory:
+        """Return the current state."""
+        since = None if self.since == math.inf else self.since
+        return MismatchMemory(self._digest, self.alarm, since, deadline_of(self._grace_timer))
+
+    def resume(self, memory: MismatchMemory) -> None:
+        """Continue where the previous run has stopped, if it had the same configuration."""
+        if memory.digest == self._digest:
+            self.alarm, self._resumed = memory.alarm, memory.since is None
+            self.since = math.inf if memory.since is None else memory.since
+            self._cluster_view.divided = bool(self.alarm)
+            if memory.due is not None:
+                left = max(0.0, memory.due - self._clock.seconds())
+                self._grace_timer = self._clock.callLater(left, self.update)
+
     def stop(self) -> None:
         """Cancel the rollout grace period."""
         if self._grace_timer is not None and self._grace_timer.active():
@@ -61,6 +96,9 @@ class ConfigMismatchAlarm:
     def update(self) -> None:
         """Compare the configurations, and report any change of the alarm."""
         alarm = self._describe()
+        self._resumed = self._resumed and bool(self._cluster_view.unknown())
+        if self._resumed and not alarm:
+            return
         if alarm:
             self.since = math.inf
         elif self.since == math.inf:
@@ -107,15 +145,25 @@ class NoHealthyNodeAlarm:
         self, systems: Mapping[str, SystemReconciler], cluster_view: ClusterView, journal: Journal
     ) -> None:
         self.alarms: dict[str, str] = {}
+        self._resumed = False  # the alarms are the previous run's, until all peers are known again
         self._systems = systems
         self._cluster_view = cluster_view
         self._journal = journal
+
+    def memory(self) -> NoHealthyNodeMemory:
+        """Return the current state."""
+        return NoHealthyNodeMemory(tuple(self.alarms.items()))
+
+    def resume(self, memory: NoHealthyNodeMemory) -> None:
+        """Keep the previous run's alarms."""
+        self.alarms, self._resumed = dict(memory.alarms), bool(memory.alarms)
 
     def update(self) -> None:
         """Check every system, and report the alarms that changed."""
         for name in self.alarms.keys() - self._systems.keys():
             del self.alarms[name]
-        for name, system in self._systems.items():
+        self._resumed = self._resumed and bool(self._cluster_view.unknown())
+        for name, system in () if self._resumed else self._systems.items():
             alarm = self._describe(name, system.division.candidates)
             if alarm == self.alarms.get(name, ""):
                 continue

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.process.memories import Memory, deadline_of
+from flip.process.memories import Memory, Parts, deadline_of
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
@@ -85,6 +85,7 @@ class HookRetries:
                     self._reconciler.ownership.adopted(retry.system, retry.datum, retry.owned)
             if holding.phase is retry.phase:
                 self._restore(system, holding, retry)
+        self._reconciler.declare_claims()  # peers may override an unsure one
 
     def _restore(self, system: SystemReconciler, holding: Holding, retry: Retry) -> None:
         def due() -> None:
@@ -95,6 +96,16 @@ class HookRetries:
         holding.failures, holding.error = retry.failures, retry.error
         holding.took, holding.failing_since = retry.took, retry.failing_since
         holding.retry = self._clock.callLater(max(0, (retry.due or 0) - self._clock.seconds()), due)
+
+
+def resumed_late(clock: IReactorTime, reconciler: Reconciler) -> Parts:
+    """Return the parts of the reconciler that resume after its start, before its first pass."""
+    return {
+        "hook retries": HookRetries(clock, reconciler),
+        "configuration mismatch": reconciler.difference,
+        "no healthy node": reconciler.no_healthy_node,
+        "orphaned resources": reconciler.orphaned,
+    }
 
 
 def _set_flags(holding: Holding, retry: Retry) -> None:

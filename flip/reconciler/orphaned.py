@@ -21,6 +21,7 @@ from flip.config import System
 from flip.journal.journal import Held, Journal
 from flip.log import LISTED, Logger
 from flip.membership.roster import Claims
+from flip.process.memories import Memory, deadline_of
 from flip.programs.call import Hook, HookCall, HookResult, pause
 from flip.programs.runner import Runner
 from flip.reconciler.attempts import attempt
@@ -32,6 +33,14 @@ TIMEOUT = 10.0  # seconds; the configured timeout was removed with the configura
 Point = tuple[str, str]  # system, datum
 
 _log = Logger()
+
+
+class OrphansMemory(Memory, frozen=True):
+    """The number of failed rounds, when the next is due, and each data point's last error."""
+
+    rounds: int = 0
+    due: float | None = None
+    errors: tuple[tuple[Point, str], ...] = ()
 
 
 class OrphanedResources:
@@ -78,6 +87,17 @@ class OrphanedResources:
                 "{count} data points in total are left from an older configuration",
                 count=len(self._left),
             )
+
+    def memory(self) -> OrphansMemory:
+        """Return the current state."""
+        return OrphansMemory(self._rounds, deadline_of(self._retry), tuple(self.errors.items()))
+
+    def resume(self, memory: OrphansMemory) -> None:
+        """Continue the backoff, after `remember`, unless there is something new to release."""
+        self.errors = {point: error for point, error in memory.errors if point in self._left}
+        if self._left and self.errors.keys() == self._left.keys() and memory.due is not None:
+            left = max(0.0, memory.due - self._clock.seconds())
+            self._rounds, self._retry = memory.rounds, self._clock.callLater(left, self._try_again)
 
     @property
     def busy(self) -> bool:

@@ -26,9 +26,10 @@ from flip.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.claim_batcher import ClaimBatcher
 from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
-from flip.reconciler.cluster_view import SERVING, ClusterView, Point, by_system, decisive, rank
+from flip.reconciler.cluster_view import SERVING, ClusterView, Point, by_system, decisive
 from flip.reconciler.eligibility import Eligibility, count_down
 from flip.reconciler.failback import Failback
+from flip.reconciler.forwarding import uninformed_heirs
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.reconciler.orphaned import OrphanedResources, Overlap
@@ -200,7 +201,7 @@ class Reconciler:
         self.failback.start(ticket.eligible if ticket else ())
         for name, system in self.systems.items():
             system.quarantine.start(recorded[name])
-        self._membership.amend(claims=self._overlap.with_members(self.claims()))
+        self.declare_claims()
         self._membership.roster.subscribe(self._member_changed)
         self._membership.on_touch(self._quorum_changed)
         self._membership.on_found_down(self._found_down)
@@ -217,6 +218,10 @@ class Reconciler:
         for name, system in self.systems.items():
             known = before.systems[name].points if name in before.me.systems else ()
             system.doubt([datum for datum in system.system.data if datum not in known])
+        self.declare_claims()
+
+    def declare_claims(self) -> None:
+        """Publish this node's claims now, ahead of the next pass."""
         self._membership.amend(claims=self._overlap.with_members(self.claims()))
 
     def stop(self) -> None:
@@ -316,7 +321,9 @@ class Reconciler:
         if change.member != self._config.id:
             self._reannouncer.heed(change, touched)
             self.failback.heed(change)
-            self._forward_releases(change, touched)
+            heirs = uninformed_heirs(change, touched, self.systems, self.cluster_view)
+            if others := heirs - {self._config.id}:
+                self._membership.tell(others)
         if decisive(change.record) != decisive(change.record_before) or (
             change.state is not change.state_before
             or (change.claims is None) != (change.claims_before is None)
@@ -328,19 +335,6 @@ class Reconciler:
             if name in self.systems:
                 self.systems[name].heed(data)
         self._turn.ask()
-
-    def _forward_releases(self, change: Change, touched: Iterable[Point]) -> None:
-        """Forward a peer's releases to next owners that its configuration may not list (R7)."""
-        if change.record is not None and rank(change.record) < self.cluster_view.own_rank:
-            claims = change.claims or {}
-            next_owners = {
-                self.systems[name].owners.get(datum)
-                for name, datum in touched
-                if name in self.systems and datum not in claims.get(name, {})
-            }
-            others = frozenset(id for id in next_owners if id not in (None, self._config.id))
-            if others:
-                self._membership.tell(others)
 
     def _quorum_changed(self) -> None:
         if self._stopped:

@@ -207,8 +207,11 @@ class GracefulRestart:
 
     async def _wait(self) -> Input | None:
         now, ahead = self._clock.seconds(), self._ahead()
-        if ahead or self._releasing():
+        releasing = self._releasing()
+        if ahead or releasing:
             self._limit = max(self._limit, now + AFTER_RELEASE)
+        if not releasing and (stuck := self._conditions.stuck(self._vacated)):
+            raise CannotRestart(f"It has to release {stuck}. Fix the down hook first.")
         if not ahead:
             busy = self._conditions.busy(self._vacated)
             if obstacle := self._conditions.obstacle():

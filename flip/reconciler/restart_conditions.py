@@ -90,6 +90,17 @@ class RestartConditions:
             return "a notify script is running"
         return "a state hook is running" if self._state_hooks.running else None
 
+    def stuck(self, vacated: Collection[str]) -> str | None:
+        """Return a data point of these systems whose release has failed, with the error."""
+        failed = (
+            f"{name}: {datum}, which fails ({holding.error})"
+            for name in sorted(vacated)
+            if name in self._reconciler.systems
+            for datum, holding in self._reconciler.systems[name].holdings.items()
+            if holding.phase is Phase.RELEASING and holding.error is not None
+        )
+        return next(failed, None)
+
     def to_hand_over(self) -> list[str]:
         """Return the systems that cannot stay, and in which this node has claims."""
         systems = self._reconciler.systems.items()

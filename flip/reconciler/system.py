@@ -167,9 +167,9 @@ class SystemReconciler:
         }
         return self.quarantine.given_up | failing
 
-    def remember(self, recorded: Iterable[Held], *, complete: bool, adopt: bool = False) -> None:
+    def remember(self, recorded: Sequence[Held], *, complete: bool, adopt: bool = False) -> None:
         """Claim what a previous run may have left (R4, R9), and start verification."""
-        complete = complete and not self.system.exclusive  # an exclusive system releases first
+        complete &= not self.system.exclusive or (adopt and not recorded)  # else it releases first
         self.mark(self._resource_table.remember(recorded, complete=complete, adopt=adopt))
         self._verifier.start()
 

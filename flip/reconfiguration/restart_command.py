@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
 import msgspec
-from msgspec.structs import replace as replace_fields
 from twisted.internet.defer import Deferred
 
 from flip.config import Config
@@ -157,14 +156,14 @@ def encode_ticket(ticket: RestartTicket | None) -> str:
     if ticket is None:
         return ""
     if len(msgspec.json.encode(ticket)) > LONGEST:
-        memories, ticket = ticket.memories, replace_fields(ticket, memories={})
+        memories, ticket = ticket.memories, msgspec.structs.replace(ticket, memories={})
         try:
             with tempfile.TemporaryFile() as file:
                 file.write(msgspec.json.encode(memories))
                 file.seek(0)
                 overflow = os.dup(file.fileno())
             os.set_inheritable(overflow, True)
-            ticket = replace_fields(ticket, overflow=overflow)
+            ticket = msgspec.structs.replace(ticket, overflow=overflow)
         except OSError as error:
             print_error(f"cannot pass this run's timers and counters to the next: {error}")
     return msgspec.json.encode(ticket).decode()
@@ -178,7 +177,7 @@ def decode_ticket(state: str | None) -> RestartTicket | None:
         if ticket is not None and ticket.overflow is not None:
             with open(ticket.overflow, "rb") as file:
                 memories = msgspec.json.decode(file.read(), type=dict[str, msgspec.Raw])
-            ticket = replace_fields(ticket, memories=memories, overflow=None)
+            ticket = msgspec.structs.replace(ticket, memories=memories, overflow=None)
     except (msgspec.DecodeError, OSError) as error:
         _log.warn("cannot read the previous run's state: {error}", error=error)
     return ticket

@@ -1,25 +1,32 @@
 """Graceful restarts (R9), in the simulator."""
 
+from functools import partial
+
 from hamcrest import (
     all_of,
     assert_that,
+    close_to,
     contains_string,
     empty,
     equal_to,
     greater_than,
     has_item,
+    is_,
     is_not,
     less_than,
 )
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 
+from flip.alarms import AlarmCode
 from flip.errors import CannotRestart
 from flip.membership.roster import State
 from flip.simulation.faults import read
 from flip.simulation.faults.schedule import schedule_faults
 from flip.simulation.observer import WorldObserver
-from flip.wire.messages import RESTART_GRACE
+from flip.wire.claims import Phase
+from flip.wire.messages import RESTART_GRACE, RestartState
 from tests.cluster.case import ALL_ACTIVE, FLIP1_DOWN, ONE, TWO, ClusterTestCase, holdings, system
 
 IDS = ("flip", "flip1", "flip2")
@@ -73,8 +80,8 @@ class RestartTestCase(ClusterTestCase):
         journal = self.world[id].running_node.journal
         return {event.kind for event in journal.events_after(self.events[id], 1000)}
 
-    def prepare(self, id):
-        return Deferred.fromCoroutine(self.world[id].running_node.restart.prepare())
+    def prepare(self, id, *check):
+        return Deferred.fromCoroutine(self.world[id].running_node.restart.prepare(*check))
 
 
 class UndisturbedTests(RestartTestCase):
@@ -236,3 +243,208 @@ class HandoverTests(RestartTestCase):
         world.await_end(world["flip1"], 10)
         self.failureResultOf(prepared, CannotRestart)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
+
+
+class WaitingTests(RestartTestCase):
+    """What a restart waits for, and what it promises meanwhile."""
+
+    def test_unwritable_database(self):
+        """The next run could not know what this one holds."""
+        world = self.begin()
+        world["flip1"].disk.writable = False
+        world["flip1"].running_node.journal.note_event("test", "this write fails")
+        prepared = self.prepare("flip1")
+        world.await_fired(prepared, 1)
+        assert_that(self.successResultOf(prepared), contains_string("cannot be written"))
+
+    def test_running_hook(self):
+        world = self.begin(hook_timeout=3000)
+        world["flip1"].slow.add(("alive", ONE))
+        world["flip"].leave()
+        world.run_until(lambda: world["flip1"].runs, 2)
+        world.await_fired(self.prepare("flip1"), 5)
+        assert_that(
+            world["flip1"].running_node.parts.reconciler.claims()["ip"][ONE], is_(Phase.HELD)
+        )
+
+    def test_restarting_peer(self):
+        """The wait lasts until the peer is active again, because it may need this node."""
+        world = self.begin(delay=1000)
+        self.upgrade("flip", 4)
+        world.await_end(world["flip"], 1)
+        world.await_fired(self.prepare("flip1"), 8)
+        assert_that(world["flip"].running_node.parts.reconciler.readiness.open)
+
+    def test_no_action_after_the_announcement(self):
+        """A hook that began now would be killed by the exit."""
+        world = self.begin()
+        world.await_fired(self.prepare("flip1"), 1)
+        world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
+        world.run(2)
+        assert_that(world["flip1"].runs, empty())
+
+    def test_vote_ends_the_grace_period(self):
+        """A peer that has missed the announcement cannot vote the node down by itself."""
+        world = self.begin()
+        self.upgrade("flip1", 60)
+        world.await_end(world["flip1"], 1)
+        roster = world["flip2"].running_node.parts.membership.roster
+        roster.accuse("flip1", roster["flip1"].incarnation, ["flip2"])
+        world.await_served("flip", {ONE, TWO}, 4)
+
+    def test_expired_ticket(self):
+        world = self.begin()
+        self.upgrade("flip1", 9)
+        world.run(9.1)
+        assert_that(world["flip1"].running_node.parts.adopted, is_(False))
+
+    def test_isolated(self):
+        """No run would release the resource while a peer acquires it."""
+        world = self.begin(on_isolation="release")
+        world.cut(["flip1"], ["flip", "flip2"])
+        self.upgrade("flip1", 8)
+        world.await_end(world["flip1"], 6)
+        assert_that(world["flip1"].served, empty())
+
+    def test_handovers_take_turns(self):
+        """If every owner released at once, nobody could take over."""
+        world = self.begin(exclusive=True)
+        self.upgrade("flip,flip1")
+        world.await_end(world["flip"], 10)
+        assert_that(world["flip1"].held(), equal_to({ONE, TWO}))
+
+    def test_no_sync_alarm(self):
+        """A peer that restarts accepts no connections."""
+        world = self.begin()
+        self.upgrade("flip1", 3)
+        world.await_end(world["flip1"], 1)
+        sync = world["flip"].running_node.parts.membership.sync
+        sync.begin("flip1")
+        world.run(1)
+        assert_that((sync.busy, sync.errors), equal_to((False, {})))
+
+
+class RefusalTests(RestartTestCase):
+    """A restart that is refused leaves the node as it was."""
+
+    def refused(self, prepared, why, limit=5):
+        failures = []
+        prepared.addErrback(failures.append)
+        self.world.run_until(lambda: failures, limit)
+        assert_that(failures[0].value.details, contains_string(why))
+        parts = self.world["flip1"].running_node.parts
+        assert_that(parts.membership.own.record.restart, equal_to(RestartState.SUPPORTED))
+        assert_that(parts.reconciler.eligibility.exclusions, empty())
+
+    def test_no_next_owner(self):
+        world = self.begin(exclusive=True)
+        world["flip"].leave()
+        world.await_served("flip1", {ONE, TWO}, 3)
+        world.await_end(world["flip"], 3)
+        self.refused(self.prepare("flip1"), "no other node can take over")
+        assert_that(world["flip1"].held(), equal_to({ONE, TWO}))
+
+    def test_no_quorum(self):
+        """Without quorum, the next run could not acquire what this one hands over."""
+        world = self.begin()
+        world.cut(["flip1"], ["flip", "flip2"])
+        world.run(5)
+        world["flip1"].disk.writable = False
+        world["flip1"].running_node.journal.note_event("test", "this write fails")
+        self.refused(self.prepare("flip1"), "no quorum")
+
+    def test_last_voter(self):
+        """The next run would start too late to renew the leases of the next owner."""
+        world = self.begin(exclusive=True)
+        world["flip2"].reboot()
+        world.run(4)
+        slow = partial(deferLater, world["flip1"].reactor, 4)
+        self.refused(self.prepare("flip1", slow), "its voter flip2 is missing")
+
+    def test_failing_release(self):
+        world = self.begin(exclusive=True)
+        world["flip1"].failing.add(("down", TWO))
+        self.refused(self.prepare("flip1"), "Fix the down hook", 12)
+        world.run_until(lambda: world["flip1"].running_node.parts.reconciler.ownership.held, 5)
+        world["flip1"].failing.clear()
+        self.await_holdings(world, ALL_ACTIVE)
+
+    def test_changed_configuration(self):
+        """The check is repeated, and the system that was vacated comes back."""
+        world, checks = self.begin(exclusive=True), []
+
+        async def check():
+            checks.append(world.now)
+            if checks[1:]:
+                raise CannotRestart("It cannot start.")
+
+        prepared = self.prepare("flip1", check)
+        world.run_until(lambda: world["flip1"].runs, 1)
+        world.reload("flip1", world.configure(system(exclusive=True) | {"log_level": "debug"}))
+        self.refused(prepared, "cannot start")
+        world.run(1)
+        self.await_holdings(world, ALL_ACTIVE)
+        world.await_fired(self.prepare("flip1"), 5)
+
+
+class MemoryTests(RestartTestCase):
+    """Examples of what a run passes on; `tests.laws.test_restart` generates more."""
+
+    def restart(self, id):
+        world, before = self.world, self.world[id].node
+        self.upgrade(id)
+        world.run_until(lambda: world[id].node not in (None, before), 10)
+        return world[id].running_node.parts
+
+    def test_confirmations(self):
+        """They outlast even a restart that hands everything over."""
+        world = self.begin(on_isolation="release")
+        world["flip"].reboot()
+        world["flip2"].reboot()
+        world.run(5)
+        world["flip1"].running_node.parts.membership.confirm_down(["flip", "flip2"])
+        world.await_served("flip1", {ONE, TWO}, 3)
+        self.changes.seen.clear()
+        self.restart("flip1")
+        world.run(4)
+        assert_that(self.changes.seen, empty())
+        self.upgrade("flip1", 9)
+        world.run(9.1)
+        assert_that(world["flip1"].running_node.parts.membership.in_touch)
+
+    def test_check_counters(self):
+        world = self.begin(check={"tcp": "127.0.0.1:80", "interval": 2000, "fall": 5})
+        schedule_faults(world, [read(f"fail-check flip1/ip@{world.now + 0.1:.1f}")])
+        world.run(4.5)
+        before = world["flip1"].running_node.parts.health.conditions
+        assert_that(self.restart("flip1").health.conditions, equal_to(before))
+
+    def test_backoff(self):
+        world = self.begin()
+        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
+        world.run(4)
+        world["flip1"].runs.clear()
+        parts = self.restart("flip1")
+        world.run(2)
+        assert_that(world["flip1"].runs, empty())
+        assert_that(parts.alarms.active()[0].code, equal_to(AlarmCode.RELEASE_FAILED))
+
+    def test_conflict(self):
+        """The alarm lasts, and the history has no second event about it."""
+        world = self.begin(**vips())
+        schedule_faults(world, [read(f"conflict {TWO}@{world.now + 0.1:.1f}")])
+        world.run(12)
+        self.events["flip1"] = world["flip1"].running_node.journal.newest_event
+        alarms = self.restart("flip1").alarms
+        for _ in range(12):
+            world.run(0.5)
+            assert_that([one.code for one in alarms.active()], has_item("address-conflict"))
+        assert_that(self.kinds("flip1") & {"alarm", "alarm-ended", "address-conflict"}, empty())
+
+    def test_voter_hold_down(self):
+        self.world = world = self.cluster(system(exclusive=True))
+        world.start()
+        world.run(1)
+        until = world["flip2"].running_node.parts.silence.until
+        assert_that(self.restart("flip2").silence.until, close_to(until, 0.001))

@@ -3,11 +3,14 @@
 import json
 import os
 import signal
+import socket
+from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, is_not
 
 from flip.control.client import request
 from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.errors import RequestRefused
 from tests.end_to_end.case import DaemonTestCase
 
 # Replaces the installed version: it runs in every new Python process, when the trigger exists.
@@ -74,6 +77,68 @@ class RestartTests(DaemonTestCase):
         assert_that(ended.returncode, equal_to(1))
         assert_that(ended.stderr, contains_string("log_level"))
         assert_that(nodes.nodes["flip1"].running)
+
+    def edit(self, **settings):
+        self.path.write_text(json.dumps(json.loads(self.path.read_text()) | settings))
+
+    def state(self, id):
+        return Path(self.nodes.status(id)["journal"]["path"]).parent
+
+    def test_check_agrees_with_the_start(self):
+        """A restart is refused with exactly those files with which the node could not start."""
+        nodes, original = self.begin(), self.path.read_text()
+        port = nodes.configuration["servers"]["flip1"]["port"]
+        other = socket.create_server(("127.0.0.77", port))
+        self.addCleanup(other.close)
+        (nodes.root / "file").touch()
+        edits = {
+            "assign requested address": {"bind": "203.0.113.254"},
+            "already in use": {"bind": "127.0.0.77"},
+            "is not a socket": {"control": str(nodes.root / "file")},
+            'Set "control"': {"control": str(nodes.root / "file" / "control")},
+            "is in use": {"control": str(nodes.workplace.control("flip"))},
+            "holds": {"state_dir": str(self.state("flip"))},
+        }
+        for why, edit in edits.items():
+            self.path.write_text(original)
+            self.edit(**edit)
+            control = nodes.workplace.control("flip1")
+            error = self.assertRaises(RequestRefused, request, control, "restart", timeout=60)
+            assert_that(str(error), contains_string(why))
+        # The node runs without its HTTP API, and raises an alarm.
+        self.path.write_text(original)
+        self.edit(http={"listen": f"127.0.0.77:{port}"})
+        assert_that(self.restart().returncode, equal_to(0))
+
+    def test_new_paths(self):
+        """The state follows `state_dir`, and the command follows `control`."""
+        nodes = self.begin()
+        request(nodes.workplace.control("flip1"), "drain")
+        before, after = self.state("flip1"), nodes.root / "new"
+        self.edit(state_dir=str(after), control=str(after / "control"))
+        ended = nodes.flip("restart", "--socket", str(nodes.workplace.control("flip1")), limit=60)
+        assert_that((ended.returncode, ended.stderr), equal_to((0, "")), nodes.logged("flip1"))
+        status = request(after / "control", "status")
+        assert_that(status["systems"]["ip"], has_entries(standing="drained"))
+        assert_that({one.name for one in before.iterdir()}, equal_to({"lock"}))
+
+    def check_failed_start(self, action, status):
+        nodes = self.begin("'FLIP_RESTART' in os.environ", action)
+        runs = len(nodes.runs())
+        request(nodes.workplace.control("flip1"), "restart", timeout=60)
+        nodes.nodes["flip1"].wait(30)
+        ran = [(one.event, one.datum) for one in nodes.runs()[runs:] if one.node == "flip1"]
+        held = self.before["systems"]["ip"]["held"]
+        assert_that(ran, equal_to([("down", one) for one in held]), nodes.logged("flip1"))
+        assert_that(nodes.nodes["flip1"].wait(0), equal_to(status))
+
+    def test_file_is_damaged_after_the_check(self):
+        """The new process releases what the old one has kept."""
+        self.check_failed_start("open(sys.orig_argv[-3], 'w').close()", 2)
+
+    def test_socket_is_taken_after_the_check(self):
+        """It does so even if the node itself has started."""
+        self.check_failed_start("open(os.path.dirname(__file__) + '/../flip1/control', 'w')", 1)
 
     def test_stopped_while_loading(self):
         """SIGTERM between the two runs is not lost, and does not leave resources behind."""
