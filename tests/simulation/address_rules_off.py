@@ -169,7 +169,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "H-failback": Rule(
         "A returning node waits if `failback` requires it.",
-        [(Failback, "_keep_out", nothing)],
+        [(Failback, "_impose", nothing)],
         _kept_out,
     ),
     "G-undo": Rule(

@@ -9,9 +9,11 @@ from flip.kernel.interface import AddAddress
 from flip.membership.roster import Roster
 from flip.programs.call import Hook, HookCall
 from flip.reconciler.decision import Step
+from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants.owners import Exclusive
 from flip.simulation.invariants.state_hooks import state_hook_mismatches
 from flip.simulation.world import Violation
+from flip.wire.eligibility import ExclusionCause
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, system
 from tests.simulation.rule import nothing
 from tests.simulation.test_address_invariants import address, story
@@ -127,6 +129,40 @@ class FailbackTests(PlantedFaultCase):
         world = self.begin(system(failback="manual", exclusive=True))
         world["flip1"].kill()
         self.await_holdings(world, {"flip": {ONE, TWO}, "flip1": set(), "flip2": set()})
+
+
+class DrainTests(PlantedFaultCase):
+    def drained(self, target):
+        world = self.begin(system())
+        schedule_faults(world, [read(f"drain {target}@6")])
+        world.run(2)
+        return world
+
+    def with_systems(self, **systems):
+        description = system()
+        found = description["cluster"]["system"]
+        description["cluster"]["system"] = {
+            name: found["ip"] | {"data": data} for name, data in systems.items()
+        }
+        for id in ("flip", "flip1"):
+            description["servers"][id]["systems"] = [*systems]
+        return description
+
+    def assert_required(self, name):
+        self.world.run(2)
+        eligibility = self.world["flip1"].running_node.parts.reconciler.eligibility
+        eligibility.remove(ExclusionCause.DRAINED, name)
+        self.assert_violated(f"flip1 was drained for {name}", self.world.run, 1)
+
+    def test_added_to_a_drained_node(self):
+        self.drained("flip1")
+        self.change(self.with_systems(ip=[TWO, ONE], job=["x"]))
+        self.assert_required("job")
+
+    def test_renamed(self):
+        self.drained("flip1/ip")
+        self.change(self.with_systems(vips=[TWO, ONE], job=["x"]))
+        self.assert_required("vips")
 
 
 class ServedTests(PlantedFaultCase):

@@ -208,7 +208,11 @@ class ChangingTests(SynchronousTestCase):
         kinds = {fault.kind for schedule in schedules for fault in schedule.parsed}
         wanted = {"apply", "reload", "deploy", "rotate", "confirm-down", "restart-empty"}
         assert_that(wanted - kinds, empty())
-        pair = next(one for one in schedules if "witness" in one.config and "3-more" in one.files)
+        pair = next(
+            one
+            for one in schedules
+            if "witness" in one.config and str(one.faults).count("confirm-down") == 2
+        )
         worlds = []
         play(pair, worlds.append)
         assert_that(worlds[0].base.era, equal_to(1))

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from functools import partial
+from itertools import pairwise
 
 from flip.config import Config
+from flip.config.resources import slots
 from flip.config.values import Check
 from flip.programs.runner import HookCall
 from flip.simulation.health import misjudged_penalty, true_health, unimpaired
@@ -104,7 +106,9 @@ class FailureDetected(Invariant):
 class DrainHonoured(Invariant):
     """`flip drain`: a drained node advertises that it is drained, even after a restart.
 
-    An undrained node does not. Nothing is required of a node that has lost its disk.
+    An undrained node does not. A drain of the whole node covers the systems that it gets later, and
+    a drain of one system covers a new one that takes over any of its resources. Nothing is required
+    of a node that has lost its disk.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -117,11 +121,9 @@ class DrainHonoured(Invariant):
             return
         self._next = now + LOOK
         for machine in self.world.machines.values():
-            for name, drained in machine.told.items():
-                state = machine.standing(name)
-                if name not in machine.config.me.systems:
-                    continue
-                if machine.running and (
+            for name in machine.config.me.systems if machine.told and machine.running else ():
+                drained, state = self._expected(machine, name), machine.standing(name)
+                if drained is not None and (
                     state < EligibilityState.DRAINED
                     if drained
                     else state is EligibilityState.DRAINED
@@ -130,6 +132,29 @@ class DrainHonoured(Invariant):
                     raise self.violated(
                         f"{machine.id} was {command} for {name} but reports {state.name}"
                     )
+
+    def _expected(self, machine: Machine, name: str) -> bool | None:
+        """Return whether acknowledged commands have drained a system; None if that is open."""
+        if name in machine.told:
+            return machine.told[name]
+        wanted = (one for one, drained in machine.drained.items() if drained)
+        if machine.drained_node and all(map(machine.told.get, wanted)):
+            return True
+        return True if name not in machine.drained and self._inherits(machine, name) else None
+
+    def _inherits(self, machine: Machine, name: str) -> bool:
+        """Return whether a system came to a machine with resources of one that was drained."""
+        for after, before in pairwise(reversed(self.truth.configs.periods(machine))):
+            if name not in before.config.me.systems:
+                taken = {one.resource for one in slots(after.config.systems[name])}
+                return any(
+                    machine.told.get(old)
+                    and machine.obeyed[old] < after.since
+                    and any(one.resource in taken for one in slots(before.config.systems[old]))
+                    for old in before.config.me.systems
+                    if old not in after.config.me.systems
+                )
+        return False
 
 
 class NoNeedlessMove(Invariant):

@@ -21,6 +21,7 @@ MOST = 3  # maximum number of changes per schedule
 CALM = 0.4  # share of the schedules that keep at most two other faults
 STALE = 0.2  # share of the changes that do not increment `config_version`
 DISASTERS = 0.08  # share of consensus schedules in which at least half are confirmed down
+DRAINS = 0.5  # share of the schedules with a second system in which a whole node is drained
 TRIES = 20  # attempts to find a change that the cluster accepts
 AFTER = 1.5  # minimum seconds from the last change to the end of the faults
 SPARE = "eth1"  # the second interface of every machine
@@ -52,6 +53,9 @@ def changing(rng: random.Random, schedule: Schedule, *, consensus: bool = False)
             files[name] = description
             faults = (*faults, f"{_method(rng, what) if consensus else 'rollout'} {name}@{at}")
     duration = max(schedule.duration, round(moments[-1] + AFTER, 2))
+    if any(name.endswith("-system") for name in files) and rng.random() < DRAINS:
+        holders = [id for id, server in schedule.config["servers"].items() if "systems" in server]
+        faults = (*faults, f"drain {rng.choice(holders)}@0.4-{duration}")
     fitting = tuple(_tolerable(faults, (schedule.config, *files.values())))
     return replace(schedule, faults=fitting, files=files, duration=duration)
 
