@@ -141,6 +141,8 @@ class ResourceTable:
         for datum, holding in list(self.holdings.items()):
             stays = datum in configured
             holding.cleaning = holding.cleaning and stays
+            if not alike or before.type != system.type:
+                holding.stop_waiting()  # a new hook may work, and peers may now be waiting for it
             if holding.phase is None:
                 if not stays and holding.running is None:
                     holding.stop_waiting()

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from flip.allocation import Move, Plan, moves
 from flip.config.resources import resource_of, slots
+from flip.exclusive.lease import kept
 from flip.log import few
 from flip.reconfiguration.assumptions import forecast_of
 from flip.reconfiguration.effects import LISTED, Proposal, missing_voters
@@ -153,6 +154,13 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
             known = answer is not None and any(one.system == name for one in answer.unservable)
             if outlook.state >= EligibilityState.FAILING > state and not known:
                 yield f"{id} would be ineligible for {name}: {outlook.reason}"
+        absent = [id for id in change.before.servers if id not in change.present]
+        if system.fenced and absent:
+            wait = max((kept(one.lease) for one in change.before.systems.values()), default=0.0)
+            yield (
+                f"{name}: {few(sorted(system.fenced), LISTED)} is unserved for up to {wait:.0f} s,"
+                f" until its former lease has expired, because {few(absent)} is not running"
+            )
         slow = slow_hooks(change, forecasts, name)
         for event in sorted({event for event, _ in slow}):
             reasons = (why for (of, _), one in slow.items() if of == event for why in one.values())

@@ -93,6 +93,9 @@ class Truth(WorldObserver):
         self.latest, end = self.world.now, self.world.now + LIMIT
         while self.world.now < min(self.latest + QUIET, end):
             self.world.run(1)
+            running = (one.config for one in self.world.machines.values() if one.running)
+            if any(system.fenced for config in running for system in config.systems.values()):
+                self.latest = self.world.now
 
 
 def with_failback(file, milliseconds):

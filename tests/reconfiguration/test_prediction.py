@@ -147,6 +147,22 @@ class PlacementTests(PredictionCase):
         confirm(world, "n0", "n2")
         assert_that(self.preview(exclusive)["refusals"], empty())
 
+    def test_rename_waits_for_a_lease(self):
+        world = self.running(with_system(larger(3, 3), exclusive=True))
+        world["n2"].reboot()
+        world.run(15)
+        warning = contains_string("is unserved for up to 6 s")
+        assert_that(self.preview(renamed(self.file))["doubts"], has_item(warning))
+
+    def test_failing_replica_becomes_the_owner(self):
+        """It gives way at once, and not only after its backoff."""
+        world = self.running(with_system(larger(3, 1), type="replicate", alive_attempts=1))
+        world["n0"].failing.add(("alive", "d0"))
+        self.restart("n0")
+        world.run(12)
+        self.apply(with_system(self.file, type="failover"))
+        self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()}, 2)
+
     def test_released_signature(self):
         """`effects.outages` still takes the claims without their owners."""
         config = self.running().base
