@@ -129,6 +129,10 @@ class _Rehearsal:
         if self._candidates(health).way is PlacementMode.STAY:  # the first to acquire keeps it
             contested = not self._topology.single_owner and not all(self._kept.values())
             certain = certain and not detours and not contested
+        # A node that recovers defers failback only if it sees a peer serving at that moment.
+        recovering = (id for id in health if self._gossiped(id).state >= EligibilityState.FAILING)
+        deferring = any(health[id].state is EligibilityState.RETURNED for id in recovering)
+        certain = certain and not (deferring and not all(self._kept.values()))
         owners = self._place(health)
         while (id := self._quarantined(owners, health)) is not None:
             detours.update(self._displaced(owners))
@@ -177,8 +181,7 @@ class _Rehearsal:
         before, name = self._change.before, self._name
         options = []
         for id, final in settled.items():
-            record = self._change.records.get(id)
-            states = {final, NodeHealth(standing(record, name), penalties(record).get(name, 0))}
+            states = {final, self._gossiped(id)}
             if id not in before.servers_of(name) and self._system.checks:
                 states.add(NodeHealth(EligibilityState.UNKNOWN, 0))
             options.append(states)
@@ -188,6 +191,10 @@ class _Rehearsal:
         elif count > 1 and any(self._kept.values()):
             for some in product(*options):
                 yield from self._displaced(self._place(dict(zip(settled, some, strict=True))))
+
+    def _gossiped(self, id: str) -> NodeHealth:
+        record = self._change.records.get(id)
+        return NodeHealth(standing(record, self._name), penalties(record).get(self._name, 0))
 
     def _displaced(self, owners: Owners) -> Iterator[tuple[str, str]]:
         for datum, ids in self._kept.items():
