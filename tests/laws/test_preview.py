@@ -145,11 +145,12 @@ def replace_programs(world, before, after):
     if not programs[1] <= programs[0]:
         for machine in world.machines.values():
             machine.hook_time = Uniform(0.005, 0.04)
+    old, new = (
+        {datum: (one.alive, one.provider) for one in config.systems.values() for datum in one.data}
+        for config in (before, after)
+    )
     for machine in world.machines.values():
-        for name, system in before.systems.items():
-            new = after.systems.get(name, system)
-            if (new.alive, new.provider) != (system.alive, system.provider):
-                machine.failing -= {("alive", datum) for datum in system.data}
+        machine.failing -= {("alive", datum) for datum in new if new[datum] != old.get(datum)}
 
 
 def play(seed):
@@ -168,7 +169,11 @@ def compare(rng, world, before, file):
     slow = rng.random() < 0.3 and not any(one.exclusive for one in before.systems.values())
     for machine in world.machines.values() if slow else ():
         machine.hook_time = Uniform(SLOW, SLOW)
-    world.run(states.STABLE + 6 * slow)
+    world.run(states.STABLE - 3)
+    if rng.random() < 0.15 and all(one.provider for one in before.systems.values()):
+        for machine in rng.sample([*world.machines.values()], rng.choice([1, len(before.servers)])):
+            machine.stack.set_link("eth0", up=False)
+    world.run(3 + 6 * slow)
     prepare_hosts(rng, world, before, after)
     running = [id for id, machine in world.machines.items() if machine.running]
     id = rng.choice([one for one in running if one in after.servers] or running)
