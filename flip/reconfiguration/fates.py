@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from itertools import product
 from typing import NamedTuple
 
 from flip.allocation.preferences import wishes
 from flip.allocation.topology import TOPOLOGIES, Division
+from flip.config.resources import system_origins
 from flip.guard.running import grace
 from flip.log import few
 from flip.reconciler.candidates import (
@@ -101,6 +102,10 @@ class _Rehearsal:
         self._change, self._name = change, name
         self._system = system = change.settled.systems[name]
         self._servers = change.settled.servers_of(name)
+        self._origins: Collection[str] = (name,)  # the systems whose history it continues
+        if name not in change.before.systems:
+            found = system_origins(change.before.systems, change.settled.systems)
+            self._origins = found[name] or (name,)
         self._topology = TOPOLOGIES[system.type]
         self._wishes = wishes(change.settled, name)
         ids = change.staying(change.settled, name)
@@ -125,14 +130,7 @@ class _Rehearsal:
             return paralysed
         health = self._settled_health()
         detours = {*self._detours(health)}
-        certain = all(id in self._change.answers for id in self._outlooks)
-        if self._candidates(health).way is PlacementMode.STAY:  # the first to acquire keeps it
-            contested = not self._topology.single_owner and not all(self._kept.values())
-            certain = certain and not detours and not contested
-        # A node that recovers defers failback only if it sees a peer serving at that moment.
-        recovering = (id for id in health if self._gossiped(id).state >= EligibilityState.FAILING)
-        deferring = any(health[id].state is EligibilityState.RETURNED for id in recovering)
-        certain = certain and not (deferring and not all(self._kept.values()))
+        certain = self._is_determined(health, moving=bool(detours))
         owners = self._place(health)
         while (id := self._quarantined(owners, health)) is not None:
             detours.update(self._displaced(owners))
@@ -147,6 +145,25 @@ class _Rehearsal:
         # After a timeout, the node's quarantine races with the lease watchdog's longer attempts.
         certain = certain and not (self._system.exclusive and self._slow and unserved)
         return Fate(acquired, frozenset(detours), certain, unserved)
+
+    def _is_determined(self, health: Mapping[str, NodeHealth], *, moving: bool) -> bool:
+        """Return whether the final placement is independent of timing and of silent nodes.
+
+        :param moving: whether an intermediate placement may move a data point.
+        """
+        if not all(id in self._change.answers for id in health):
+            return False
+        vacant = not all(self._kept.values())
+        changes = [(self._gossiped(id), one) for id, one in health.items()]
+        if self._candidates(health).way is PlacementMode.STAY:  # the first to acquire keeps it
+            racing = not self._topology.single_owner or any(old != new for old, new in changes)
+            return not (moving or (vacant and racing))
+        # A node that recovers defers failback only if it sees a peer serving at that moment.
+        recovers = any(
+            old.state >= EligibilityState.FAILING > new.state or old.penalty > new.penalty
+            for old, new in changes
+        )
+        return not (self._system.failback and recovers and (vacant or moving))
 
     def _paralysed(self) -> Fate | None:
         """Return the fate if no node could acquire anything, for lack of leases or of quorum."""
@@ -194,7 +211,11 @@ class _Rehearsal:
 
     def _gossiped(self, id: str) -> NodeHealth:
         record = self._change.records.get(id)
-        return NodeHealth(standing(record, self._name), penalties(record).get(self._name, 0))
+        states = (
+            NodeHealth(standing(record, name), penalties(record).get(name, 0))
+            for name in self._origins
+        )
+        return max(states)
 
     def _displaced(self, owners: Owners) -> Iterator[tuple[str, str]]:
         for datum, ids in self._kept.items():

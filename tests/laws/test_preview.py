@@ -136,15 +136,17 @@ def prepare_hosts(rng, world, before, after):
                     machine.ailing.fails.add(f"{name}/{check.name}")
 
 
-def replace_programs(world, before, after):
-    """Make a different program quick and working, which is all that a preview can assume."""
-    programs = [
-        {(one.alive, one.down, one.provider) for one in config.systems.values()}
+def may_be_slow(before, after):
+    """Return whether slow hooks let the cluster start, and all of them run before the change."""
+    old, new = (
+        {(one.alive, one.down) for one in config.systems.values() if one.provider is None}
         for config in (before, after)
-    ]
-    if not programs[1] <= programs[0]:
-        for machine in world.machines.values():
-            machine.hook_time = Uniform(0.005, 0.04)
+    )
+    return new <= old and not any(one.exclusive for one in before.systems.values())
+
+
+def replace_programs(world, before, after):
+    """Make a different program work, which is all that a preview can assume."""
     old, new = (
         {datum: (one.alive, one.provider) for one in config.systems.values() for datum in one.data}
         for config in (before, after)
@@ -166,7 +168,7 @@ def play(seed):
 
 def compare(rng, world, before, file):
     truth, after = Truth(world), validated(file)
-    slow = rng.random() < 0.3 and not any(one.exclusive for one in before.systems.values())
+    slow = rng.random() < 0.3 and may_be_slow(before, after)
     for machine in world.machines.values() if slow else ():
         machine.hook_time = Uniform(SLOW, SLOW)
     world.run(states.STABLE - 3)
