@@ -98,6 +98,12 @@ def names(before, after):
     }
 
 
+def peers(file, name):
+    """Return what determines which nodes serve a system while another one is away."""
+    listing = {id: name in changes.listed(one) for id, one in file["servers"].items()}
+    return listing, file.get("quorum"), file.get("witness")
+
+
 def twin_of(state, world, file):
     """Return a started cluster with the new file, the recorded placement and the same faults."""
     twin, renamed = World(file, state.seed), names(state.file, file)
@@ -241,11 +247,11 @@ def play(seed):
         if world[watched].node is node:
             started, fresh = (at_start(one.file, seed, watched) for one in (state, change))
             faults += derived.stale(started, before, derived.snapshot(node), fresh)
-        excluded = {(id, renamed[name], cause) for id, name, cause in excluded}
-        if any(state.file.get(one) != change.file.get(one) for one in ("quorum", "witness")) or (
-            state.file["servers"].keys() != change.file["servers"].keys()
-        ):
-            excluded = set()  # the twin may have had no quorum while a node was away
+        excluded = {
+            (id, renamed[name], cause)
+            for id, name, cause in excluded
+            if peers(state.file, name) == peers(change.file, renamed[name])
+        }
         with closing(twin_of(state, world, change.file)) as twin:
             twin.run(world.now)
             faults += outdated_timers(world, twin)
