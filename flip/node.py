@@ -48,6 +48,7 @@ from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
 from flip.reconciler.guard_supervisor import GuardSupervisor, guards_of
 from flip.reconciler.hook_retries import resumed_late
+from flip.reconciler.lifecycle import Departure
 from flip.reconciler.notify_scripts import NotifyScriptRunner
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import RetryPolicy
@@ -441,4 +442,5 @@ class Node(OrderedService):
         message = f"{prefix}: this process started later, so it releases its resources and exits"
         self._alarms.set(AlarmCode.DUPLICATE_ID, message)
         self.shutdown.policy = RetryPolicy.BOUNDED  # it is mute, so its claims protect nothing
-        Deferred.fromCoroutine(self.shutdown.release()).addBoth(lambda _: self._failed())
+        released = self.shutdown.release(Departure.DUPLICATE)
+        Deferred.fromCoroutine(released).addBoth(lambda _: self._failed())

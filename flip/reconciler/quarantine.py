@@ -10,46 +10,86 @@ another one back. While peers serve, time alone therefore never ends a quarantin
 - The provider's dry run, which is invisible to clients, stops failing.
 - A health check or link recovers. Each counts only once, because a flapping check says nothing
   about a failing hook.
-- The node restarts, unless the previous runs ended in quarantine too. The journal records this,
-  because a node in a restart loop would otherwise cause an outage on every start.
+- The node is stopped and started, unless the previous runs ended in quarantine too. The journal
+  records this, because a node in a restart loop would otherwise cause an outage on every start.
+  `flip restart` changes nothing.
 - The hook program or its configuration changes.
 - An operator runs `flip retry`.
 - `alive` succeeds after all, because all nodes are candidates when all have failed.
+
+`flip.reconciler.quarantine_states` has the transitions. This module feeds them and applies them.
 """
 
 from __future__ import annotations
 
 import math
 import os
-from collections.abc import Callable, Iterable
-from functools import cached_property
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import NamedTuple
 from zlib import crc32
 
+from msgspec import field
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.config import System
+from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER
+from flip.config.resources import system_origins
 from flip.errors import HookFailed
 from flip.journal.journal import EventDetails, Held, Journal, QuarantineRecord
 from flip.log import Logger
+from flip.process.memories import Memory
+from flip.programs.call import Hook
 from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.deadline_timer import DeadlineTimer
 from flip.reconciler.eligibility import Eligibility, Exclusion
+from flip.reconciler.quarantine_states import (
+    CALM,
+    Claims,
+    DryRun,
+    Event,
+    Free,
+    GaveUp,
+    Input,
+    Quarantined,
+    Resolved,
+    Started,
+    State,
+    Tick,
+    deadline,
+    step,
+)
 from flip.reconciler.resource_table import ResourceTable
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 
-CALM = 60.0  # seconds of holding resources without failure that count as stable
 LOSSES = 3  # disappearances of a data point, each within `CALM` of the last, before quarantine
 BRIEF = 1.5  # seconds within which disappearances count as one, as in a network restart
-SOONEST = 1.0  # minimum seconds between reviews of a quarantine
-LONGEST = 64  # maximum backoff, in multiples of `retry_after`
-PROVEN, DISTRUSTED = 1, -2  # trust levels; at or below DISTRUSTED, quarantine survives a restart
+HOLDING_HOOKS = "alive", "down", "verify"  # no other program can be the cause of a quarantine
 
 Trial = Callable[[str], Deferred[None]]  # a dry run of acquiring a data point
 
 _log = Logger()
+
+
+class QuarantineMemory(Memory, frozen=True):
+    """The attributes of `Quarantine` that have these names."""
+
+    lasting = True
+    state: State = State()
+    version: int = 0
+    given_up: dict[str, str] = field(default_factory=dict)
+    losses: dict[str, tuple[int, float]] = field(default_factory=dict)
+
+
+class QuarantineHistory(NamedTuple):
+    """A system's failures, and the configuration under which they occurred."""
+
+    memory: QuarantineMemory
+    system: System
+    hooks: Mapping[str, Hook]
 
 
 class Quarantine:
@@ -66,29 +106,38 @@ class Quarantine:
         cluster_view: ClusterView,
         journal: Journal,
     ) -> None:
+        self.state = State()
         self.given_up: dict[str, str] = {}
         self._resource_table = resource_table
         self._clock = clock
         self._eligibility = eligibility
         self._cluster_view = cluster_view
         self._journal = journal
-        self._cause: ExclusionCause | None = None
-        self._earned = False  # entitled to one retry
-        self._trying = False  # that retry is in progress
-        self._failed: set[str] = set()
-        self._nothing_held = False  # at the start of the quarantine, so any hold is a recovery
-        self._reviews = 0  # reviews since the quarantine began or the failed claims were dropped
-        self._still_claimed = False  # a failed data point is still claimed
+        self._name = resource_table.system.name
+        self._system, self._hooks = resource_table.system, resource_table.hooks
+        self._version = _checksum(self._system, self._hooks)
         self._unfit: dict[Exclusion, str] = {}  # health checks and links, as of the last pass
-        self._recovered_causes: set[Exclusion] = set()  # that ended a quarantine since last stable
         self._losses: dict[str, tuple[int, float]] = {}  # consecutive count, latest time
         self._trial: Trial | None = None
-        self._dry_run_failed: bool | None = (
-            None  # whether the dry run failed; None before the first
-        )
-        self._stopped = False
-        self._review_timer: IDelayedCall | None = None
-        self._stability_timer: IDelayedCall | None = None
+        self._resumed = False
+        self._timer = DeadlineTimer(clock, self._tick)
+
+    @property
+    def alarm(self) -> str:
+        """The alarm message; empty unless this node is quarantined."""
+        stage = self.state.stage
+        return self._describe(stage.cause.message) if isinstance(stage, Quarantined) else ""
+
+    @property
+    def lasts(self) -> bool:
+        """True if this node is quarantined and no automatic retry is pending."""
+        return isinstance(self.state.stage, Quarantined) and not self.state.stage.earned
+
+    @property
+    def attempts(self) -> int:
+        """The number of consecutive `alive` failures after which peers take over."""
+        retrying = isinstance(self.state.stage, Free) and self.state.stage.retrying
+        return 1 if retrying else self._system.alive_attempts
 
     def try_with(self, trial: Trial) -> None:
         """Set the dry run, which fails with `HookFailed` if a data point could not be held."""
@@ -99,67 +148,74 @@ class Quarantine:
 
         :param recorded: the journal's records for this system from the previous run.
         """
-        if self._trust == 0 and any(held.phase is Phase.HELD for held in recorded):
-            self._trust = PROVEN
-        elif self._trust <= DISTRUSTED:
-            self._begin_quarantine(
-                ExclusionCause.ALIVE_FAILED, "the alive hook failed repeatedly in previous runs"
-            )
+        if not self._resumed:
+            level, version = self._journal.trust(self._name)
+            trust = level if version == self._version else max(0, level)
+            self.state = replace(self.state, trust=trust)
+            held = any(one.phase is Phase.HELD for one in recorded)
+            self._feed(Started(held), "the alive hook failed repeatedly in previous runs")
+
+    def memory(self) -> QuarantineMemory:
+        """Return the state for the next run."""
+        recently = self._clock.seconds() - CALM
+        losses = {datum: one for datum, one in self._losses.items() if one[1] > recently}
+        return QuarantineMemory(self.state, self._version, dict(self.given_up), losses)
+
+    def resume(self, memory: QuarantineMemory) -> None:
+        """Continue the previous run's state, under the present configuration."""
+        self.state = step(memory.state, Event.RESTARTED, self._clock.seconds())
+        self._version, self._resumed = memory.version, True
+        self.given_up, self._losses = dict(memory.given_up), dict(memory.losses)
+        if isinstance(self.state.stage, Quarantined):
+            self._eligibility.add(self.state.stage.cause, (self._name,))
+        self.switch()
+
+    def history(self) -> QuarantineHistory:
+        """Return the state for the systems that a change makes of this one."""
+        return QuarantineHistory(self.memory(), self._system, self._hooks)
+
+    def inherit(self, history: QuarantineHistory | None) -> None:
+        """Start in a new reconciler, with its entry of `inheritances`."""
+        if history is None:
+            self.start(())
+        else:
+            memory, self._system, self._hooks = history
+            self.resume(memory)
 
     def switch(self) -> None:
-        """Apply the resource table's new configuration; changed hooks end the quarantine."""
-        configured = self._system.points
-        self.given_up = {one: why for one, why in self.given_up.items() if one in configured}
-        self._failed = {one for one in self._failed if one in configured}
-        before = self.__dict__.pop("_version", None)
-        if self._cause is not None and before is not None and self._version != before:
-            self._end_quarantine("the hook or its configuration changed")
+        """Apply the resource table's new configuration."""
+        system, hooks = self._resource_table.system, self._resource_table.hooks
+        if not system.data:
+            return  # it is being emptied, and its successor inherits the state
+        outlasts = self.outlasts(system, hooks)
+        self._system, self._hooks, self._version = system, hooks, _checksum(system, hooks)
+        self.given_up = {one: why for one, why in self.given_up.items() if one in system.points}
+        self._become(self.state if outlasts else self._step(Event.HOOKS_CHANGED))
+
+    def outlasts(self, system: System, hooks: Mapping[str, Hook]) -> bool:
+        """Return whether the failures so far would also have occurred with this configuration."""
+        failed = [one for one in self._failed(self._system) if one in system.points]
+        return (
+            system.type in ONE_OWNER
+            and _checksum(self._system, self._hooks) == self._version
+            and _checksum(self._system, self._hooks, failed) == _checksum(system, hooks, failed)
+        )
 
     def retire(self) -> None:
-        """End the quarantine because a new reconciler is replacing this system's.
-
-        The new reconciler would never remove an exclusion that this one added.
-        """
-        self._end_quarantine("the system was reconfigured")
+        """Withdraw the exclusion, because a new reconciler is replacing this system's."""
+        if isinstance(self.state.stage, Quarantined):
+            self._eligibility.remove(self.state.stage.cause, self._name)
+        self.state = replace(self.state, stage=Free())
 
     def stop(self) -> None:
-        """Cancel all timers."""
-        self._stopped = True
-        for call in (self._review_timer, self._stability_timer):
-            if call is not None:
-                call.cancel()
-        self._review_timer = self._stability_timer = None
-
-    @property
-    def _system(self) -> System:
-        return self._resource_table.system
-
-    @property
-    def alarm(self) -> str:
-        """The alarm message; empty unless this node is quarantined."""
-        if self._cause is None:
-            return ""
-        what = self._cause.message
-        return f"{self._system.name}: {what}, so other nodes take over; {self._outlook()}"
-
-    @property
-    def lasts(self) -> bool:
-        """True if this node is quarantined and no automatic retry is pending."""
-        return self._cause is not None and not self._earned
-
-    @property
-    def attempts(self) -> int:
-        """The number of consecutive `alive` failures after which peers take over."""
-        return 1 if self._trying else self._system.alive_attempts
+        """Cancel the timer."""
+        self._timer.stop()
 
     def gave_up(self, datum: str, error: str) -> None:
         """Enter quarantine after too many `alive` failures, if a peer can take over."""
-        if not self._can_yield():
-            return
-        if self._cause is None:
-            self._distrust()
-            self._begin_quarantine(ExclusionCause.ALIVE_FAILED, "the alive hook failed repeatedly")
-        self.given_up[datum] = error
+        if self._can_yield():
+            self.given_up[datum] = error
+            self._feed(GaveUp(ExclusionCause.ALIVE_FAILED, datum, self._holds_any()))
 
     def lost(self, datum: str) -> None:
         """Record that a held resource disappeared and is being restored.
@@ -173,205 +229,164 @@ class Quarantine:
             return
         times = times + 1 if now - last < CALM else 1
         self._losses[datum] = times, now
-        self._reset_stability()
-        if times >= LOSSES and self._cause is None and self._can_yield():
-            self._distrust()
+        self._feed(Event.VANISHED)
+        if times >= LOSSES and isinstance(self.state.stage, Free) and self._can_yield():
             self.given_up[datum] = f"disappeared {times} times"
-            self._begin_quarantine(ExclusionCause.VANISHING, f"{datum} disappeared {times} times")
-
-    def _can_yield(self) -> bool:
-        """Return whether a peer could take over this node's data points."""
-        return self._system.type in ONE_OWNER and not self._cluster_view.alone(self._system.name)
+            vanishing = GaveUp(ExclusionCause.VANISHING, datum, self._holds_any())
+            self._feed(vanishing, f"{datum} disappeared {times} times")
 
     def forgive(self) -> None:
         """End the quarantine and clear the failure history, at an operator's request."""
-        self._trust = 0
-        self._recovered_causes.clear()
         self._losses.clear()
-        self._end_quarantine("'flip retry'")
+        self._feed(Event.FORGIVEN)
 
     def update(self) -> None:
         """Check for stability and for evidence of recovery; call once per pass."""
-        before, self._unfit = self._unfit, self._eligibility.unhealthy(self._system.name)
-        for what in sorted(before.keys() - self._unfit.keys() - self._recovered_causes):
-            # The same fault may also have caused the hook failures.
-            if self._cause is not None:
-                self._recovered_causes.add(what)
-                self._end_quarantine(f"resolved: {before[what]}")
-        holds = Phase.HELD in self._resource_table.claims().values()
-        if self._cause is None:
-            if not holds:
-                self._reset_stability()
-            elif self._stability_timer is None and (self._trust < PROVEN or self._trying):
-                self._stability_timer = self._clock.callLater(CALM, self._mark_stable)
-        elif self._cause is ExclusionCause.ALIVE_FAILED:
-            up = (self._holds(datum) for datum in self._failed if datum not in self.given_up)
-            if any(up) or (self._nothing_held and holds):
-                self._end_quarantine("the alive hook succeeded")
-            else:
-                self._failed.update(self.given_up)
-                if self._trial is not None and self._dry_run_failed is None:
-                    self._try(self._trial)
-                self._restart_review_once_released()
+        before, self._unfit = self._unfit, self._eligibility.unhealthy(self._name)
+        for one in sorted(before.keys() - self._unfit.keys()):
+            self._feed(Resolved(f"{one.cause.name} {one.subject}", before[one]))
+        failed = self._failed(self._resource_table.system)
+        regained = any(self._holds(one) for one in failed if one not in self.given_up)
+        claimed = any(map(self._claims, failed))
+        self._feed(Claims(self._holds_any(), regained, claimed, self._trial is not None))
 
-    def _restart_review_once_released(self) -> None:
-        """Restart the review timer once the failed data points are free for peers to acquire."""
-        before, self._still_claimed = self._still_claimed, any(map(self._claims, self._failed))
-        if before and not self._still_claimed and self._review_timer is not None:
-            self._review_timer.cancel()
-            self._review_timer, self._reviews = None, 0
-            self._schedule_review()
-
-    @property
-    def _trust(self) -> int:
-        """The trust level: `PROVEN` after a stable period, minus one per quarantine since."""
-        known = self._journal.trust(self._system.name)
-        # Failures of other hooks, or under a different configuration, do not count.
-        return known.level if known.level >= 0 or known.version == self._version else 0
-
-    @_trust.setter
-    def _trust(self, level: int) -> None:
-        if level != self._trust:
-            trust = QuarantineRecord(level, self._version if level < 0 else 0)
-            self._journal.remember_trust(self._system.name, trust)
-
-    @cached_property
-    def _version(self) -> int:
-        """A checksum that changes with the hook programs and their configuration."""
-        system, version = self._system, 0
-        configs = (system.config, *(point.config for point in system.special.values()))
-        hooks = self._resource_table.hooks.values()
-        programs = ((path, _stamp(path)) for hook in hooks for path in hook.argv)
-        arguments = (hook.arguments for hook in hooks if hook.arguments is not None)
-        for one in (system.hook_timeout, *configs, *programs, *arguments):
-            version = crc32(repr(one).encode(errors="backslashreplace"), version)
-        return version
-
-    def _distrust(self) -> None:
-        self._earned = self._trust >= PROVEN
-        self._trust -= 1
-
-    def _mark_stable(self) -> None:
-        self._stability_timer = None
-        self._trust = PROVEN
-        self._trying = False
-        self._recovered_causes.clear()
-
-    def _reset_stability(self) -> None:
-        """Cancel the stability timer, because a resource was lost or none is held."""
-        if self._stability_timer is not None:
-            self._stability_timer.cancel()
-            self._stability_timer = None
-
-    def _begin_quarantine(self, cause: ExclusionCause, what: str) -> None:
-        self._reset_stability()
-        self._cause, self._trying, self._still_claimed = cause, False, False
-        self._reviews, self._dry_run_failed = 0, None
-        self._failed = set(self.given_up)
-        self._nothing_held = not any(map(self._holds, self._resource_table.holdings))
-        text = (
-            f"{self._system.name}: {what}, so other nodes take over; {self._outlook()}"
-            " (run 'flip retry' to make it eligible now)"
-        )
-        _log.error("{text}", text=text)
-        self._journal.note_event("gave-up", text, EventDetails(self._system.name))
-        self._eligibility.add(cause, (self._system.name,))
-        self._schedule_review()
-
-    def _outlook(self) -> str:
-        if self._earned:
-            return f"this node retries once after {self._system.retry_after:g} s"
-        return "this node is quarantined until there is evidence of recovery"
-
-    def _end_quarantine(self, why: str) -> None:
-        if self._cause is None:
-            return
-        cause, self._cause, self._earned = self._cause, None, False
-        if self._review_timer is not None:
-            self._review_timer.cancel()
-            self._review_timer = None
-        self.given_up.clear()
-        text = f"{self._system.name}: quarantine ended ({why})"
-        _log.info("{text}", text=text)
-        self._journal.note_event("let-in", text, EventDetails(self._system.name))
-        self._eligibility.remove(cause, self._system.name)
-
-    def _schedule_review(self) -> None:
-        if self._stopped or self._review_timer is not None:
-            return
-        pause = max(SOONEST, self._system.retry_after)
-        self._review_timer = self._clock.callLater(pause, self._review)
-
-    def _review(self) -> None:
-        self._review_timer = None
-        self._reviews += 1
-        before = self._version
-        del self._version  # invalidate the cached value
-        if self._version != before:
-            self._end_quarantine("the hook or its configuration changed")
-        elif self._trial is not None and self._dry_run_failed:
-            self._try(self._trial)
-        elif self._earned:
-            self._trying = True
-            self._end_quarantine("retrying once because this node was stable before")
-        elif self._is_steady():
-            self._end_quarantine("resources no longer disappear")
-        elif self._is_needed():
-            self._end_quarantine("no other node serves the failed resources")
+    def _tick(self, now: float) -> None:
+        stage, system = self.state.stage, self._resource_table.system
+        if isinstance(stage, Free):
+            self._become(step(self.state, Tick(system.retry_after, False, False, False), now))
+        elif (version := _checksum(self._system, self._hooks)) != self._version:
+            self._version = version
+            self._feed(Event.HOOKS_CHANGED)
         else:
-            self._schedule_review()
+            failed = self._failed(system)
+            lost = max(
+                (self._losses[one][1] for one in failed if one in self._losses), default=None
+            )
+            tick = Tick(
+                self._system.retry_after,
+                steady=all(map(self._holds, failed)) and (lost is None or now - lost >= CALM),
+                served=any(map(self._served, failed or system.data)),
+                disturbs=any(map(self._served, system.data)),
+            )
+            self._become(step(self.state, tick, now))
 
-    def _try(self, trial: Trial) -> None:
-        """Start a dry run; a success ends the quarantine only if the previous dry run failed."""
-        before, self._dry_run_failed = self._dry_run_failed, False
+    def _step(self, input: Input) -> State:
+        return step(self.state, input, self._clock.seconds())
 
-        def passed(_: None) -> None:
-            if before:
-                self._end_quarantine("a dry run succeeded")
+    def _feed(self, input: Input, what: str = "") -> None:
+        if (state := self._step(input)) != self.state:
+            self._become(state, what)
 
-        def failed(failure: Failure) -> None:
-            failure.trap(HookFailed)
-            self._dry_run_failed = True
-            if before and self._cause is not None:
-                self._schedule_review()
+    def _become(self, state: State, what: str = "") -> None:
+        """Apply a state.
 
-        trial(min(self._failed or self._system.data)).addCallbacks(passed, failed).addErrback(
-            lambda failure: _log.failure("unexpected error in a dry run", failure)
-        )
+        :param what: describes the failure in place of its cause, if a quarantine begins.
+        """
+        before, stage, self.state = self.state.stage, state.stage, state
+        record = QuarantineRecord(state.trust, self._version if state.trust < 0 else 0)
+        if record != self._journal.trust(self._name):
+            self._journal.remember_trust(self._name, record)
+        self._timer.set(deadline(state, self._system.retry_after))
+        if isinstance(before, Free) and isinstance(stage, Quarantined):
+            text = self._describe(what or stage.cause.message)
+            text += " (run 'flip retry' to make it eligible now)"
+            _log.error("{text}", text=text)
+            self._journal.note_event("gave-up", text, EventDetails(self._name))
+            self._eligibility.add(stage.cause, (self._name,))
+        elif isinstance(before, Quarantined) and isinstance(stage, Free):
+            self.given_up.clear()
+            text = f"{self._name}: quarantine ended ({stage.why})"
+            _log.info("{text}", text=text)
+            self._journal.note_event("let-in", text, EventDetails(self._name))
+            self._eligibility.remove(before.cause, self._name)
+        elif isinstance(before, Quarantined) and isinstance(stage, Quarantined):
+            running = stage.dry_run in (DryRun.FIRST, DryRun.REPEATED)
+            if running and stage.dry_run is not before.dry_run:
+                self._dry_run()
 
-    def _is_steady(self) -> bool:
-        """Return whether the resources that disappeared are still held and stable for `CALM`."""
-        now = self._clock.seconds()
-        return self._cause is ExclusionCause.VANISHING and all(
-            self._holds(datum) and now - self._losses[datum][1] >= CALM for datum in self._failed
-        )
+    def _describe(self, what: str) -> str:
+        outlook = f"this node retries once after {self._system.retry_after:g} s"
+        if self.lasts:
+            outlook = "this node is quarantined until there is evidence of recovery"
+        return f"{self._name}: {what}, so other nodes take over; {outlook}"
 
-    def _is_needed(self) -> bool:
-        """Return whether peers have had time to acquire the failed data points, and have not."""
-        if self._still_claimed or any(map(self._served, self._failed or self._system.data)):
-            return False
-        disturbs = any(map(self._served, self._system.data))
-        doublings = max(0, -self._trust - 1) if disturbs else 0
-        return self._reviews >= min(1 << doublings, LONGEST)
+    def _dry_run(self) -> None:
+        def failed(failure: Failure) -> Event:
+            if not failure.check(HookFailed):
+                _log.failure("unexpected error in a dry run", failure)
+            return Event.DRY_RUN_FAILED
+
+        system = self._resource_table.system
+        if self._trial is None or not system.data:
+            self._feed(Event.DRY_RUN_FAILED)
+            return
+        result = self._trial(min(self._failed(system) or system.data))
+        result.addCallbacks(lambda _: Event.DRY_RUN_PASSED, failed).addCallback(self._feed)
+
+    def _failed(self, system: System) -> list[str]:
+        """Return the data points of a system that caused the present quarantine."""
+        stage = self.state.stage
+        failed = stage.failed if isinstance(stage, Quarantined) else ()
+        return [one for one in failed if one in system.points]
+
+    def _can_yield(self) -> bool:
+        """Return whether a peer could take over this node's data points."""
+        return self._system.type in ONE_OWNER and not self._cluster_view.alone(self._name)
 
     def _served(self, datum: str) -> bool:
         """Return whether a peer that is not known to be unhealthy holds a data point."""
-        name = self._system.name
-        standings = self._cluster_view.standings(name)
-        holders = (
-            id
-            for id, phase in self._cluster_view.claims(name, datum).items()
-            if phase is Phase.HELD
-        )
+        standings = self._cluster_view.standings(self._name)
+        claims = self._cluster_view.claims(self._name, datum)
+        holders = (id for id, phase in claims.items() if phase is Phase.HELD)
         return any(standings.get(id) is not EligibilityState.UNFIT for id in holders)
 
     def _claims(self, datum: str) -> bool:
+        """Return whether a data point is claimed, other than for the cleanup of a new system."""
         holding = self._resource_table.holdings.get(datum)
-        return holding is not None and holding.phase is not None
+        return holding is not None and holding.phase is not None and holding.recorded
+
+    def _holds_any(self) -> bool:
+        return Phase.HELD in self._resource_table.claims().values()
 
     def _holds(self, datum: str) -> bool:
         holding = self._resource_table.holdings.get(datum)
         return holding is not None and holding.phase is Phase.HELD
+
+
+def inheritances(
+    quarantines: Mapping[str, Quarantine], config: Config
+) -> dict[str, QuarantineHistory]:
+    """Return, for each system after a change, the worst history of those that it continues."""
+    histories = {name: one.history() for name, one in quarantines.items()}
+    before = {name: one.system for name, one in histories.items()}
+    after = {name: config.systems[name] for name in config.me.systems}
+
+    def rank(name: str) -> tuple[bool, int]:
+        state = histories[name].memory.state
+        return isinstance(state.stage, Free), state.trust
+
+    origins = system_origins(before, after).items()
+    return {name: histories[min(former, key=rank)] for name, former in origins if former}
+
+
+def _checksum(
+    system: System, hooks: Mapping[str, Hook], data: Collection[str] | None = None
+) -> int:
+    """Return a number that changes with the hook programs and their configuration.
+
+    :param data: the data points whose own configuration counts; by default, all.
+    """
+    configs = [point.config for point in system.special.values()]
+    if data is not None:
+        special = system.special
+        configs = [special[one].config if one in special else system.config for one in sorted(data)]
+    used = [hook for event, hook in hooks.items() if event in HOLDING_HOOKS]
+    programs = ((path, _stamp(path)) for hook in used for path in hook.argv)
+    arguments = (hook.arguments for hook in used if hook.arguments is not None)
+    version = 0
+    for one in (system.hook_timeout, system.config, *configs, *programs, *arguments):
+        version = crc32(repr(one).encode(errors="backslashreplace"), version)
+    return version
 
 
 def _stamp(path: str) -> tuple[int, int] | None:

@@ -1,19 +1,40 @@
-"""The gate for acquiring and releasing resources (R1), and the status that peers see."""
+"""The gate for acquiring and releasing resources (R1), and the status that peers see.
+
+`flip.reconciler.lifecycle` has the rules. This module feeds them and applies the result.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from msgspec.structs import replace
+from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.service import Membership
+from flip.process.memories import Memory
+from flip.reconciler.deadline_timer import DeadlineTimer
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.lifecycle import (
+    Departure,
+    Event,
+    Input,
+    Progress,
+    Stage,
+    State,
+    Tick,
+    Timing,
+    deadline,
+    step,
+)
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.messages import Status
 
-INDULGENCE = 6  # timeout multiplier for a slow or new node in a large cluster
+
+class ReadinessMemory(Memory, frozen=True):
+    """The state of `Readiness`."""
+
+    state: State = State()
 
 
 class Readiness:
@@ -28,10 +49,6 @@ class Readiness:
         it gains: sixty nodes that start on one host would never converge.
     :param new: whether this node may be new, because it has no state from a previous run.
     :param eligibility: receives the exclusion when this node does not become ready.
-    :ivar open: whether this node may acquire and release resources.
-    :ivar isolated: whether this node has been without quorum for `timeout`.
-    :ivar leaving: whether this node is stopping and releasing everything.
-    :ivar exiting: whether it is leaving because its process is about to exit.
     """
 
     def __init__(
@@ -47,25 +64,34 @@ class Readiness:
         large: bool,
         new: bool = False,
     ) -> None:
-        self.open = False
-        self.isolated = False
-        self.leaving = False
+        self.state = State(progress=Progress.NEW if new else Progress.GOOD)
+        self._timing = Timing(delay, timeout, patience, large)
         self._vacating: set[str] = set()
-        self._suspended = self.exiting = False
-        self._new = new
         self._clock = clock
         self._membership = membership
-        self.switch(delay=delay, timeout=timeout, patience=patience, large=large)
         self._turn = turn
         self._eligibility = eligibility
-        self._timers: dict[str, IDelayedCall] = {}
+        self._timer = DeadlineTimer(clock, self._tick)
 
-    def switch(self, *, delay: float, timeout: float, patience: float, large: bool) -> None:
-        """Apply new timeouts; running timers are not affected."""
-        self._delay = delay
-        self._timeout = timeout
-        self._patience = patience
-        self._large = large
+    @property
+    def open(self) -> bool:
+        """True while this node may acquire and release resources."""
+        return self.state.stage is Stage.ACTIVE
+
+    @property
+    def isolated(self) -> bool:
+        """True if this node has been without quorum for `timeout`."""
+        return self.state.stage is Stage.ISOLATED
+
+    @property
+    def leaving(self) -> bool:
+        """True while this node is releasing everything."""
+        return self.state.departure is not Departure.NONE
+
+    @property
+    def exiting(self) -> bool:
+        """True if it is leaving because its process is about to exit."""
+        return self.state.departure > Departure.REMOVED
 
     @property
     def in_touch(self) -> bool:
@@ -81,46 +107,42 @@ class Readiness:
         """Call `observer` whenever `in_touch` may have changed."""
         self._membership.on_touch(observer)
 
+    def switch(self, *, delay: float, timeout: float, patience: float, large: bool) -> None:
+        """Apply new timeouts, also to the waits that have begun."""
+        self._timing = Timing(delay, timeout, patience, large)
+        self._timer.set(deadline(self.state, self._timing))
+
+    def memory(self) -> ReadinessMemory:
+        """Return the state for the next run."""
+        return ReadinessMemory(self.state)
+
+    def resume(self, memory: ReadinessMemory) -> None:
+        """Continue the previous run's isolation, or its wait for it."""
+        self._become(step(memory.state, Event.RESTARTED, self._clock.seconds()))
+
     def update(self) -> None:
         """Re-evaluate the quorum and readiness state."""
-        if self._membership.in_touch:
-            self._cancel("strangeness")
-            self._cancel("isolation")
-            self._set(isolated=False)
-        else:
-            self._after("isolation", self._timeout, lambda: self._set(isolated=True))
         if self._membership.settled:
-            self._cancel("patience")
-            self._new = False
-            self._eligibility.remove(ExclusionCause.NOT_READY)
-            if not self.open and not self._suspended:
-                self._after("opening", self._delay, self.enter)
+            self._feed(Event.READY)
         else:
-            self._cancel("opening")
-            if self._membership.in_touch:
-                self._wait("patience", self._patience)
-            else:
-                # Without quorum, the peers' failure votes decide. A new node is the exception,
-                # because peers whose configuration does not list it yet cannot vote on it.
-                self._cancel("patience")
-                if self._new:
-                    self._wait("strangeness", self._timeout)
-            self._publish_status(Status.JOINING)
-            self._set(open=False)
+            self._feed(Event.SYNCING if self._membership.in_touch else Event.NO_QUORUM)
 
     def enter(self) -> None:
-        """Start acting and publish the active status, on which peers release to this node."""
-        self._publish_status(Status.ACTIVE)
-        self._set(open=True)
+        """Start acting without waiting for `delay`."""
+        self._become(replace(self.state, stage=Stage.ACTIVE))
 
-    def leave(self, *, final: bool = False) -> None:
-        """Begin leaving; from here on, the shutdown procedure sets the status.
-
-        :param final: the process is about to exit, so `stay` has no effect.
-        """
-        self.exiting |= final
-        self.leaving = True
+    def leave(self, why: Departure = Departure.REMOVED) -> None:
+        """Begin leaving; from here on, the shutdown procedure sets the status."""
+        self._feed(why)
         self._turn.ask()
+
+    def stay(self) -> None:
+        """Cancel `leave`, if its reason was a removal."""
+        self._feed(Event.READMITTED)
+
+    def suspend(self, suspended: bool) -> None:
+        """Stop acting, so that peers release nothing to this node; or resume."""
+        self._feed(Event.SUSPENDED if suspended else Event.UNSUSPENDED)
 
     def vacate(self, system: str) -> None:
         """Release everything in one system, as if this node were leaving."""
@@ -136,64 +158,29 @@ class Readiness:
         """Return whether this node is releasing everything in a system in order to exit."""
         return self.leaving or system in self._vacating
 
-    def suspend(self, suspended: bool) -> None:
-        """Stop acting, so that peers release nothing to this node; or resume."""
-        self._suspended = suspended
-        if suspended:
-            self._cancel("opening")
-            self._publish_status(Status.JOINING)
-            self._set(open=False)
-        else:
-            self.update()
-
-    def stay(self) -> None:
-        """Cancel `leave`."""
-        self.leaving = self.exiting
-        self.update()
-        self._turn.ask()
-
     def stop(self) -> None:
-        """Cancel all timers."""
-        for name in list(self._timers):
-            self._cancel(name)
+        """Cancel the timer."""
+        self._timer.stop()
 
-    def _publish_status(self, status: Status) -> None:
-        if not self.leaving:
-            self._membership.amend(status=status)
+    def _feed(self, input: Input) -> None:
+        self._become(step(self.state, input, self._clock.seconds()))
 
-    def _set(self, *, open: bool | None = None, isolated: bool | None = None) -> None:
-        before = self.open, self.isolated
-        self.open = self.open if open is None else open
-        self.isolated = self.isolated if isolated is None else isolated
-        if (self.open, self.isolated) != before:
-            self._turn.ask()
-
-    def _wait(self, name: str, seconds: float, times: int = 1) -> None:
-        """Declare this node ineligible unless it becomes ready within `seconds`."""
-        self._after(name, seconds, partial(self._waited, name, seconds, times))
-
-    def _waited(self, name: str, seconds: float, times: int) -> None:
-        excused = self._new or not self._membership.health.keeps_up
-        if self._large and not self._has_active_peer():
-            self._cancel(name)
-            self._wait(name, seconds)  # no node could take over
-        elif self._large and times < INDULGENCE and excused:
-            self._cancel(name)
-            self._wait(name, seconds, times + 1)
-        else:
-            self._eligibility.add(ExclusionCause.NOT_READY)
-
-    def _has_active_peer(self) -> bool:
+    def _tick(self, now: float) -> None:
         roster = self._membership.roster
         records = (roster[id].record for id in roster.others if roster.present(id))
-        return any(record and record.status == Status.ACTIVE for record in records)
+        replaceable = any(record and record.status == Status.ACTIVE for record in records)
+        tick = Tick(self._timing, not self._membership.health.keeps_up, replaceable)
+        self._become(step(self.state, tick, now))
 
-    def _after(self, name: str, seconds: float, call: Callable[[], None]) -> None:
-        """Schedule a call, unless the named timer is pending or has fired since `_cancel`."""
-        if name not in self._timers:
-            self._timers[name] = self._clock.callLater(seconds, call)
-
-    def _cancel(self, name: str) -> None:
-        timer = self._timers.pop(name, None)
-        if timer is not None and timer.active():
-            timer.cancel()
+    def _become(self, state: State) -> None:
+        before, self.state = self.state, state
+        if state != before:
+            self._turn.ask()  # first, so that eligibility is published before the gate opens
+        self._timer.set(deadline(state, self._timing))
+        if state.progress is not before.progress:
+            if state.progress is Progress.OVERDUE:
+                self._eligibility.add(ExclusionCause.NOT_READY)
+            else:
+                self._eligibility.remove(ExclusionCause.NOT_READY)
+        if state.status is not None and state.status is not before.status:
+            self._membership.amend(status=state.status)

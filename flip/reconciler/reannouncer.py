@@ -93,7 +93,11 @@ class Reannouncer:
             return  # the peer answers its regular probes, so packets were only reordered
         for name, reconciler in self._systems.items():
             if reconciler.single_owner:
-                taken = [one for one, held in reconciler.holdings.items() if held.taken > answered]
+                taken = [
+                    one
+                    for one, held in reconciler.holdings.items()
+                    if held.taken is not None and held.taken > answered
+                ]
                 self._conflicts |= {(name, datum): True for datum in taken}
                 reconciler.mark(taken)  # schedules the pass that calls `speak`
 

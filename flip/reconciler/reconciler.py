@@ -13,11 +13,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config, System
-from flip.errors import CannotRelease
 from flip.exclusive.lease_client import LeaseClient
 from flip.exclusive.permit import UnrestrictedPermit
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
+from flip.journal.journal import Journal
 from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.process.memories import Parts
@@ -26,15 +24,16 @@ from flip.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.claim_batcher import ClaimBatcher
 from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
-from flip.reconciler.cluster_view import SERVING, ClusterView, Point, by_system, decisive
+from flip.reconciler.cluster_view import ClusterView, Point, by_system, decisive
 from flip.reconciler.eligibility import Eligibility, count_down
 from flip.reconciler.failback import Failback
+from flip.reconciler.forced_release import force_release
 from flip.reconciler.forwarding import uninformed_heirs
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.reconciler.orphaned import OrphanedResources, Overlap
 from flip.reconciler.placement import SystemPlacement
-from flip.reconciler.quarantine import Quarantine
+from flip.reconciler.quarantine import Quarantine, QuarantineHistory, inheritances
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.resource_table import ResourceTable
@@ -44,8 +43,6 @@ from flip.reconciler.system import SystemReconciler
 from flip.reconciler.timing import pass_pause, propagation_time, readiness_timing
 from flip.reconciler.transition import Hooks, interim, outlives
 from flip.wire.claims import Phase
-
-_log = Logger()
 
 
 class Reconciler:
@@ -114,6 +111,7 @@ class Reconciler:
             self.systems, self.cluster_view, clock, answered, config, monitored
         )
         self._ending: frozenset[str] = frozenset()  # systems that `prepare` found not yet empty
+        self._histories: dict[str, QuarantineHistory] = {}  # from `prepare` to `switch`
         self._vacated: Callable[[], None] = lambda: None
 
     def _create_system(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
@@ -142,6 +140,8 @@ class Reconciler:
 
         Outgoing systems that are already empty are removed here. `switch` must be called next.
         """
+        quarantines = {name: one.quarantine for name, one in self.systems.items()}
+        self._histories = inheritances(quarantines, config)
         ending = [one for one in self.systems.values() if not outlives(one, config)]
         for system in ending:
             if not system.holdings:
@@ -161,6 +161,7 @@ class Reconciler:
         :param vacated: called when an outgoing system is empty and `prepare` must be called again.
         """
         self._config, self._vacated = config, vacated
+        histories, self._histories = self._histories, {}
         listed = [config.systems[name] for name in hooks]
         left = self.cluster_view.switch(config)
         self.eligibility.switch(hooks)
@@ -174,7 +175,7 @@ class Reconciler:
                 else:
                     self.systems[name] = self._create_system(system, hooks[name])
                     self.systems[name].remember((), complete=True)
-                    self.systems[name].quarantine.start(())
+                    self.systems[name].quarantine.inherit(histories.get(name))
         for name in sorted(self.systems):
             self.systems[name] = self.systems.pop(name)
         self.failback.switch(config, hooks)
@@ -211,7 +212,12 @@ class Reconciler:
 
     def remembering(self) -> Parts:
         """Return the parts whose state survives a restart; they resume before `start`."""
-        return {"eligibility": self.eligibility, "failback": self.failback}
+        return {
+            "eligibility": self.eligibility,
+            "readiness": self.readiness,
+            "failback": self.failback,
+            **{f"quarantine {name}": one.quarantine for name, one in self.systems.items()},
+        }
 
     def claim_added(self, before: Config) -> None:
         """Claim as unsure the data points that an earlier configuration did not have."""
@@ -279,23 +285,7 @@ class Reconciler:
 
         :raises CannotRelease: this node does not claim the data point, or is serving it.
         """
-        name = f"{system}: {datum}"
-        reconciler = self.systems.get(system)
-        phase = reconciler.claims().get(datum) if reconciler is not None else None
-        if (system, datum) in self.orphaned:
-            self.orphaned.forsake((system, datum))
-        elif reconciler is None or phase is None:
-            raise CannotRelease(f"{name} is not claimed by {self._config.id}.")
-        elif phase in SERVING:
-            raise CannotRelease(
-                f"{name} is in state '{phase.name.lower()}' on {self._config.id}, not being"
-                " released. To move it, run 'flip drain' or stop this node."
-            )
-        else:
-            reconciler.forsake(datum)
-        text = f"{name}: the claim was dropped by force although the down hook has not succeeded"
-        _log.warn("{text}", text=text)
-        self._journal.note_event("forsaken", text, EventDetails(system, (datum,)))
+        force_release(self._config.id, self.systems, self.orphaned, self._journal, (system, datum))
         self._turn.ask()
 
     def lose(self, points: Iterable[tuple[str, str]]) -> None:

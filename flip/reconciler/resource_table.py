@@ -98,7 +98,13 @@ class ResourceTable:
     def _adopt(self, held: Held) -> None:
         provided = self.hooks["alive"].provided
         self.holdings[held.datum] = Holding(
-            Phase.HELD, started=True, begun=True, recorded=True, again=provided, adopted=provided
+            Phase.HELD,
+            started=True,
+            begun=True,
+            recorded=True,
+            again=provided,
+            adopted=provided,
+            inherited=True,
         )
         self._ownership.adopted(held.system, held.datum, held.members)
 
@@ -199,6 +205,7 @@ class ResourceTable:
         unsure = holding.recorded and holding.phase is Phase.UNSURE
         holding.kept = unsure and phase is Phase.TAKING
         holding.phase, holding.failures, holding.error, holding.adopted = phase, 0, None, False
+        holding.inherited = False
         if phase is Phase.TAKING:
             holding.recorded = True
         else:
@@ -301,7 +308,7 @@ class Holding:
     :ivar phase: the phase of the claim, or None without a claim.
     :ivar started: a hook was started under this claim, or the resource may predate the claim.
     :ivar begun: `alive` was started under this claim.
-    :ivar taken: when the claim entered the taking phase; NaN if it has not.
+    :ivar taken: when the claim entered the taking phase; None if it has not in this run.
     :ivar again: `alive` must run again although the data point is held (R6).
     :ivar recorded: the journal has or had a claim on it that was more than unsure.
     :ivar outdated: the journal record, if the resource was acquired with a different hook
@@ -321,12 +328,13 @@ class Holding:
     :ivar error: the error of the last hook under this claim, or None if it succeeded.
     :ivar adopted: `alive` must run, even without quorum, only so that the built-in provider
         maintains a resource that was adopted in a graceful restart.
+    :ivar inherited: the data point has been held ever since the previous run's graceful restart.
     """
 
     phase: Phase | None = None
     started: bool = False
     begun: bool = False
-    taken: float = math.nan
+    taken: float | None = None
     again: bool = False
     recorded: bool = False
     outdated: Held | None = None
@@ -345,6 +353,7 @@ class Holding:
     failing_since: float = -math.inf
     missing: bool = False
     timeout: float = 0.0
+    inherited: bool = False
 
     @property
     def published(self) -> Phase | None:

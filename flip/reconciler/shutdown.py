@@ -15,6 +15,7 @@ from twisted.internet.task import deferLater
 from flip.log import Logger, few
 from flip.membership.service import Membership
 from flip.programs.queue import ProgramControl
+from flip.reconciler.lifecycle import Departure
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.releases import Release, RetryPolicy, awaited_releases, describe
 from flip.wire.claims import Phase
@@ -57,12 +58,12 @@ class Shutdown:
         """True while the shutdown waits for the retry of a failed `down`."""
         return any(one.error is not None for one in self._releases())
 
-    async def release(self) -> None:
+    async def release(self, why: Departure = Departure.SHUTDOWN) -> None:
         """Release everything; return when each `down` has succeeded or used up its time."""
         reconciler = self._reconciler
+        reconciler.readiness.leave(why)
         if self._began is None:
             self._began = self._clock.seconds()
-            reconciler.readiness.leave(final=True)
             reconciler.orphaned.retry()
             for system in reconciler.systems.values():
                 system.mark([id for id, one in system.holdings.items() if one.reset_backoff()])

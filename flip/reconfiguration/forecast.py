@@ -13,11 +13,12 @@ from twisted.python.failure import Failure
 from flip.addresses.detection import vips_of
 from flip.checks.prober import Prober
 from flip.config import Check, Config, System
+from flip.config.resources import system_origins
 from flip.consensus.active_config import ActiveConfig
 from flip.consensus.host import HostAccess
 from flip.errors import CheckFailed
 from flip.monitoring.parts import NodeParts
-from flip.reconciler.acquisitions import is_recreated, outdated
+from flip.reconciler.acquisitions import outdated
 from flip.reconfiguration.inspection import (
     DOWN,
     MISSING,
@@ -144,6 +145,8 @@ class _Forecaster:
         self._hooks, self._missing = loaded.hooks, loaded.missing
         self._systems = {name: loaded.config.systems[name] for name in loaded.config.me.systems}
         self._found, self._failed = found, failed
+        running = {name: one.system for name, one in self._reconciler.systems.items()}
+        self._origins = system_origins(running, self._systems)
 
     def forecast(self) -> Forecast:
         """Return the host's forecast."""
@@ -198,18 +201,9 @@ class _Forecaster:
         if cause is ExclusionCause.UNGUARDED:
             return system.exclusive and system.provider is None
         if cause in (ExclusionCause.ALIVE_FAILED, ExclusionCause.VANISHING):
-            reconciler = self._reconciler.systems.get(former)
-            if reconciler is None or former != system.name:
-                return False
-            old = reconciler.system
-            same = (old.hook_timeout, old.config, old.special) == (
-                system.hook_timeout,
-                system.config,
-                system.special,
-            )
-            return (
-                same and reconciler.hooks == self._hooks[former] and not is_recreated(old, system)
-            )
+            quarantine = self._reconciler.systems[former].quarantine
+            inherited = former in self._origins[system.name]
+            return inherited and quarantine.outlasts(system, self._hooks[system.name])
         return cause in NODE_WIDE or (cause is ExclusionCause.RESTARTING and former == system.name)
 
     def _interface_obstacles(self, name: str) -> Iterator[Impediment]:

@@ -3,8 +3,10 @@
 import json
 
 from hamcrest import assert_that, close_to, empty, equal_to, has_entries
+from msgspec.structs import replace
 
 from flip.journal.disk import REGISTER
+from flip.reconciler.quarantine_states import PROVEN
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants import Invariants
 from flip.simulation.method import Method
@@ -209,3 +211,41 @@ class FlappingTests(HistoryCase):
         assert_that(self.standings(), equal_to({"web": FAILING, "db": FAILING}))
         self.restart()
         assert_that(self.eligible_at(), close_to(end, 0.01))
+
+
+class QuarantineTests(HistoryCase):
+    def quarantine(self, description, *later):
+        """Make the hook fail on n0, which has been stable, and return when n0 released."""
+        world = self.begin(description, *later)
+        quarantine = self.reconciler.systems["ip"].quarantine
+        quarantine.state = replace(quarantine.state, trust=PROVEN)
+        quarantine.gave_up("x", "alive: failed")
+        world.run(1)
+        assert_that([self.standings(), self.owner()], equal_to([{"ip": FAILING}, "n1"]))
+        return quarantine.state.stage.since
+
+    def test_new_time_counts_from_the_failure(self):
+        for old, new in ((5, 12), (50, 8)):
+            released = self.quarantine(file(retry_after=old * 1000), file(retry_after=new * 1000))
+            self.change()
+            assert_that(self.eligible_at(), close_to(released + new, 0.01))
+
+    def test_survives_unrelated_changes_and_a_restart(self):
+        settings = {"retry_after": 20000, "hook_timeout": 900}
+        changes = (
+            file({"ip": ["x", ["y", "z"]]}, on_acquire="acquired", **settings),
+            file(WEB, **settings),
+            file(WEB, exclusive=True, **settings),
+        )
+        released = self.quarantine(file(**settings), *changes)
+        for _ in changes:
+            self.change()
+            assert_that(set(self.standings().values()), equal_to({FAILING}))
+        self.restart()
+        assert_that(self.eligible_at(), close_to(released + 20, 0.01))
+
+    def test_ends_with_a_change_of_the_hook(self):
+        for change in ({"config": {"mode": "new"}}, {"type": "replicate"}):
+            self.quarantine(file(), file(WEB, **change))
+            self.change()
+            assert_that(self.standings(), equal_to({"web": FIT}))

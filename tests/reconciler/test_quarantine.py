@@ -10,7 +10,8 @@ from twisted.internet.defer import Deferred, fail, succeed
 from flip.errors import HookFailed
 from flip.journal.journal import Held, QuarantineRecord
 from flip.programs.hooks import Hook
-from flip.reconciler.quarantine import CALM, LOSSES, PROVEN
+from flip.reconciler.quarantine import CALM, LOSSES
+from flip.reconciler.quarantine_states import PROVEN
 from flip.wire.claims import Phase
 from tests.reconciler.case import DELAY, KeeperTestCase
 

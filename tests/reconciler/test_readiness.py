@@ -8,7 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
-from flip.reconciler.readiness import CANNOT_SETTLE, INDULGENCE, Readiness
+from flip.reconciler.lifecycle import INDULGENCE
+from flip.reconciler.readiness import CANNOT_SETTLE, Readiness
 from flip.wire.messages import Status
 from tests.configuration import config
 from tests.reconciler.bed import Others, StandIn
@@ -156,6 +157,39 @@ class ReadinessTests(SynchronousTestCase):
         self.become(in_touch=False, settled=False)
         self.become(in_touch=True, settled=True)
         assert_that(self.status(), equal_to(Status.LEAVING))
+
+    def test_new_timeouts_apply_to_running_timers(self) -> None:
+        self.become(in_touch=False, settled=False)
+        self.clock.advance(1)
+        self.readiness.switch(delay=9, timeout=3, patience=PATIENCE, large=False)
+        self.clock.advance(1.9)
+        assert_that(self.readiness.isolated, equal_to(False))
+        self.clock.advance(0.2)
+        assert_that(self.readiness.isolated, equal_to(True))
+        self.become(in_touch=True, settled=True)
+        self.clock.advance(1)
+        self.readiness.switch(delay=0.5, timeout=3, patience=PATIENCE, large=False)
+        self.clock.advance(0)
+        assert_that(self.readiness.open, equal_to(True))
+
+    def test_restart_does_not_postpone_isolation(self) -> None:
+        self.become(in_touch=False, settled=False)
+        self.clock.advance(TIMEOUT - 0.1)
+        memory = self.readiness.memory()
+        self.readiness.stop()
+        self.readiness = self.build()
+        self.readiness.resume(memory)
+        self.become(in_touch=False, settled=False)
+        self.clock.advance(0.2)
+        assert_that(self.readiness.isolated, equal_to(True))
+
+    def test_readmitted(self) -> None:
+        """A node that became ready while it was removed reports that afterwards."""
+        self.readiness.leave()
+        self.become(in_touch=True, settled=True)
+        self.clock.advance(DELAY)
+        self.readiness.stay()
+        assert_that([self.readiness.leaving, self.status()], equal_to([False, Status.ACTIVE]))
 
     def test_stop(self) -> None:
         """No timer is left."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import math
-
 from flip.membership.detector import rotation
 from flip.membership.roster import Change
 from flip.node import Node
@@ -206,7 +204,7 @@ class ClaimsPersisted(Invariant):
 def _adopted(machine: Machine, point: Point) -> bool:
     """Return whether this run has held a data point ever since a graceful restart."""
     holding = machine.running_node.parts.reconciler.systems[point[0]].holdings[point[1]]
-    return holding.phase is Phase.HELD and math.isnan(holding.taken)
+    return holding.inherited
 
 
 def _forgotten(machine: Machine, point: Point) -> bool:

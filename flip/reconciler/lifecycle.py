@@ -1,0 +1,175 @@
+"""The lifecycle of a node (R1), as a pure state machine.
+
+A state records when each stage began. Deadlines follow from the present `Timing`, so a changed
+setting applies to a running timer, and a restart does not extend one.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+
+import msgspec
+from msgspec.structs import replace
+
+from flip.wire.messages import Status
+
+INDULGENCE = 6  # timeout multiplier for a slow or new node in a large cluster
+
+
+class Stage(enum.Enum):
+    """How far this node is from acting. The values are stored in restart tickets."""
+
+    STARTING = "starting"
+    NO_QUORUM = "no quorum"
+    ISOLATED = "isolated"  # without quorum for too long
+    SYNCING = "syncing"
+    OPENING = "opening"  # ready, and waiting for `delay` or for the end of an announced restart
+    ACTIVE = "active"
+
+
+class Progress(enum.Enum):
+    """How this node has done in becoming ready."""
+
+    NEW = "new"  # it has not been ready, and has no state from a previous run
+    GOOD = "good"
+    OVERDUE = "overdue"  # it has taken too long, and is ineligible until it is ready
+
+
+class Departure(enum.IntEnum):
+    """Why this node releases everything. A higher value replaces a lower one."""
+
+    NONE = 0
+    REMOVED = 1  # from the cluster, or locked out of it; only this can be undone
+    DUPLICATE = 2  # an older process has the same node ID
+    SHUTDOWN = 3
+
+
+class State(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The state of a node.
+
+    :ivar since: when the stage began.
+    :ivar waited: when the present period of waiting for readiness began.
+    :ivar periods: the number of that period.
+    :ivar suspended: whether a restart is announced.
+    """
+
+    stage: Stage = Stage.STARTING
+    progress: Progress = Progress.GOOD
+    departure: Departure = Departure.NONE
+    suspended: bool = False
+    since: float = 0.0
+    waited: float = 0.0
+    periods: int = 1
+
+    @property
+    def status(self) -> Status | None:
+        """The status for the peers; None while that is up to the shutdown procedure."""
+        if self.departure:
+            return None
+        return Status.ACTIVE if self.stage is Stage.ACTIVE else Status.JOINING
+
+
+class Timing(msgspec.Struct, frozen=True):
+    """The settings in force; see `flip.reconciler.readiness.Readiness`."""
+
+    delay: float
+    timeout: float
+    patience: float
+    large: bool
+
+
+class Event(enum.Enum):
+    """An input without details."""
+
+    NO_QUORUM = "no quorum"
+    SYNCING = "has quorum"
+    READY = "ready"
+    READMITTED = "readmitted"
+    SUSPENDED = "restart announced"
+    UNSUSPENDED = "restart withdrawn"
+    RESTARTED = "restarted"
+
+
+class Tick(msgspec.Struct, frozen=True):
+    """An input: time has passed, or the configuration has changed.
+
+    :ivar slow: whether this node fails to keep up with its work.
+    :ivar replaceable: whether any peer is active.
+    """
+
+    timing: Timing
+    slow: bool
+    replaceable: bool
+
+
+Input = Event | Departure | Tick
+
+_CUT_OFF = Stage.NO_QUORUM, Stage.ISOLATED
+_READY = Stage.OPENING, Stage.ACTIVE
+
+
+def step(state: State, input: Input, now: float) -> State:
+    """Return the state that follows an input."""
+    match input:
+        case Tick():
+            return _after_tick(state, input, now)
+        case Departure():
+            return replace(state, departure=max(state.departure, input))
+        case Event.READMITTED if state.departure is Departure.REMOVED:
+            return replace(state, departure=Departure.NONE)
+        case Event.NO_QUORUM if state.stage not in _CUT_OFF:
+            return _begin(state, Stage.NO_QUORUM, now)
+        case Event.SYNCING if state.stage is not Stage.SYNCING:
+            return _begin(state, Stage.SYNCING, now)
+        case Event.READY if state.stage not in _READY:
+            return replace(_begin(state, Stage.OPENING, now), progress=Progress.GOOD)
+        case Event.SUSPENDED | Event.UNSUSPENDED if state.suspended != (input is Event.SUSPENDED):
+            state = replace(state, suspended=not state.suspended)
+            return _begin(state, Stage.OPENING, now) if state.stage in _READY else state
+        case Event.RESTARTED:
+            # The next run has to find its quorum again, but gains no time to do so.
+            state = replace(state, suspended=False, departure=Departure.NONE)
+            return state if state.stage in _CUT_OFF else State(progress=state.progress)
+    return state
+
+
+def deadline(state: State, timing: Timing) -> float:
+    """Return when the next `Tick` is due; infinity if none is."""
+    return min(_stage_ends(state, timing), _patience_ends(state, timing))
+
+
+def _begin(state: State, stage: Stage, now: float) -> State:
+    return replace(state, stage=stage, since=now, waited=now, periods=1)
+
+
+def _stage_ends(state: State, timing: Timing) -> float:
+    if state.stage is Stage.NO_QUORUM:
+        return state.since + timing.timeout
+    if state.stage is Stage.OPENING and not state.suspended:
+        return state.since + timing.delay
+    return math.inf
+
+
+def _patience_ends(state: State, timing: Timing) -> float:
+    if state.stage is Stage.SYNCING and state.progress is not Progress.OVERDUE:
+        return state.waited + timing.patience
+    # Without quorum, the peers' failure votes decide. A new node is the exception, because peers
+    # whose configuration does not list it yet cannot vote on it.
+    if state.stage in _CUT_OFF and state.progress is Progress.NEW:
+        return state.waited + timing.timeout
+    return math.inf
+
+
+def _after_tick(state: State, tick: Tick, now: float) -> State:
+    if now >= _stage_ends(state, tick.timing):
+        stage = Stage.ACTIVE if state.stage is Stage.OPENING else Stage.ISOLATED
+        state = replace(state, stage=stage)
+    if now < _patience_ends(state, tick.timing):
+        return state
+    if tick.timing.large and not tick.replaceable:
+        return replace(state, waited=now, periods=1)
+    excused = state.progress is Progress.NEW or tick.slow
+    if tick.timing.large and excused and state.periods < INDULGENCE:
+        return replace(state, waited=now, periods=state.periods + 1)
+    return replace(state, progress=Progress.OVERDUE)

@@ -1,0 +1,236 @@
+"""The quarantine of one system (R3), as a pure state machine.
+
+`flip.reconciler.quarantine` lists the rules. A state records when the wait began, and the times of
+the reviews follow from the present `retry_after`.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+
+import msgspec
+from msgspec.structs import replace
+
+from flip.wire.eligibility import ExclusionCause
+
+CALM = 60.0  # seconds of holding resources without failure that count as stable
+SOONEST = 1.0  # minimum seconds between reviews of a quarantine
+LONGEST = 64  # maximum backoff, in multiples of `retry_after`
+PROVEN, DISTRUSTED = 1, -2  # trust levels; at or below DISTRUSTED, quarantine survives a crash
+ROUNDING = 1e-6  # of a review period
+
+
+class DryRun(enum.Enum):
+    """The progress of the provider's dry runs. The values are stored in restart tickets."""
+
+    UNTRIED = "untried"
+    FIRST = "first"  # is running
+    PASSED = "passed"  # at once, so dry runs say nothing about this failure
+    FAILED = "failed"
+    REPEATED = "repeated"  # is running, after a failure
+
+
+class Free(msgspec.Struct, frozen=True, omit_defaults=True, tag="free"):
+    """The stage in which this node is eligible.
+
+    :ivar why: what ended the last quarantine.
+    :ivar retrying: whether this is the one retry, which a single failure ends.
+    :ivar calm_since: since when this node has held resources without a failure.
+    """
+
+    why: str = ""
+    retrying: bool = False
+    calm_since: float | None = None
+
+
+class Quarantined(msgspec.Struct, frozen=True, omit_defaults=True, tag="quarantined"):
+    """The stage in which this node is ineligible.
+
+    :ivar since: when the quarantine began or, if later, the failed data points were released.
+    :ivar reviewed: when it was last reviewed.
+    :ivar earned: whether this node is entitled to one retry.
+    :ivar held: whether it held anything at the start; if not, any hold is a recovery.
+    :ivar claimed: whether it still claims a failed data point.
+    """
+
+    cause: ExclusionCause
+    since: float
+    reviewed: float
+    failed: frozenset[str] = frozenset()
+    earned: bool = False
+    held: bool = False
+    claimed: bool = False
+    dry_run: DryRun = DryRun.UNTRIED
+
+
+class State(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A stage, and the history that outlasts it.
+
+    :ivar trust: `PROVEN` after a stable period, minus one per quarantine since.
+    :ivar spent: the health checks and links whose recovery has ended a quarantine since then.
+    """
+
+    stage: Free | Quarantined = Free()
+    trust: int = 0
+    spent: frozenset[str] = frozenset()
+
+
+class Event(enum.Enum):
+    """An input without details."""
+
+    VANISHED = "a resource disappeared"
+    FORGIVEN = "'flip retry'"
+    HOOKS_CHANGED = "the hook or its configuration changed"
+    RESTARTED = "a new run or a new reconciler continues this state"
+    DRY_RUN_PASSED = "a dry run succeeded"
+    DRY_RUN_FAILED = "a dry run failed"
+
+
+class Started(msgspec.Struct, frozen=True):
+    """An input: a start without a memory, at which the journal records a hold or none."""
+
+    held: bool
+
+
+class GaveUp(msgspec.Struct, frozen=True):
+    """An input: a data point keeps failing, and a peer can take over."""
+
+    cause: ExclusionCause
+    datum: str
+    holds: bool
+
+
+class Resolved(msgspec.Struct, frozen=True):
+    """An input: a health check or link has recovered."""
+
+    subject: str
+    message: str
+
+
+class Claims(msgspec.Struct, frozen=True):
+    """An input: this node's claims, at a reconciliation pass.
+
+    :ivar holds: it holds any data point.
+    :ivar regained: `alive` has succeeded for a failed data point.
+    :ivar claimed: it claims a failed data point.
+    :ivar testable: the provider has a dry run.
+    """
+
+    holds: bool
+    regained: bool
+    claimed: bool
+    testable: bool
+
+
+class Tick(msgspec.Struct, frozen=True):
+    """An input: time has passed, or the configuration has changed.
+
+    :ivar steady: the failed data points are held, and have not disappeared for `CALM`.
+    :ivar served: a peer serves a failed data point.
+    :ivar disturbs: a peer serves any data point, which a new placement could move.
+    """
+
+    retry_after: float
+    steady: bool
+    served: bool
+    disturbs: bool
+
+
+Input = Event | Started | GaveUp | Resolved | Claims | Tick
+
+
+def step(state: State, input: Input, now: float) -> State:
+    """Return the state that follows an input."""
+    stage = state.stage
+    if isinstance(input, Tick) and now < deadline(state, input.retry_after):
+        return state
+    if input is Event.FORGIVEN:
+        return State(Free(input.value))
+    if input is Event.HOOKS_CHANGED:  # failures of other hooks do not count
+        free = stage if isinstance(stage, Free) else Free(input.value)
+        return replace(state, stage=free, trust=max(0, state.trust))
+    if isinstance(stage, Free):
+        return _while_free(state, stage, input, now)
+    if isinstance(input, Resolved) and input.subject not in state.spent:
+        # The same fault may also have caused the hook failures.
+        return State(Free(f"resolved: {input.message}"), state.trust, state.spent | {input.subject})
+    if isinstance(input, Tick):
+        return replace(state, stage=_review(stage, state.trust, input, now))
+    return replace(state, stage=_while_quarantined(stage, input, now))
+
+
+def deadline(state: State, retry_after: float) -> float:
+    """Return when the next `Tick` is due; infinity if none is."""
+    stage = state.stage
+    if isinstance(stage, Free):
+        return math.inf if stage.calm_since is None else stage.calm_since + CALM
+    if stage.dry_run is DryRun.REPEATED:
+        return math.inf
+    period = max(SOONEST, retry_after)
+    return stage.since + period * (_periods(stage, stage.reviewed, retry_after) + 1)
+
+
+def _periods(stage: Quarantined, until: float, retry_after: float) -> int:
+    return int((until - stage.since) / max(SOONEST, retry_after) + ROUNDING)
+
+
+def _while_free(state: State, stage: Free, input: Input, now: float) -> State:
+    match input:
+        case GaveUp(cause, datum, holds):
+            earned = state.trust >= PROVEN
+            begun = Quarantined(cause, now, now, frozenset({datum}), earned, holds)
+            return replace(state, stage=begun, trust=state.trust - 1)
+        case Started() if state.trust <= DISTRUSTED:
+            return replace(state, stage=Quarantined(ExclusionCause.ALIVE_FAILED, now, now))
+        case Started(held=True) if state.trust == 0:
+            return replace(state, trust=PROVEN)
+        case Event.VANISHED | Claims(holds=False):
+            return replace(state, stage=replace(stage, calm_since=None))
+        case Claims() if stage.calm_since is None and (state.trust < PROVEN or stage.retrying):
+            return replace(state, stage=replace(stage, calm_since=now))
+        case Tick():
+            return State(trust=PROVEN)
+    return state
+
+
+def _while_quarantined(stage: Quarantined, input: Input, now: float) -> Free | Quarantined:
+    if input is Event.DRY_RUN_PASSED and stage.dry_run is DryRun.REPEATED:
+        return Free(input.value)
+    if isinstance(input, Event):
+        return replace(stage, dry_run=_DRY_RUNS.get((stage.dry_run, input), stage.dry_run))
+    if stage.cause is not ExclusionCause.ALIVE_FAILED:
+        return stage
+    if isinstance(input, GaveUp) and input.cause is stage.cause:
+        return replace(stage, failed=stage.failed | {input.datum})
+    if not isinstance(input, Claims):
+        return stage
+    if input.regained or (input.holds and not stage.held):
+        return Free("the alive hook succeeded")
+    if input.testable and stage.dry_run is DryRun.UNTRIED:
+        stage = replace(stage, dry_run=DryRun.FIRST)
+    if stage.claimed and not input.claimed:  # only now can the peers acquire them
+        stage = replace(stage, since=now, reviewed=now)
+    return replace(stage, claimed=input.claimed)
+
+
+def _review(stage: Quarantined, trust: int, tick: Tick, now: float) -> Free | Quarantined:
+    if stage.dry_run is DryRun.FAILED:
+        return replace(stage, reviewed=now, dry_run=DryRun.REPEATED)
+    if stage.earned:
+        return Free("retrying once because this node was stable before", retrying=True)
+    if stage.cause is ExclusionCause.VANISHING and tick.steady:
+        return Free("resources no longer disappear")
+    backoff = min(1 << max(0, -trust - 1), LONGEST) if tick.disturbs else 1
+    if not (stage.claimed or tick.served) and _periods(stage, now, tick.retry_after) >= backoff:
+        return Free("no other node serves the failed resources")
+    return replace(stage, reviewed=now)
+
+
+_DRY_RUNS = {
+    (DryRun.FIRST, Event.DRY_RUN_PASSED): DryRun.PASSED,
+    (DryRun.FIRST, Event.DRY_RUN_FAILED): DryRun.FAILED,
+    (DryRun.FIRST, Event.RESTARTED): DryRun.UNTRIED,
+    (DryRun.REPEATED, Event.DRY_RUN_FAILED): DryRun.FAILED,
+    (DryRun.REPEATED, Event.RESTARTED): DryRun.FAILED,
+}
