@@ -69,10 +69,10 @@ class Founders:
 
     def tick(self) -> None:
         """Ask the peers that are due, including one whose last answer prevented the founding."""
-        if self._acceptor_store.page.number or self._asking:
-            return
         self._ticks += 1
-        if self._ticks % RETRY == 0 and all(map(self._roster.present, self._roster.others)):
+        if self._ticks % RETRY or self._acceptor_store.page.number or self._asking:
+            return
+        if all(map(self._roster.present, self._roster.others)):
             running = self._own().running
             for id, (_, answer) in self._sightings.items():
                 if answer is None or answer.running not in ("", running):
@@ -148,4 +148,4 @@ class Founders:
 
 def _run(record: Record) -> object:
     """Return what changes in a peer's record when it restarts or reloads its own file."""
-    return record.boot, record.config_digest, record.config_version
+    return record.boot, record.revision, record.config_digest, record.config_version

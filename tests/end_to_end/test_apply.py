@@ -60,7 +60,10 @@ class ApplyTests(DaemonTestCase):
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
         cluster.wait(lambda: self.revisions(cluster) == [3, 3, 3], 5, "all go by the old file")
         cluster.system["data"].append(THREE)
-        edited = str(cluster.write())
+        late = cluster.flip("reload", "-c", str(cluster.write()), "--id", "flip1")
+        assert_that(late.stderr, contains_string("revision 3 has undone this edit"))
+        cluster.system["data"].remove(THREE)
+        edited = str(cluster.write(max_packet=1000))
         told = cluster.flip("reload", "-c", edited, "--id", "flip1")
         assert_that(told.stdout, contains_string("committed for all nodes: revision 4"))
         cluster.wait(lambda: self.revisions(cluster) == [4, 4, 4], 5, "all go by the edited file")
@@ -88,16 +91,16 @@ class ApplyTests(DaemonTestCase):
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
 
     def test_one_is_missing(self) -> None:
-        """The first change takes all servers; nothing has changed without one of them."""
+        """A majority commits the first change, and the third node applies it when it returns."""
         cluster = self.story()
+        stored = cluster.root / "flip" / "state" / "agreement.json"
+        cluster.wait(lambda: json.loads(stored.read_text())["founders"], 10, "all ran one file")
         cluster.kill("flip2")
         cluster.await_log("flip", "flip2 is down")
-        path = self.changed(cluster)
-        refused = cluster.flip("apply", "-c", path, "--id", "flip", "--yes")
-        assert_that(refused.returncode, equal_to(1))
-        assert_that(refused.stderr, contains_string("flip2: unreachable"))
+        done = cluster.flip("apply", "-c", self.changed(cluster), "--id", "flip", "--yes")
+        assert_that((done.returncode, done.stderr), equal_to((0, "")))
         cluster.start("flip2")
-        cluster.await_row(ALL_ACTIVE)
+        cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 20, "all run revision 2")
 
 
 class JoinTests(DaemonTestCase):

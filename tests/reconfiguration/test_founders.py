@@ -131,8 +131,8 @@ class FileByFileTests(FoundersCase):
             self.incomplete()
             for id in IDS[:2]:
                 assert_that(self.reload(id, file), contains_string("this node only"))
-            self.restart("n0")
-            self.restart("n2")
+            for id in IDS:
+                self.restart(id)
             assert_that(self.node("n2").parts.reconciler.cluster_view.planning(), equal_to(False))
             assert_that(self.served(), equal_to(data))
 
@@ -149,6 +149,7 @@ class FileByFileTests(FoundersCase):
         self.node("n4").parts.membership.amend(revision=0)
         self.node("n4").parts.membership.amend = lambda **fields: None
         world.run(3)
+        assert_that(self.node("n1").parts.consensus.founders.disks, equal_to({}))
         report = self.reload("n0", self.file | {"ping_timeout": 1600})
         assert_that(report, contains_string("this node only"))
         for id in ("n0", "n4"):
@@ -156,6 +157,15 @@ class FileByFileTests(FoundersCase):
         world.run(8)
         self.refused(self.apply, self.file | {"max_packet": 1000}, "n1")
         assert_that(self.node("n1").committed, none())
+
+    def test_reload_without_state(self):
+        """That node knows no founders, so its reload is local; they must not override it."""
+        self.bereaved(larger(5, 3))
+        self.restart("n3", lose_state=True)
+        report = self.reload("n3", self.file | {"ping_timeout": 1600})
+        assert_that(report, contains_string("this node only"))
+        self.world.run(3)
+        self.refused(self.apply, self.file | {"max_packet": 1000})
 
     def test_deliberately_different(self):
         """A founder that was restarted alone with a different file ends the founding."""

@@ -46,10 +46,14 @@ class Model(Operator, RuleBasedStateMachine):
         self.reloaded = dict.fromkeys(IDS, 0)  # the version of the last successful reload
         self.committed_since = {id: set() for id in IDS}  # the facts that have held since then
         self.named = {id: set() for id in IDS}  # the facts that were edited since then
+        self.ever = set()  # the facts that have held at any time
         self.revoked, self.rotations = set(), 0
 
     def teardown(self):
         self.world.close()
+
+    def undone(self):
+        return self.ever - self.acknowledged.items()
 
     def write(self, id, facts):
         self.named[id] |= {name for name in facts if facts[name] != self.versions[id][-1][name]}
@@ -89,7 +93,7 @@ class Model(Operator, RuleBasedStateMachine):
         except FlipError as error:
             conflicts = any(
                 self.acknowledged[name] not in (base[name], edits[name]) for name in edits
-            )
+            ) or not self.undone().isdisjoint(edits.items())
             expected = (
                 conflicts if isinstance(error, EditConflict) else edits.get("key") in self.revoked
             )
@@ -121,6 +125,7 @@ class Model(Operator, RuleBasedStateMachine):
 
     @invariant()
     def every_node_runs_what_was_acknowledged(self):
+        self.ever |= self.acknowledged.items()
         for id in IDS:
             self.committed_since[id] |= self.acknowledged.items()
             assert_that(facts_of(self.committed(id)), equal_to(self.acknowledged))
