@@ -66,7 +66,12 @@ class SystemPlacement:
     def switch(self, config: Config) -> None:
         """Apply the resource table's new configuration; the next `update` skips `delay`."""
         before = self._system.type, self._system.data, self._servers, self._preferences
+        delay = self._system.delay
         self._configure(config)
+        if self._late is not None and self._system.delay != delay:
+            due = self._late.getTime() - delay + self._system.delay
+            self._late.cancel()
+            self._late = self._clock.callLater(max(0, due - self._clock.seconds()), self._delayed)
         if (self._system.type, self._system.data, self._servers, self._preferences) != before:
             self.stop()
             self._eligible = self._able = None

@@ -202,6 +202,14 @@ class FailbackTests(HistoryCase):
             assert_that({self.owner(one) for one in "abc"}, equal_to({"n0", "n1", "n2"}))
 
 
+class DelayTests(HistoryCase):
+    def test_new_delay_applies_to_a_placement_that_is_waiting(self):
+        world = self.begin(file(delay=3000), file(delay=100))
+        ask(world, "n0", "drain")
+        self.change()
+        assert_that(self.owner(), equal_to("n1"))
+
+
 class FlappingTests(HistoryCase):
     def test_damping_covers_new_systems_and_survives_a_restart(self):
         world = self.begin(file(), file({"web": ["x"], "db": ["y"]}))
