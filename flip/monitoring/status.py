@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 import flip
-from flip.checks.health import CheckResults
+from flip.checks.check import CheckResults
 from flip.membership.roster import Claims, Member
 from flip.membership.service import Membership
 from flip.monitoring import address_status, lease_status
