@@ -313,6 +313,15 @@ class WaitingTests(RestartTestCase):
         world.await_end(world["flip"], 10)
         assert_that(world["flip1"].held(), equal_to({ONE, TWO}))
 
+    def test_handover_of_a_peer(self):
+        """The peer's turn begins with its handover, of which this node is the next owner."""
+        world = self.begin(exclusive=True, hook_timeout=2000)
+        world["flip"].slow.add(("down", ONE))
+        self.upgrade("flip")
+        world.run(1)
+        self.upgrade("flip1")
+        world.await_served("flip1", {ONE, TWO}, 3)
+
     def test_no_sync_alarm(self):
         """A peer that restarts accepts no connections."""
         world = self.begin()
