@@ -202,6 +202,8 @@ class Reconciler:
         self.failback.start(ticket.eligible if ticket else ())
         for name, system in self.systems.items():
             system.quarantine.start(recorded[name])
+            # A previous run has reported the isolation that this one continues.
+            system.ending = self.readiness.isolated and system.system.on_isolation == "release"
         self.declare_claims()
         self._membership.roster.subscribe(self._member_changed)
         self._membership.on_touch(self._quorum_changed)

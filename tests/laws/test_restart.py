@@ -1,0 +1,284 @@
+"""Law 3: `flip restart` changes nothing, apart from the documented handovers.
+
+A world is forked. Nodes restart in one twin and not in the other, and both must then do the same.
+Nothing happens while a node is away, so the restarted twin may be late by that time, never early.
+"""
+
+import random
+from collections import defaultdict
+from typing import Any, NamedTuple
+
+from twisted.internet.task import LoopingCall
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.monitoring.status import status
+from flip.reconciler.restart import GracefulRestart
+from flip.reconciler.restart_conditions import must_hand_over
+from flip.reconfiguration.restart_command import decode_ticket, encode_ticket
+from flip.simulation.faults import read, schedule_faults
+from flip.simulation.observer import WorldObserver
+from tests.laws import changes, states
+from tests.laws.campaign import check, forked, main
+from tests.laws.hosts import running
+from tests.samples import sampled
+
+WATCHED = 10.0  # seconds for which the twins are compared after the last restart could have ended
+AWAY = 3.0  # seconds that one restart may delay anything, including the wait for its turn
+HANDOVER = 0.5  # seconds for which a handover may interrupt a resource
+# What a restart reports about itself, and what any start reports again.
+OWN_EVENTS = {"restarting", "restarted", "started", "seen", "in-touch", "settled"}
+
+
+class Case(NamedTuple):
+    """A state, perhaps a change, and the nodes that restart `wait` seconds after it."""
+
+    state: states.State
+    change: Any
+    wait: float
+    restarting: list[str]
+
+
+def generate(seed):
+    rng, state = random.Random(f"restart {seed}"), states.generate(seed)
+    for system in state.file["cluster"]["system"].values():
+        for one in system.get("check", ()):
+            one |= {"fall": rng.choice([1, 1, 4]), "rise": rng.choice([1, 1, 4])}
+        if "provider" not in system and rng.random() < 0.3:
+            system |= {"on_acquire": "acquired", "on_release": "released"}
+    state = state._replace(faults=(*state.faults, *troubles(rng, state)))
+    change = changes.generate(rng, state.file) if rng.random() < 0.2 else None
+    ids = sorted(state.file["servers"])
+    return Case(state, change, rng.uniform(0, 2), rng.sample(ids, rng.choice([1, 1, 1, len(ids)])))
+
+
+def troubles(rng, state):
+    """Return a fault that leaves a counter, a backoff, a confirmation or an alarm behind."""
+    servers, systems = state.file["servers"], state.file["cluster"]["system"]
+    one = rng.choice([id for id in servers if servers[id]["systems"]])
+    name, others = rng.choice(servers[one]["systems"]), ",".join(servers.keys() - {one})
+    others = ",".join(sorted(others.split(",")))
+    options = [[], [f"fail-hook {one}/down@9", f"drain {one}/{name}@10"]]
+    options += [[f"fail-check {one}/{name}@{at}"] for at in ("12", "1-12")] * (
+        "check" in systems[name]
+    )
+    if not state.faults:
+        options += [[f"reboot {others}@4", f"confirm-down {others}@9"], [f"cut {one}@9"]]
+    if "provider" in systems[name]:
+        options += [[f"conflict {systems[name]['data'][0]}@5"], [f"link {one}/eth0@9"]]
+    if "witness" in state.file:
+        options += [[f"no-witness {one}@9"]]
+    return rng.choice(options)
+
+
+class History(WorldObserver):
+    """What happens in a world, as the times and values of the changes of each subject."""
+
+    def __init__(self, world):
+        self.changes = defaultdict(list)
+        self.unserved = defaultdict(float)  # the longest interruption of each data point
+        self._world, self._since = world, {}
+        self._standings = {
+            (id, name): machine.standing(name)
+            for id, machine in world.machines.items()
+            for name in machine.config.me.systems
+        }
+        world.observe(self)
+
+    def _note(self, system, subject, value):
+        self.changes[system, subject].append((self._world.now, value))
+
+    def hook_started(self, machine, call):
+        system = machine.config.systems.get(call.system)
+        # The address provider runs `alive` to resume the renewal of an adopted address.
+        if system is None or system.provider is None:
+            self._note(call.system, f"hooks of {call.datum} on {machine.id}", call.event)
+
+    def served_changed(self, machine, point, serves):
+        self._note(point[0], f"{point[1]} on {machine.id}", serves)
+        if serves and point in self._since:
+            self._interrupted(point, self._since.pop(point))
+        elif not any(point in one.served for one in self._world.machines.values()):
+            self._since[point] = self._world.now
+
+    def standing_changed(self, machine, system, standing):
+        if self._standings.get((machine.id, system)) is not standing:  # a new run repeats it
+            self._standings[machine.id, system] = standing
+            self._note(system, f"standing of {machine.id}", standing.name)
+
+    def process_changed(self, machine):
+        if machine.node is None and machine.ticket is not None:
+            machine.ticket = decode_ticket(encode_ticket(machine.ticket))
+        elif machine.node is not None and not machine.leaving:
+            for name in machine.config.me.systems:
+                standing = machine.node.parts.reconciler.eligibility.standing(name)
+                self.standing_changed(machine, name, standing)
+
+    def close(self):
+        for point, since in self._since.items():
+            self._interrupted(point, since)
+
+    def _interrupted(self, point, since):
+        self.unserved[point] = max(self.unserved[point], self._world.now - since)
+
+
+def facts(world):
+    """Return what the nodes report, by system (None for a whole node) and subject."""
+    found = {}
+    for id, machine in running(world).items():
+        parts = machine.node.parts
+        shown = status(parts)
+        found[None, f"quorum of {id}"] = shown["in_touch"], shown["settled"], shown["status"]
+        found[None, f"confirmations on {id}"] = sorted(parts.membership.roster.confirmed)
+        for peer, member in shown["members"].items():
+            found[None, f"{peer} as {id} sees it"] = member["state"], member["sync"]["error"]
+        for one in (*shown["active_alarms"], *shown["troubles"]):
+            system = one["subject"].partition("/")[0]
+            system = system if system in machine.config.systems else None
+            found[system, f"{one['code']} {one['subject']} on {id}"] = one["severity"]
+        for name, system in shown["systems"].items():
+            results = [one["fit"] for one in system["checks"]]
+            found[name, f"checks on {id}"] = results, system["penalty"]
+            found[name, f"exclusions of {id}"] = sorted(
+                (one.cause.name, one.subject)
+                for one in parts.reconciler.eligibility.exclusions
+                if one.system == name
+            )
+            found[name, f"claims of {id}"] = shown["members"][id]["systems"][name]["claims"]
+            found[name, f"failures on {id}"] = sorted(system["failed"])
+    return found
+
+
+def timers(world):
+    """Return the node, deadline and function of each pending timer that is not periodic."""
+    return {
+        (id, call.getTime(), getattr(call.func, "__qualname__", repr(call.func)))
+        for id, machine in running(world).items()
+        for call in machine.reactor.getDelayedCalls()
+        if not isinstance(call.func, LoopingCall)
+    }
+
+
+class Outcome(NamedTuple):
+    changes: dict
+    unserved: dict
+    facts: list
+    timers: set
+    events: set
+    restarted: set
+
+
+def watch(world, restarting, late, *, forced=False):
+    """Run a twin to its end. Its facts are taken there, and in the `late` seconds before."""
+    history, nodes = History(world), {id: one.node for id, one in running(world).items()}
+    newest = {id: node.journal.newest_event for id, node in nodes.items()}
+    if forced:
+        GracefulRestart._refuse_losses = lambda self, input: None
+    if restarting:
+        schedule_faults(world, [read(f"upgrade {','.join(restarting)}@{world.now + 0.01:.3f}")])
+    world.run(WATCHED)
+    seen = []
+    for _ in range(round(late)):
+        seen += [] if restarting else [facts(world)]
+        world.run(1)
+    history.close()
+    events = {
+        (event.about.system, f"{event.kind} {event.about.code or ''} on {id}")
+        for id, machine in running(world).items()
+        for event in machine.node.journal.events_after(newest.get(id, 0), 1000)
+        if event.kind not in OWN_EVENTS
+    }
+    restarted = {id for id, node in nodes.items() if world[id].node is not node}
+    seen.append(facts(world))
+    return Outcome(history.changes, history.unserved, seen, timers(world), events, restarted)
+
+
+def is_delayed(expected, found, late, end):
+    """Return whether `found` is `expected`, with each change up to `late` seconds later."""
+    timely = (
+        value == other and -0.5 <= then - at <= late
+        for (at, value), (then, other) in zip(expected, found, strict=False)
+    )
+    missing = all(at > end - late for at, _ in expected[len(found) :])
+    return all(timely) and missing and all(at > end - 0.5 for at, _ in found[len(expected) :])
+
+
+def differences(usual, twin, pending, late, end, exempt):
+    """Yield how the restarted twin differs, except in the systems that it has to hand over."""
+    for key in sorted(usual.changes.keys() | twin.changes.keys()):
+        expected, found = usual.changes.get(key, []), twin.changes.get(key, [])
+        if key[0] not in exempt and not is_delayed(expected, found, late, end):
+            yield f"{key}: {found} instead of {expected}"
+    for key in sorted(usual.facts[-1].keys() | twin.facts[-1].keys(), key=str):
+        found = twin.facts[-1].get(key)
+        if key[0] not in exempt and all(found != one.get(key) for one in usual.facts):
+            yield f"{key}: {found} instead of {usual.facts[-1].get(key)}"
+    for system, event in sorted(twin.events - usual.events, key=str):
+        if system not in exempt:
+            yield f"an additional event: {system} {event}"
+    for id, deadline, function in sorted(pending & usual.timers):
+        kept = any(id == one and abs(at - deadline) < 0.1 for one, at, _ in twin.timers)
+        if not (kept or exempt):
+            yield f"{id} has lost its timer at {deadline:.1f} s: {function}"
+
+
+def interruptions(usual, twin, config):
+    """Return the data points that only the restarted twin leaves unserved for long."""
+    return [
+        f"{point} was unserved for {seconds:.1f} s"
+        for point, seconds in twin.unserved.items()
+        if seconds > HANDOVER and not usual.unserved.get(point)
+        if len(config.servers_of(point[0])) > 1  # a sole server has nobody to hand over to
+    ]
+
+
+def play(seed):
+    case = generate(seed)
+    world = case.state.world()
+    try:
+        world.run(states.STABLE)
+        if case.change is not None:
+            changes.apply(world, min(running(world)), case.change.file, force=True)
+            world.run(WATCHED)
+        world.run(case.wait)
+        restarting = [id for id in case.restarting if id in running(world)]
+        faults = compare(world, restarting) if restarting else []
+    finally:
+        world.close()
+    changed = f" and a change of {case.change.setting}" if case.change else ""
+    return faults and [*faults, f"restarting {restarting} after {case.state.faults}{changed}"]
+
+
+def compare(world, restarting):
+    late, pending = AWAY * len(restarting), timers(world)
+    config, end = world[restarting[0]].config, world.now + WATCHED + late
+    leaving = {
+        name
+        for id in restarting
+        for name, system in world[id].node.parts.reconciler.systems.items()
+        if system.claims()
+        # The next run releases a system that is no longer configured as a leftover (R4).
+        if must_hand_over(system.system) or name not in world[id].config.me.systems
+    }
+    usual, twin = forked(watch, world, (), late), forked(watch, world, restarting, late)
+    # A handover that fails can only be undone; `tests.cluster.test_restart` has an example.
+    fails = leaving and any(one[0] == "down" for id in running(world) for one in world[id].failing)
+    exempt = leaving if twin.restarted or fails else set()
+    faults = [*differences(usual, twin, pending, late, end, exempt)]
+    if fails:
+        return faults
+    faults += interruptions(usual, twin, config)
+    if refused := {*restarting} - twin.restarted:
+        forced = forked(lambda: watch(world, restarting, late, forced=True))
+        if not interruptions(usual, forced, config):
+            faults.append(f"the restart of {sorted(refused)} was refused, but loses nothing")
+    return faults
+
+
+class RestartLawTests(SynchronousTestCase):
+    @sampled(range(100), range(4))
+    def test_changes_nothing(self, seeds):
+        check(play, seeds)
+
+
+if __name__ == "__main__":
+    raise SystemExit(main(play, __doc__))
