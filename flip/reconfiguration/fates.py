@@ -23,7 +23,7 @@ from flip.reconciler.candidates import (
 from flip.reconfiguration.effects import LISTED, Proposal, loses_quorum, missing_voters
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, penalties, standing
-from flip.wire.forecast import Forecast
+from flip.wire.forecast import Forecast, Outlook
 
 ORDERS = 32  # intermediate states to examine; with more, any data point may be released
 
@@ -84,7 +84,8 @@ def slow_hooks(change: Proposal, forecasts: Mapping[str, Forecast], name: str) -
     setting += f", which allows {limit:g} s in an exclusive system" if system.exclusive else ""
     found: SlowHooks = {}
     for event in ("alive", "down"):
-        times = {id: forecasts[id].outlooks[name].run_times.get(event, {}) for id in ids}
+        outlooks = ((id, one.outlooks.get(name, Outlook())) for id, one in forecasts.items())
+        times = {id: one.run_times.get(event, {}) for id, one in outlooks}
         slow = {datum for one in times.values() for datum, took in one.items() if took > limit}
         for datum in filter(slow.__contains__, system.data):
             slowest = max(one.get(datum, 0.0) for one in times.values())

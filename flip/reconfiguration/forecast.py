@@ -142,7 +142,7 @@ class _Forecaster:
         self, parts: NodeParts, loaded: ActiveConfig, found: Findings, failed: FailedChecks
     ) -> None:
         self._parts, self._reconciler = parts, parts.reconciler
-        self._hooks, self._missing = loaded.hooks, loaded.missing
+        self._config, self._hooks, self._missing = loaded.config, loaded.hooks, loaded.missing
         self._systems = {name: loaded.config.systems[name] for name in loaded.config.me.systems}
         self._found, self._failed = found, failed
         running = {name: one.system for name, one in self._reconciler.systems.items()}
@@ -167,6 +167,9 @@ class _Forecaster:
                 (*self._interface_obstacles(name), *self._hook_obstacles(system)),
                 self._run_times(system),
             )
+        for name, system in self._config.systems.items():
+            if name not in outlooks and (times := self._run_times(system)):
+                outlooks[name] = Outlook(run_times=times)  # for the nodes that take over
         dormant = {name: tuple(self._dormant(name)) for name in self._reconciler.systems}
         return Forecast(outlooks, self._found.outdated, dormant)
 
@@ -243,7 +246,8 @@ class _Forecaster:
         for event in ("alive", "down"):
             known: dict[str, float] = {}
             for one in self._reconciler.systems.values():
-                known |= one.durations.known(self._hooks[system.name][event], event)
+                if getattr(one.system, event) == getattr(system, event):
+                    known |= one.durations.known(one.hooks[event], event)
             if known:
                 least = min(known.values())  # for resources that the hook has not seen here
                 found[event] = {

@@ -38,7 +38,7 @@ class Outlook(msgspec.Struct, array_like=True, frozen=True):
 class Forecast(msgspec.Struct, array_like=True, frozen=True):
     """The effect of a change on one host.
 
-    :ivar outlooks: by system of the new configuration.
+    :ivar outlooks: by system of the new configuration; only `run_times` if the host is not in it.
     :ivar outdated: by active system, the data points that the host would release even if the
         placement left them there.
     :ivar dormant: by active system, the data points that the host claims but does not serve now.

@@ -21,6 +21,11 @@ from tests.samples import sampled
 SLOW = 1.2  # seconds; more than the default timeout of an exclusive system
 QUIET, LIMIT = 5.0, 25.0  # seconds without a hook that count as rest; the longest wait for that
 OUTAGE = "no node could serve"
+RISKY = [  # changed more often, because they can cause outages
+    (title, one)
+    for title, one in changes.SETTINGS
+    if one.name in ("systems", "interface", "check", "all_unfit", "hook_timeout", "exclusive")
+]
 
 
 class Truth(WorldObserver):
@@ -110,6 +115,8 @@ def generate(seed):
     file, settings, count = state.file, [], rng.choice([1, 1, 2])
     while len(settings) < count:
         change = changes.generate(rng, file)
+        if rng.random() < 0.3:
+            change = changes.change_setting(rng, file, *rng.choice(RISKY)) or change
         if not change.is_local:
             file = change.file
             settings.append(change.setting)

@@ -8,6 +8,7 @@ from hamcrest import (
     equal_to,
     has_entries,
     has_item,
+    has_length,
     less_than,
 )
 from msgspec.structs import replace
@@ -129,13 +130,19 @@ class PlacementTests(PredictionCase):
         file["cluster"]["system"]["web"] = file["cluster"]["system"]["ip"]
         assert_that(self.preview(file), has_entries(refusals=[], releases=[]))
 
-    def test_voters_after_a_departure(self):
-        """The voters that count are those that remain once a removed server has left."""
-        world = self.running(with_system(larger(4, 2), exclusive=True, voters=["n0", "n1", "n2"]))
+    def test_quorum_after_a_departure(self):
+        """The quorum that counts is the one that applies once a removed server has left."""
+        world = self.running(with_system(larger(4, 2), on_isolation="release"))
         world["n1"].reboot()
-        world.run(15)
-        file = with_system(with_servers(self.file, n2=None), voters=["n0", "n1"])
-        self.assert_refused(file, "a majority of its voters")
+        world.run(5)
+        self.assert_refused(with_servers(self.file, n2=None) | {"quorum": 3}, "would be no quorum")
+
+    def test_missing_program(self):
+        """A node that lacks one gets nothing."""
+        world = self.running(with_system(larger(3, 3), verify="look"))
+        world["n2"].lacks.add("look")
+        self.restart("n2")
+        assert_that(self.preview(with_system(self.file, delay=60))["moves"], empty())
 
     def test_exclusive_while_a_node_is_down(self):
         """It may be cut off, and still serve."""
@@ -196,6 +203,10 @@ class ReleaseTests(PredictionCase):
         self.as_older("n1")
         found = self.releases(with_system(self.file, config={}))
         assert_that(found, equal_to([(TWO, "n1", "reacquired")]))
+
+    def test_other_interface_is_detected(self):
+        self.running(with_system(addresses(), config={"interface": "eth1"}))
+        assert_that(self.releases(with_system(self.file, config={})), has_length(2))
 
     def test_reload_reports_them(self):
         self.running(with_data(larger(3, 0), ["a", "b"]))
@@ -280,6 +291,12 @@ class HookTimeoutTests(PredictionCase):
         assert_that(answer, has_entries(refusals=[], doubts=has_item(contains_string("took 2.0"))))
         self.assert_refused(with_servers(lower, n0=IDLE), "took 2.0 s")
         self.assert_refused(with_system(lower, order=["n1"], alive="quick"), "the down hook took")
+
+    def test_node_that_has_not_run_the_hook(self):
+        """It is assumed to be as slow as its peers."""
+        self.slow(with_servers(larger(3, 3), n1=IDLE, n2=IDLE))
+        moved = with_servers(self.file, n0=IDLE, n1={"systems": ["ip"]})
+        self.assert_refused(with_system(moved, hook_timeout=1000), "n1: the alive hook took")
 
     def test_larger_group(self):
         """The members of a group share one timeout."""
