@@ -124,17 +124,17 @@ class DrainTests(HistoryCase):
 
     def test_earlier_versions_share_the_state(self):
         """They read the list of systems, and a complete list of theirs is a drained node."""
-        world = self.begin(file(), file(BOTH))
+        world = self.begin(file(), file(BOTH), file(BOTH | {"job": ["z"]}))
         ask(world, "n0", "drain")
-        world.run(1)
+        self.change()
         self.node.kill()
         written = json.loads(self.node.disk.saved[REGISTER])
-        assert_that(written, has_entries(drained=["ip"]))
+        assert_that(written, has_entries(drained=["db", "ip"]))
         del written["drain_scope"], written["checksum"]
         self.node.disk.saved[REGISTER] = json.dumps(written).encode()
         self.node.start()
         self.change()
-        assert_that(self.standings(), equal_to({"ip": DRAINED, "db": DRAINED}))
+        assert_that(self.standings(), equal_to(dict.fromkeys(("db", "ip", "job"), DRAINED)))
 
 
 class FailbackTests(HistoryCase):
@@ -200,6 +200,17 @@ class FailbackTests(HistoryCase):
             }
             assert_that(found, equal_to({FIT}))
             assert_that({self.owner(one) for one in "abc"}, equal_to({"n0", "n1", "n2"}))
+
+
+class IsolationTests(HistoryCase):
+    def test_survives_a_restart(self):
+        world = self.begin(file())
+        schedule_faults(world, [read("isolate n0@4.01")])
+        world.run_until(lambda: self.reconciler.readiness.isolated, 10)
+        since = self.reconciler.readiness.state.since
+        self.restart()
+        state = self.reconciler.readiness.state
+        assert_that([self.reconciler.readiness.isolated, state.since], equal_to([True, since]))
 
 
 class DelayTests(HistoryCase):
