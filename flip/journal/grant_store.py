@@ -43,7 +43,7 @@ class Grant(msgspec.Struct, frozen=True, gc=False):
 
 
 class DrainScope(msgspec.Struct, frozen=True):
-    """What a drain means for other configurations; see `flip.reconciler.drains.Drain`.
+    """What a drain means for other configurations; see `flip.reconciler.drains.DrainState`.
 
     Earlier versions ignore it, and drop it with their next write, so it is never outdated.
     """

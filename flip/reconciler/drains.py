@@ -22,7 +22,7 @@ from flip.wire.eligibility import ExclusionCause
 _log = Logger()
 
 
-class Drain(msgspec.Struct, frozen=True):
+class DrainState(msgspec.Struct, frozen=True):
     """What is drained on a node, with pure transitions.
 
     :ivar systems: the drained systems. A removed one stays, because it may be added again.
@@ -34,19 +34,19 @@ class Drain(msgspec.Struct, frozen=True):
     node: bool = False
     resources: Resources = {}
 
-    def drained(self, systems: Iterable[str] | None, configured: Iterable[str]) -> Drain:
+    def drained(self, systems: Iterable[str] | None, configured: Iterable[str]) -> DrainState:
         """Return the result of `flip drain`; None stands for the node."""
         added = configured if systems is None else systems
         return replace(self, systems=self.systems.union(added), node=self.node or systems is None)
 
-    def undrained(self, systems: Iterable[str] | None, configured: Iterable[str]) -> Drain:
+    def undrained(self, systems: Iterable[str] | None, configured: Iterable[str]) -> DrainState:
         """Return the result of `flip undrain`. A node's drain ends with its last system's."""
         if systems is None:
-            return Drain()
+            return DrainState()
         left = self.systems.difference(systems)
         return replace(self, systems=left, node=self.node and not left.isdisjoint(configured))
 
-    def configured(self, resources: Resources) -> Drain:
+    def configured(self, resources: Resources) -> DrainState:
         """Return the result of a start or a change, given the resources of the node's systems."""
         found = origins(self.resources, resources)
         drained = {
@@ -56,7 +56,7 @@ class Drain(msgspec.Struct, frozen=True):
         }
         removed = self.systems.difference(resources, *found.values())
         kept = {name: self.resources[name] for name in removed & self.resources.keys()}
-        return Drain(removed | drained, self.node, {**kept, **resources})
+        return DrainState(removed | drained, self.node, {**kept, **resources})
 
 
 class Drains:
@@ -102,14 +102,14 @@ class Drains:
             self._note("undrained", f"{self._me} is no longer drained", EventDetails())
         self._store(self._stored().undrained(systems, self._systems))
 
-    def _stored(self) -> Drain:
+    def _stored(self) -> DrainState:
         systems, scope = self._journal.drained, self._journal.drain_scope
         if scope is not None:
-            return Drain(systems, scope.node, scope.resources)
+            return DrainState(systems, scope.node, scope.resources)
         # Earlier versions, and the copy in the state database, list a drained node's systems.
-        return Drain(systems, node=bool(self._systems) and systems >= self._systems.keys())
+        return DrainState(systems, node=bool(self._systems) and systems >= self._systems.keys())
 
-    def _store(self, drain: Drain) -> bool:
+    def _store(self, drain: DrainState) -> bool:
         """Record and impose a drain; return whether the record has changed."""
         scope = None
         if drain.systems or drain.node:

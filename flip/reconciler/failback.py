@@ -32,12 +32,12 @@ from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.failback_states import (
     EARLY,
     PENDING,
-    Event,
-    Health,
+    FailbackEvent,
+    FailbackStage,
+    FailbackState,
+    Insight,
+    OwnHealth,
     Peers,
-    Stage,
-    State,
-    View,
     excluded_until,
     inherit,
     step,
@@ -53,8 +53,8 @@ _log = Logger()
 class FailbackMemory(Memory, frozen=True):
     """The attributes of `Failback` that have these names."""
 
-    states: dict[str, State] = field(default_factory=dict)
-    node: Stage = Stage.STARTING
+    states: dict[str, FailbackState] = field(default_factory=dict)
+    node: FailbackStage = FailbackStage.STARTING
     senior: frozenset[str] = frozenset()
 
 
@@ -82,8 +82,8 @@ class Failback:
         self._journal = journal
         self._membership = membership
         self.drains = Drains(config.id, eligibility, journal)
-        self.states = dict.fromkeys(self._systems, State(Stage.STARTING))
-        self._node = Stage.STARTING  # the stage in which an added system begins
+        self.states = dict.fromkeys(self._systems, FailbackState(FailbackStage.STARTING))
+        self._node = FailbackStage.STARTING  # the stage in which an added system begins
         self._senior: set[str] = set()  # peers that were active before this node joined
         self._resumed = False
         self._excluded: dict[str, float] = {}  # the end of each exclusion that was imposed
@@ -95,7 +95,9 @@ class Failback:
     def resume(self, memory: FailbackMemory) -> None:
         """Continue the previous run, which the peers have waited for."""
         self._node, self._senior, self._resumed = memory.node, set(memory.senior), True
-        self.states = {name: memory.states.get(name, State(self._node)) for name in self._systems}
+        self.states = {
+            name: memory.states.get(name, FailbackState(self._node)) for name in self._systems
+        }
 
     def start(self, resumed: Iterable[str] = ()) -> None:
         """Impose the drains and waits of the previous run.
@@ -104,7 +106,7 @@ class Failback:
             previous run that left no memory says only this.
         """
         if not self._resumed:
-            self.states |= {name: State() for name in resumed if name in self.states}
+            self.states |= {name: FailbackState() for name in resumed if name in self.states}
         self.drains.switch(self._systems)
         self._impose()
 
@@ -133,9 +135,9 @@ class Failback:
             serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
             able = standing < EligibilityState.FAILING
             state = inherit((self.states[one] for one in origins), self._node)
-            state = step(state, Health(standing, penalty, View.CURRENT))
-            state = step(state, Peers(now, failback, View.CURRENT, able, peers, serving, senior))
-            waits = excluded_until(state, failback, View.CURRENT) > now + SOON
+            state = step(state, OwnHealth(standing, penalty, Insight.CURRENT))
+            state = step(state, Peers(now, failback, Insight.CURRENT, able, peers, serving, senior))
+            waits = excluded_until(state, failback, Insight.CURRENT) > now + SOON
             found[name] = state.incumbents if waits else frozenset()
         return found
 
@@ -152,11 +154,11 @@ class Failback:
 
     def away(self) -> None:
         """Apply the failback policy after this node was voted down."""
-        starting = self._node is Stage.STARTING  # the votes are against the previous run
-        self._node = self._node if starting else Stage.RETURNING
+        starting = self._node is FailbackStage.STARTING  # the votes are against the previous run
+        self._node = self._node if starting else FailbackStage.RETURNING
         for name, state in self.states.items():
-            if not (starting and state.stage is Stage.STARTING):
-                self._advance(name, Event.VOTED_DOWN)
+            if not (starting and state.stage is FailbackStage.STARTING):
+                self._advance(name, FailbackEvent.VOTED_DOWN)
         self._impose()
 
     def update(self) -> None:
@@ -164,7 +166,7 @@ class Failback:
         for name in self.states:
             self._advance(name)
         if self._membership.settled and self._cluster_view.planning():
-            self._node = Stage.ELIGIBLE
+            self._node = FailbackStage.ELIGIBLE
         self._impose()
 
     def drain(self, systems: Iterable[str] | None = None) -> Deferred[bool]:
@@ -179,7 +181,7 @@ class Failback:
         """End any drain or deferred failback; the result is the same as for `drain`."""
         systems = None if systems is None else list(systems)
         for name in [one for one in self.states if systems is None or one in systems]:
-            self.states[name] = step(self.states[name], Event.UNDRAINED)
+            self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
             causes = ExclusionCause.DRAINED, ExclusionCause.RETURNED
             if any(self._eligibility.has(cause, name) for cause in causes):
                 self._note(name, "undrained", f"{name}: {self._me} is no longer drained")
@@ -188,29 +190,31 @@ class Failback:
         self._eligibility.declare()
         return self._journal.durable()
 
-    def _advance(self, name: str, event: Event | None = None) -> None:
+    def _advance(self, name: str, event: FailbackEvent | None = None) -> None:
         """Give a system's state machine its inputs, and report the beginning or end of a wait."""
         before = self.states[name]
         state = before if event is None else step(before, event)
         standing, penalty = self._eligibility.standing(name), self._eligibility.penalty(name)
         view = self._view(name, state)
-        state = step(state, Health(standing, penalty, view))
-        if state.stage in PENDING and view is not View.STALE:
+        state = step(state, OwnHealth(standing, penalty, view))
+        if state.stage in PENDING and view is not Insight.STALE:
             state = step(state, self._peers(name, state, view, standing))
         self.states[name] = state
         if self._systems[name].failback and state != before:
             self._report(name, before, state)
 
-    def _view(self, name: str, state: State) -> View:
+    def _view(self, name: str, state: FailbackState) -> Insight:
         if not self._membership.settled:
-            return View.STALE
-        if state.stage is Stage.STARTING and self._cluster_view.may_serve(name):
+            return Insight.STALE
+        if state.stage is FailbackStage.STARTING and self._cluster_view.may_serve(name):
             roster = self._membership.roster
             if all(roster[id].record is None for id in roster.others):
-                return View.UNHEARD
-        return View.CURRENT if self._cluster_view.planning() else View.OUTRANKED
+                return Insight.UNHEARD
+        return Insight.CURRENT if self._cluster_view.planning() else Insight.OUTRANKED
 
-    def _peers(self, name: str, state: State, view: View, standing: EligibilityState) -> Peers:
+    def _peers(
+        self, name: str, state: FailbackState, view: Insight, standing: EligibilityState
+    ) -> Peers:
         cluster = self._cluster_view
         fit = (id for id in cluster.fit(name) if cluster.penalty(id, name) <= state.penalty)
         return Peers(
@@ -220,7 +224,9 @@ class Failback:
             able=standing < EligibilityState.FAILING,
             fit=frozenset(fit),
             # A wait can last for months, and does not need this scan of all claims.
-            serving=frozenset() if state.stage is Stage.WAITING else cluster.may_serve(name),
+            serving=frozenset()
+            if state.stage is FailbackStage.WAITING
+            else cluster.may_serve(name),
             senior=frozenset(self._senior),
         )
 
@@ -237,17 +243,17 @@ class Failback:
                 seconds = None if math.isinf(end) else end - now
                 self._eligibility.add(ExclusionCause.RETURNED, (name,), seconds=seconds)
 
-    def _report(self, name: str, before: State, state: State) -> None:
+    def _report(self, name: str, before: FailbackState, state: FailbackState) -> None:
         seconds = self._systems[name].failback
-        waited = before.stage is Stage.WAITING
-        if state.stage is Stage.WAITING and not (waited and state.since == before.since):
+        waited = before.stage is FailbackStage.WAITING
+        if state.stage is FailbackStage.WAITING and not (waited and state.since == before.since):
             ends = "until 'flip undrain'" if math.isinf(seconds) else f"for {seconds:g} s"
             names = ", ".join(sorted(state.incumbents))
             text = f"{name}: {self._me} has returned; resources stay on {names} {ends}"
             self._note(name, "returned", text)
         elif (
             waited
-            and state.stage is Stage.ELIGIBLE
+            and state.stage is FailbackStage.ELIGIBLE
             and self._eligibility.has(ExclusionCause.RETURNED, name)
         ):
             fit = before.incumbents & self._cluster_view.fit(name)

@@ -19,7 +19,7 @@ from flip.wire.eligibility import EligibilityState
 EARLY = 1e-6  # seconds by which rounding may make a timer fire before its deadline
 
 
-class Stage(enum.IntEnum):
+class FailbackStage(enum.IntEnum):
     """How far this node is from being eligible. The values are stored in restart tickets."""
 
     ELIGIBLE = 0
@@ -29,7 +29,7 @@ class Stage(enum.IntEnum):
     WAITING = 4
 
 
-class State(msgspec.Struct, frozen=True, omit_defaults=True):
+class FailbackState(msgspec.Struct, frozen=True, omit_defaults=True):
     """This node's failback state for one system.
 
     :ivar penalty: this node's penalty, as last seen.
@@ -37,17 +37,17 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar incumbents: the peers that were serving then.
     """
 
-    stage: Stage = Stage.ELIGIBLE
+    stage: FailbackStage = FailbackStage.ELIGIBLE
     penalty: int = 0
     since: float = 0.0
     incumbents: frozenset[str] = frozenset()
 
-    def at(self, stage: Stage) -> State:
+    def at(self, stage: FailbackStage) -> FailbackState:
         """Return the state in a stage without a wait."""
-        return State(stage, self.penalty)
+        return FailbackState(stage, self.penalty)
 
 
-class View(enum.Enum):
+class Insight(enum.Enum):
     """How far this node can rely on what it knows of the cluster."""
 
     STALE = "stale"  # the initial sync has not finished
@@ -56,19 +56,19 @@ class View(enum.Enum):
     CURRENT = "current"
 
 
-class Event(enum.Enum):
+class FailbackEvent(enum.Enum):
     """An input without details."""
 
     VOTED_DOWN = "voted down"
     UNDRAINED = "undrained"
 
 
-class Health(msgspec.Struct, frozen=True):
+class OwnHealth(msgspec.Struct, frozen=True):
     """An input: this node's own eligibility state and penalty."""
 
     standing: EligibilityState
     penalty: int
-    view: View
+    view: Insight
 
 
 class Peers(msgspec.Struct, frozen=True):
@@ -83,79 +83,86 @@ class Peers(msgspec.Struct, frozen=True):
 
     now: float
     failback: float
-    view: View
+    view: Insight
     able: bool
     fit: frozenset[str]
     serving: frozenset[str]
     senior: frozenset[str]
 
 
-Input = Event | Health | Peers
+Input = FailbackEvent | OwnHealth | Peers
 
-PENDING = frozenset({Stage.STARTING, Stage.RETURNING, Stage.WAITING})  # `Peers` can end these
+# The stages that `Peers` can end.
+PENDING = frozenset({FailbackStage.STARTING, FailbackStage.RETURNING, FailbackStage.WAITING})
 
 
-def step(state: State, input: Input) -> State:
+def step(state: FailbackState, input: Input) -> FailbackState:
     """Return the state that follows an input."""
-    if isinstance(input, Health):
+    if isinstance(input, OwnHealth):
         return _after_health(state, input)
     if isinstance(input, Peers):
         return _after_peers(state, input)
-    if state.stage is Stage.ABSENT:
+    if state.stage is FailbackStage.ABSENT:
         return state  # the policy applies when this node recovers
-    return state.at(Stage.RETURNING if input is Event.VOTED_DOWN else Stage.ELIGIBLE)
+    return state.at(
+        FailbackStage.RETURNING if input is FailbackEvent.VOTED_DOWN else FailbackStage.ELIGIBLE
+    )
 
 
-def _after_health(state: State, health: Health) -> State:
+def _after_health(state: FailbackState, health: OwnHealth) -> FailbackState:
     promoted = health.penalty < state.penalty
     state = replace(state, penalty=health.penalty)
     if health.standing is EligibilityState.UNKNOWN:
         return state
-    if state.stage is Stage.STARTING and (
-        health.view is View.STALE or health.standing is EligibilityState.FAILING
+    if state.stage is FailbackStage.STARTING and (
+        health.view is Insight.STALE or health.standing is EligibilityState.FAILING
     ):
         return state  # a slow start is not an absence, because the peers may be starting too
     if health.standing >= EligibilityState.FAILING:
-        return state.at(Stage.ABSENT)
-    return state.at(Stage.RETURNING) if promoted or state.stage is Stage.ABSENT else state
+        return state.at(FailbackStage.ABSENT)
+    return (
+        state.at(FailbackStage.RETURNING)
+        if promoted or state.stage is FailbackStage.ABSENT
+        else state
+    )
 
 
-def _after_peers(state: State, peers: Peers) -> State:
-    if state.stage not in PENDING or peers.view in (View.STALE, View.UNHEARD):
+def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
+    if state.stage not in PENDING or peers.view in (Insight.STALE, Insight.UNHEARD):
         return state
     # Only the prevailing configuration can tell that there is nothing to wait for.
-    decided = state.at(Stage.ELIGIBLE) if peers.view is View.CURRENT else state
-    if state.stage is Stage.WAITING:
+    decided = state.at(FailbackStage.ELIGIBLE) if peers.view is Insight.CURRENT else state
+    if state.stage is FailbackStage.WAITING:
         if state.incumbents.isdisjoint(peers.fit):
-            return state.at(Stage.ELIGIBLE)
+            return state.at(FailbackStage.ELIGIBLE)
         return decided if peers.now >= state.since + peers.failback - EARLY else state
     if not peers.able:
         return state
     incumbents = peers.serving & peers.fit
-    if state.stage is Stage.STARTING:
+    if state.stage is FailbackStage.STARTING:
         incumbents &= peers.senior
-    if not incumbents or (not peers.failback and peers.view is View.CURRENT):
+    if not incumbents or (not peers.failback and peers.view is Insight.CURRENT):
         return decided
-    return State(Stage.WAITING, state.penalty, peers.now, incumbents)
+    return FailbackState(FailbackStage.WAITING, state.penalty, peers.now, incumbents)
 
 
-def excluded_until(state: State, failback: float, view: View) -> float:
+def excluded_until(state: FailbackState, failback: float, view: Insight) -> float:
     """Return the time until which this node declares itself returned; it may be infinite."""
-    if failback and state.stage is Stage.WAITING:
+    if failback and state.stage is FailbackStage.WAITING:
         return state.since + failback
     undecided = (state.stage, view) in (
-        (Stage.RETURNING, View.STALE),
-        (Stage.RETURNING, View.UNHEARD),
-        (Stage.STARTING, View.UNHEARD),
+        (FailbackStage.RETURNING, Insight.STALE),
+        (FailbackStage.RETURNING, Insight.UNHEARD),
+        (FailbackStage.STARTING, Insight.UNHEARD),
     )
     return math.inf if failback and undecided else -math.inf
 
 
-def inherit(origins: Iterable[State], node: Stage) -> State:
+def inherit(origins: Iterable[FailbackState], node: FailbackStage) -> FailbackState:
     """Return a system's state after a configuration change, which is never a return by itself.
 
     :param origins: the states of the systems that it continues; none if it is new.
     :param node: the stage of this node as a whole, which is not `ELIGIBLE` while it catches up
         with the changes of an absence.
     """
-    return max(origins, key=lambda one: (one.stage, one.since), default=State(node))
+    return max(origins, key=lambda one: (one.stage, one.since), default=FailbackState(node))

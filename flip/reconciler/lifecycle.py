@@ -17,7 +17,7 @@ from flip.wire.messages import Status
 INDULGENCE = 6  # timeout multiplier for a slow or new node in a large cluster
 
 
-class Stage(enum.Enum):
+class NodeStage(enum.Enum):
     """How far this node is from acting. The values are stored in restart tickets."""
 
     STARTING = "starting"
@@ -28,7 +28,7 @@ class Stage(enum.Enum):
     ACTIVE = "active"
 
 
-class Progress(enum.Enum):
+class SyncProgress(enum.Enum):
     """How this node has done in becoming ready."""
 
     NEW = "new"  # it has not been ready, and has no state from a previous run
@@ -45,7 +45,7 @@ class Departure(enum.IntEnum):
     SHUTDOWN = 3
 
 
-class State(msgspec.Struct, frozen=True, omit_defaults=True):
+class NodeState(msgspec.Struct, frozen=True, omit_defaults=True):
     """The state of a node.
 
     :ivar since: when the stage began.
@@ -54,8 +54,8 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar suspended: whether a restart is announced.
     """
 
-    stage: Stage = Stage.STARTING
-    progress: Progress = Progress.GOOD
+    stage: NodeStage = NodeStage.STARTING
+    progress: SyncProgress = SyncProgress.GOOD
     departure: Departure = Departure.NONE
     suspended: bool = False
     since: float = 0.0
@@ -67,7 +67,7 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
         """The status for the peers; None while that is up to the shutdown procedure."""
         if self.departure:
             return None
-        return Status.ACTIVE if self.stage is Stage.ACTIVE else Status.JOINING
+        return Status.ACTIVE if self.stage is NodeStage.ACTIVE else Status.JOINING
 
 
 class Timing(msgspec.Struct, frozen=True):
@@ -79,7 +79,7 @@ class Timing(msgspec.Struct, frozen=True):
     large: bool
 
 
-class Event(enum.Enum):
+class NodeEvent(enum.Enum):
     """An input without details."""
 
     NO_QUORUM = "no quorum"
@@ -91,7 +91,7 @@ class Event(enum.Enum):
     RESTARTED = "restarted"
 
 
-class Tick(msgspec.Struct, frozen=True):
+class NodeTick(msgspec.Struct, frozen=True):
     """An input: time has passed, or the configuration has changed.
 
     :ivar slow: whether this node fails to keep up with its work.
@@ -103,73 +103,75 @@ class Tick(msgspec.Struct, frozen=True):
     replaceable: bool
 
 
-Input = Event | Departure | Tick
+Input = NodeEvent | Departure | NodeTick
 
-_CUT_OFF = Stage.NO_QUORUM, Stage.ISOLATED
-_READY = Stage.OPENING, Stage.ACTIVE
+_CUT_OFF = NodeStage.NO_QUORUM, NodeStage.ISOLATED
+_READY = NodeStage.OPENING, NodeStage.ACTIVE
 
 
-def step(state: State, input: Input, now: float) -> State:
+def step(state: NodeState, input: Input, now: float) -> NodeState:
     """Return the state that follows an input."""
     match input:
-        case Tick():
+        case NodeTick():
             return _after_tick(state, input, now)
         case Departure():
             return replace(state, departure=max(state.departure, input))
-        case Event.READMITTED if state.departure is Departure.REMOVED:
+        case NodeEvent.READMITTED if state.departure is Departure.REMOVED:
             return replace(state, departure=Departure.NONE)
-        case Event.NO_QUORUM if state.stage not in _CUT_OFF:
-            return _begin(state, Stage.NO_QUORUM, now)
-        case Event.SYNCING if state.stage is not Stage.SYNCING:
-            return _begin(state, Stage.SYNCING, now)
-        case Event.READY if state.stage not in _READY:
-            return replace(_begin(state, Stage.OPENING, now), progress=Progress.GOOD)
-        case Event.SUSPENDED | Event.UNSUSPENDED if state.suspended != (input is Event.SUSPENDED):
+        case NodeEvent.NO_QUORUM if state.stage not in _CUT_OFF:
+            return _begin(state, NodeStage.NO_QUORUM, now)
+        case NodeEvent.SYNCING if state.stage is not NodeStage.SYNCING:
+            return _begin(state, NodeStage.SYNCING, now)
+        case NodeEvent.READY if state.stage not in _READY:
+            return replace(_begin(state, NodeStage.OPENING, now), progress=SyncProgress.GOOD)
+        case NodeEvent.SUSPENDED | NodeEvent.UNSUSPENDED if state.suspended != (
+            input is NodeEvent.SUSPENDED
+        ):
             state = replace(state, suspended=not state.suspended)
-            return _begin(state, Stage.OPENING, now) if state.stage in _READY else state
-        case Event.RESTARTED:
+            return _begin(state, NodeStage.OPENING, now) if state.stage in _READY else state
+        case NodeEvent.RESTARTED:
             # The next run has to find its quorum again, but gains no time to do so.
             state = replace(state, suspended=False, departure=Departure.NONE)
-            return state if state.stage in _CUT_OFF else State(progress=state.progress)
+            return state if state.stage in _CUT_OFF else NodeState(progress=state.progress)
     return state
 
 
-def deadline(state: State, timing: Timing) -> float:
-    """Return when the next `Tick` is due; infinity if none is."""
+def deadline(state: NodeState, timing: Timing) -> float:
+    """Return when the next `NodeTick` is due; infinity if none is."""
     return min(_stage_ends(state, timing), _patience_ends(state, timing))
 
 
-def _begin(state: State, stage: Stage, now: float) -> State:
+def _begin(state: NodeState, stage: NodeStage, now: float) -> NodeState:
     return replace(state, stage=stage, since=now, waited=now, periods=1)
 
 
-def _stage_ends(state: State, timing: Timing) -> float:
-    if state.stage is Stage.NO_QUORUM:
+def _stage_ends(state: NodeState, timing: Timing) -> float:
+    if state.stage is NodeStage.NO_QUORUM:
         return state.since + timing.timeout
-    if state.stage is Stage.OPENING and not state.suspended:
+    if state.stage is NodeStage.OPENING and not state.suspended:
         return state.since + timing.delay
     return math.inf
 
 
-def _patience_ends(state: State, timing: Timing) -> float:
-    if state.stage is Stage.SYNCING and state.progress is not Progress.OVERDUE:
+def _patience_ends(state: NodeState, timing: Timing) -> float:
+    if state.stage is NodeStage.SYNCING and state.progress is not SyncProgress.OVERDUE:
         return state.waited + timing.patience
     # Without quorum, the peers' failure votes decide. A new node is the exception, because peers
     # whose configuration does not list it yet cannot vote on it.
-    if state.stage in _CUT_OFF and state.progress is Progress.NEW:
+    if state.stage in _CUT_OFF and state.progress is SyncProgress.NEW:
         return state.waited + timing.timeout
     return math.inf
 
 
-def _after_tick(state: State, tick: Tick, now: float) -> State:
+def _after_tick(state: NodeState, tick: NodeTick, now: float) -> NodeState:
     if now >= _stage_ends(state, tick.timing):
-        stage = Stage.ACTIVE if state.stage is Stage.OPENING else Stage.ISOLATED
+        stage = NodeStage.ACTIVE if state.stage is NodeStage.OPENING else NodeStage.ISOLATED
         state = replace(state, stage=stage)
     if now < _patience_ends(state, tick.timing):
         return state
     if tick.timing.large and not tick.replaceable:
         return replace(state, waited=now, periods=1)
-    excused = state.progress is Progress.NEW or tick.slow
+    excused = state.progress is SyncProgress.NEW or tick.slow
     if tick.timing.large and excused and state.periods < INDULGENCE:
         return replace(state, waited=now, periods=state.periods + 1)
-    return replace(state, progress=Progress.OVERDUE)
+    return replace(state, progress=SyncProgress.OVERDUE)

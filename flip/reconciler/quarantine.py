@@ -48,16 +48,16 @@ from flip.reconciler.eligibility import Eligibility, Exclusion
 from flip.reconciler.quarantine_states import (
     CALM,
     Claims,
+    ColdStart,
     DryRun,
-    Event,
     Free,
     GaveUp,
     Input,
     Quarantined,
+    QuarantineEvent,
+    QuarantineState,
+    QuarantineTick,
     Resolved,
-    Started,
-    State,
-    Tick,
     deadline,
     step,
 )
@@ -78,7 +78,7 @@ class QuarantineMemory(Memory, frozen=True):
     """The attributes of `Quarantine` that have these names."""
 
     lasting = True
-    state: State = State()
+    state: QuarantineState = QuarantineState()
     version: int = 0
     given_up: dict[str, str] = field(default_factory=dict)
     losses: dict[str, tuple[int, float]] = field(default_factory=dict)
@@ -106,7 +106,7 @@ class Quarantine:
         cluster_view: ClusterView,
         journal: Journal,
     ) -> None:
-        self.state = State()
+        self.state = QuarantineState()
         self.given_up: dict[str, str] = {}
         self._resource_table = resource_table
         self._clock = clock
@@ -153,7 +153,7 @@ class Quarantine:
             trust = level if version == self._version else max(0, level)
             self.state = replace(self.state, trust=trust)
             held = any(one.phase is Phase.HELD for one in recorded)
-            self._feed(Started(held), "the alive hook failed repeatedly in previous runs")
+            self._feed(ColdStart(held), "the alive hook failed repeatedly in previous runs")
 
     def memory(self) -> QuarantineMemory:
         """Return the state for the next run."""
@@ -163,7 +163,7 @@ class Quarantine:
 
     def resume(self, memory: QuarantineMemory) -> None:
         """Continue the previous run's state, under the present configuration."""
-        self.state = step(memory.state, Event.RESTARTED, self._clock.seconds())
+        self.state = step(memory.state, QuarantineEvent.RESTARTED, self._clock.seconds())
         self._version, self._resumed = memory.version, True
         self.given_up, self._losses = dict(memory.given_up), dict(memory.losses)
         if isinstance(self.state.stage, Quarantined):
@@ -190,7 +190,7 @@ class Quarantine:
         outlasts = self.outlasts(system, hooks)
         self._system, self._hooks, self._version = system, hooks, _checksum(system, hooks)
         self.given_up = {one: why for one, why in self.given_up.items() if one in system.points}
-        self._become(self.state if outlasts else self._step(Event.HOOKS_CHANGED))
+        self._become(self.state if outlasts else self._step(QuarantineEvent.HOOKS_CHANGED))
 
     def outlasts(self, system: System, hooks: Mapping[str, Hook]) -> bool:
         """Return whether the failures so far would also have occurred with this configuration."""
@@ -229,7 +229,7 @@ class Quarantine:
             return
         times = times + 1 if now - last < CALM else 1
         self._losses[datum] = times, now
-        self._feed(Event.VANISHED)
+        self._feed(QuarantineEvent.VANISHED)
         if times >= LOSSES and isinstance(self.state.stage, Free) and self._can_yield():
             self.given_up[datum] = f"disappeared {times} times"
             vanishing = GaveUp(ExclusionCause.VANISHING, datum, self._holds_any())
@@ -238,7 +238,7 @@ class Quarantine:
     def forgive(self) -> None:
         """End the quarantine and clear the failure history, at an operator's request."""
         self._losses.clear()
-        self._feed(Event.FORGIVEN)
+        self._feed(QuarantineEvent.FORGIVEN)
 
     def update(self) -> None:
         """Check for stability and for evidence of recovery; call once per pass."""
@@ -253,16 +253,18 @@ class Quarantine:
     def _tick(self, now: float) -> None:
         stage, system = self.state.stage, self._resource_table.system
         if isinstance(stage, Free):
-            self._become(step(self.state, Tick(system.retry_after, False, False, False), now))
+            self._become(
+                step(self.state, QuarantineTick(system.retry_after, False, False, False), now)
+            )
         elif (version := _checksum(self._system, self._hooks)) != self._version:
             self._version = version
-            self._feed(Event.HOOKS_CHANGED)
+            self._feed(QuarantineEvent.HOOKS_CHANGED)
         else:
             failed = self._failed(system)
             lost = max(
                 (self._losses[one][1] for one in failed if one in self._losses), default=None
             )
-            tick = Tick(
+            tick = QuarantineTick(
                 self._system.retry_after,
                 steady=all(map(self._holds, failed)) and (lost is None or now - lost >= CALM),
                 served=any(map(self._served, failed or system.data)),
@@ -270,14 +272,14 @@ class Quarantine:
             )
             self._become(step(self.state, tick, now))
 
-    def _step(self, input: Input) -> State:
+    def _step(self, input: Input) -> QuarantineState:
         return step(self.state, input, self._clock.seconds())
 
     def _feed(self, input: Input, what: str = "") -> None:
         if (state := self._step(input)) != self.state:
             self._become(state, what)
 
-    def _become(self, state: State, what: str = "") -> None:
+    def _become(self, state: QuarantineState, what: str = "") -> None:
         """Apply a state.
 
         :param what: describes the failure in place of its cause, if a quarantine begins.
@@ -311,17 +313,19 @@ class Quarantine:
         return f"{self._name}: {what}, so other nodes take over; {outlook}"
 
     def _dry_run(self) -> None:
-        def failed(failure: Failure) -> Event:
+        def failed(failure: Failure) -> QuarantineEvent:
             if not failure.check(HookFailed):
                 _log.failure("unexpected error in a dry run", failure)
-            return Event.DRY_RUN_FAILED
+            return QuarantineEvent.DRY_RUN_FAILED
 
         system = self._resource_table.system
         if self._trial is None or not system.data:
-            self._feed(Event.DRY_RUN_FAILED)
+            self._feed(QuarantineEvent.DRY_RUN_FAILED)
             return
         result = self._trial(min(self._failed(system) or system.data))
-        result.addCallbacks(lambda _: Event.DRY_RUN_PASSED, failed).addCallback(self._feed)
+        result.addCallbacks(lambda _: QuarantineEvent.DRY_RUN_PASSED, failed).addCallback(
+            self._feed
+        )
 
     def _failed(self, system: System) -> list[str]:
         """Return the data points of a system that caused the present quarantine."""

@@ -64,7 +64,7 @@ class Quarantined(msgspec.Struct, frozen=True, omit_defaults=True, tag="quaranti
     dry_run: DryRun = DryRun.UNTRIED
 
 
-class State(msgspec.Struct, frozen=True, omit_defaults=True):
+class QuarantineState(msgspec.Struct, frozen=True, omit_defaults=True):
     """A stage, and the history that outlasts it.
 
     :ivar trust: `PROVEN` after a stable period, minus one per quarantine since.
@@ -76,7 +76,7 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     spent: frozenset[str] = frozenset()
 
 
-class Event(enum.Enum):
+class QuarantineEvent(enum.Enum):
     """An input without details."""
 
     VANISHED = "a resource disappeared"
@@ -87,7 +87,7 @@ class Event(enum.Enum):
     DRY_RUN_FAILED = "a dry run failed"
 
 
-class Started(msgspec.Struct, frozen=True):
+class ColdStart(msgspec.Struct, frozen=True):
     """An input: a start without a memory, at which the journal records a hold or none."""
 
     held: bool
@@ -123,7 +123,7 @@ class Claims(msgspec.Struct, frozen=True):
     testable: bool
 
 
-class Tick(msgspec.Struct, frozen=True):
+class QuarantineTick(msgspec.Struct, frozen=True):
     """An input: time has passed, or the configuration has changed.
 
     :ivar steady: the failed data points are held, and have not disappeared for `CALM`.
@@ -137,31 +137,33 @@ class Tick(msgspec.Struct, frozen=True):
     disturbs: bool
 
 
-Input = Event | Started | GaveUp | Resolved | Claims | Tick
+Input = QuarantineEvent | ColdStart | GaveUp | Resolved | Claims | QuarantineTick
 
 
-def step(state: State, input: Input, now: float) -> State:
+def step(state: QuarantineState, input: Input, now: float) -> QuarantineState:
     """Return the state that follows an input."""
     stage = state.stage
-    if isinstance(input, Tick) and now < deadline(state, input.retry_after):
+    if isinstance(input, QuarantineTick) and now < deadline(state, input.retry_after):
         return state
-    if input is Event.FORGIVEN:
-        return State(Free(input.value))
-    if input is Event.HOOKS_CHANGED:  # failures of other hooks do not count
+    if input is QuarantineEvent.FORGIVEN:
+        return QuarantineState(Free(input.value))
+    if input is QuarantineEvent.HOOKS_CHANGED:  # failures of other hooks do not count
         free = stage if isinstance(stage, Free) else Free(input.value)
         return replace(state, stage=free, trust=max(0, state.trust))
     if isinstance(stage, Free):
         return _while_free(state, stage, input, now)
     if isinstance(input, Resolved) and input.subject not in state.spent:
         # The same fault may also have caused the hook failures.
-        return State(Free(f"resolved: {input.message}"), state.trust, state.spent | {input.subject})
-    if isinstance(input, Tick):
+        return QuarantineState(
+            Free(f"resolved: {input.message}"), state.trust, state.spent | {input.subject}
+        )
+    if isinstance(input, QuarantineTick):
         return replace(state, stage=_review(stage, state.trust, input, now))
     return replace(state, stage=_while_quarantined(stage, input, now))
 
 
-def deadline(state: State, retry_after: float) -> float:
-    """Return when the next `Tick` is due; infinity if none is."""
+def deadline(state: QuarantineState, retry_after: float) -> float:
+    """Return when the next `QuarantineTick` is due; infinity if none is."""
     stage = state.stage
     if isinstance(stage, Free):
         return math.inf if stage.calm_since is None else stage.calm_since + CALM
@@ -175,29 +177,29 @@ def _periods(stage: Quarantined, until: float, retry_after: float) -> int:
     return int((until - stage.since) / max(SOONEST, retry_after) + ROUNDING)
 
 
-def _while_free(state: State, stage: Free, input: Input, now: float) -> State:
+def _while_free(state: QuarantineState, stage: Free, input: Input, now: float) -> QuarantineState:
     match input:
         case GaveUp(cause, datum, holds):
             earned = state.trust >= PROVEN
             begun = Quarantined(cause, now, now, frozenset({datum}), earned, holds)
             return replace(state, stage=begun, trust=state.trust - 1)
-        case Started() if state.trust <= DISTRUSTED:
+        case ColdStart() if state.trust <= DISTRUSTED:
             return replace(state, stage=Quarantined(ExclusionCause.ALIVE_FAILED, now, now))
-        case Started(held=True) if state.trust == 0:
+        case ColdStart(held=True) if state.trust == 0:
             return replace(state, trust=PROVEN)
-        case Event.VANISHED | Claims(holds=False):
+        case QuarantineEvent.VANISHED | Claims(holds=False):
             return replace(state, stage=replace(stage, calm_since=None))
         case Claims() if stage.calm_since is None and (state.trust < PROVEN or stage.retrying):
             return replace(state, stage=replace(stage, calm_since=now))
-        case Tick():
-            return State(trust=PROVEN)
+        case QuarantineTick():
+            return QuarantineState(trust=PROVEN)
     return state
 
 
 def _while_quarantined(stage: Quarantined, input: Input, now: float) -> Free | Quarantined:
-    if input is Event.DRY_RUN_PASSED and stage.dry_run is DryRun.REPEATED:
+    if input is QuarantineEvent.DRY_RUN_PASSED and stage.dry_run is DryRun.REPEATED:
         return Free(input.value)
-    if isinstance(input, Event):
+    if isinstance(input, QuarantineEvent):
         return replace(stage, dry_run=_DRY_RUNS.get((stage.dry_run, input), stage.dry_run))
     if stage.cause is not ExclusionCause.ALIVE_FAILED:
         return stage
@@ -214,7 +216,7 @@ def _while_quarantined(stage: Quarantined, input: Input, now: float) -> Free | Q
     return replace(stage, claimed=input.claimed)
 
 
-def _review(stage: Quarantined, trust: int, tick: Tick, now: float) -> Free | Quarantined:
+def _review(stage: Quarantined, trust: int, tick: QuarantineTick, now: float) -> Free | Quarantined:
     if stage.dry_run is DryRun.FAILED:
         return replace(stage, reviewed=now, dry_run=DryRun.REPEATED)
     if stage.earned:
@@ -228,9 +230,9 @@ def _review(stage: Quarantined, trust: int, tick: Tick, now: float) -> Free | Qu
 
 
 _DRY_RUNS = {
-    (DryRun.FIRST, Event.DRY_RUN_PASSED): DryRun.PASSED,
-    (DryRun.FIRST, Event.DRY_RUN_FAILED): DryRun.FAILED,
-    (DryRun.FIRST, Event.RESTARTED): DryRun.UNTRIED,
-    (DryRun.REPEATED, Event.DRY_RUN_FAILED): DryRun.FAILED,
-    (DryRun.REPEATED, Event.RESTARTED): DryRun.FAILED,
+    (DryRun.FIRST, QuarantineEvent.DRY_RUN_PASSED): DryRun.PASSED,
+    (DryRun.FIRST, QuarantineEvent.DRY_RUN_FAILED): DryRun.FAILED,
+    (DryRun.FIRST, QuarantineEvent.RESTARTED): DryRun.UNTRIED,
+    (DryRun.REPEATED, QuarantineEvent.DRY_RUN_FAILED): DryRun.FAILED,
+    (DryRun.REPEATED, QuarantineEvent.RESTARTED): DryRun.FAILED,
 }

@@ -17,12 +17,12 @@ from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.lifecycle import (
     Departure,
-    Event,
     Input,
-    Progress,
-    Stage,
-    State,
-    Tick,
+    NodeEvent,
+    NodeStage,
+    NodeState,
+    NodeTick,
+    SyncProgress,
     Timing,
     deadline,
     step,
@@ -34,7 +34,7 @@ from flip.wire.messages import Status
 class ReadinessMemory(Memory, frozen=True):
     """The state of `Readiness`."""
 
-    state: State = State()
+    state: NodeState = NodeState()
 
 
 class Readiness:
@@ -64,7 +64,7 @@ class Readiness:
         large: bool,
         new: bool = False,
     ) -> None:
-        self.state = State(progress=Progress.NEW if new else Progress.GOOD)
+        self.state = NodeState(progress=SyncProgress.NEW if new else SyncProgress.GOOD)
         self._timing = Timing(delay, timeout, patience, large)
         self._vacating: set[str] = set()
         self._clock = clock
@@ -76,12 +76,12 @@ class Readiness:
     @property
     def open(self) -> bool:
         """True while this node may acquire and release resources."""
-        return self.state.stage is Stage.ACTIVE
+        return self.state.stage is NodeStage.ACTIVE
 
     @property
     def isolated(self) -> bool:
         """True if this node has been without quorum for `timeout`."""
-        return self.state.stage is Stage.ISOLATED
+        return self.state.stage is NodeStage.ISOLATED
 
     @property
     def leaving(self) -> bool:
@@ -118,18 +118,18 @@ class Readiness:
 
     def resume(self, memory: ReadinessMemory) -> None:
         """Continue the previous run's isolation, or its wait for it."""
-        self._become(step(memory.state, Event.RESTARTED, self._clock.seconds()))
+        self._become(step(memory.state, NodeEvent.RESTARTED, self._clock.seconds()))
 
     def update(self) -> None:
         """Re-evaluate the quorum and readiness state."""
         if self._membership.settled:
-            self._feed(Event.READY)
+            self._feed(NodeEvent.READY)
         else:
-            self._feed(Event.SYNCING if self._membership.in_touch else Event.NO_QUORUM)
+            self._feed(NodeEvent.SYNCING if self._membership.in_touch else NodeEvent.NO_QUORUM)
 
     def enter(self) -> None:
         """Start acting without waiting for `delay`."""
-        self._become(replace(self.state, stage=Stage.ACTIVE))
+        self._become(replace(self.state, stage=NodeStage.ACTIVE))
 
     def leave(self, why: Departure = Departure.REMOVED) -> None:
         """Begin leaving; from here on, the shutdown procedure sets the status."""
@@ -138,11 +138,11 @@ class Readiness:
 
     def stay(self) -> None:
         """Cancel `leave`, if its reason was a removal."""
-        self._feed(Event.READMITTED)
+        self._feed(NodeEvent.READMITTED)
 
     def suspend(self, suspended: bool) -> None:
         """Stop acting, so that peers release nothing to this node; or resume."""
-        self._feed(Event.SUSPENDED if suspended else Event.UNSUSPENDED)
+        self._feed(NodeEvent.SUSPENDED if suspended else NodeEvent.UNSUSPENDED)
 
     def vacate(self, system: str) -> None:
         """Release everything in one system, as if this node were leaving."""
@@ -169,16 +169,16 @@ class Readiness:
         roster = self._membership.roster
         records = (roster[id].record for id in roster.others if roster.present(id))
         replaceable = any(record and record.status == Status.ACTIVE for record in records)
-        tick = Tick(self._timing, not self._membership.health.keeps_up, replaceable)
+        tick = NodeTick(self._timing, not self._membership.health.keeps_up, replaceable)
         self._become(step(self.state, tick, now))
 
-    def _become(self, state: State) -> None:
+    def _become(self, state: NodeState) -> None:
         before, self.state = self.state, state
         if state != before:
             self._turn.ask()  # first, so that eligibility is published before the gate opens
         self._timer.set(deadline(state, self._timing))
         if state.progress is not before.progress:
-            if state.progress is Progress.OVERDUE:
+            if state.progress is SyncProgress.OVERDUE:
                 self._eligibility.add(ExclusionCause.NOT_READY)
             else:
                 self._eligibility.remove(ExclusionCause.NOT_READY)

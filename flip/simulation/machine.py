@@ -47,8 +47,7 @@ class Machine:
     :ivar served: the data points that are at least partly active here, from the start of `alive` to
         the end of `down`, or while an address is in `stack`. Use `serve` and `cease` to change.
     :ivar ailing: the systems with faulty health checks.
-    :ivar drained: per system, the drain state that the operator last requested.
-    :ivar drained_node: whether the operator wants the node drained as a whole.
+    :ivar drained: per system, the drain that the operator wants; `drained_node` for the node.
     :ivar obeyed: per system, when a process last received a drain or undrain command.
     :ivar told: per system, the drain state acknowledged as durable; cleared if the disk is lost.
     :ivar overruns: the probability that a kernel notification overruns the process's socket.

@@ -205,7 +205,7 @@ class FailbackTests(HistoryCase):
 class IsolationTests(HistoryCase):
     def test_survives_a_restart(self):
         world = self.begin(file())
-        schedule_faults(world, [read("isolate n0@4.01")])
+        schedule_faults(world, [read("cut n0/n1,n2@4.01")])
         world.run_until(lambda: self.reconciler.readiness.isolated, 10)
         since = self.reconciler.readiness.state.since
         self.restart()

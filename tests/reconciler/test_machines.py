@@ -12,7 +12,7 @@ from flip.config.resources import origins
 from flip.reconciler import failback_states as failback
 from flip.reconciler import lifecycle
 from flip.reconciler import quarantine_states as quarantine
-from flip.reconciler.drains import Drain
+from flip.reconciler.drains import DrainState
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.messages import Status
 
@@ -40,15 +40,15 @@ class LifecycleTests(MachineCase):
     """Each state began at time 10."""
 
     STATES = tuple(
-        lifecycle.State(stage, progress, departure, suspended, 10.0, 10.0, periods)
+        lifecycle.NodeState(stage, progress, departure, suspended, 10.0, 10.0, periods)
         for stage, progress, departure, suspended, periods in product(
-            lifecycle.Stage,
-            lifecycle.Progress,
+            lifecycle.NodeStage,
+            lifecycle.SyncProgress,
             lifecycle.Departure,
             BOTH,
             (1, lifecycle.INDULGENCE),
         )
-        if not (suspended and stage is lifecycle.Stage.ACTIVE)
+        if not (suspended and stage is lifecycle.NodeStage.ACTIVE)
     )
     TIMINGS = (
         lifecycle.Timing(1, 1, 1, False),
@@ -63,7 +63,7 @@ class LifecycleTests(MachineCase):
             yield state, input, after
 
     def test_events(self):
-        Stage, Event, Departure = lifecycle.Stage, lifecycle.Event, lifecycle.Departure
+        Stage, Event, Departure = lifecycle.NodeStage, lifecycle.NodeEvent, lifecycle.Departure
         for state, input, after in self.transitions((*Event, *Departure)):
             active = after.stage is Stage.ACTIVE
             self.holds(not active or state.stage is Stage.ACTIVE, "only time opens the gate")
@@ -85,8 +85,8 @@ class LifecycleTests(MachineCase):
                 self.holds(kept == state, "a restart neither ends nor postpones an isolation")
 
     def test_time_and_configuration(self):
-        Stage = lifecycle.Stage
-        ticks = [lifecycle.Tick(one, *facts) for one in self.TIMINGS for facts in booleans(2)]
+        Stage = lifecycle.NodeStage
+        ticks = [lifecycle.NodeTick(one, *facts) for one in self.TIMINGS for facts in booleans(2)]
         for state, tick, after in self.transitions(ticks):
             timing = tick.timing
             self.holds((after == state) == (lifecycle.deadline(state, timing) > 12), "deadline")
@@ -98,7 +98,9 @@ class LifecycleTests(MachineCase):
                 stage = Stage.ACTIVE
             self.holds(after.stage is stage, "the present setting counts from the stage's start")
             if after.progress is not state.progress:
-                self.holds(after.progress is lifecycle.Progress.OVERDUE, "time improves nothing")
+                self.holds(
+                    after.progress is lifecycle.SyncProgress.OVERDUE, "time improves nothing"
+                )
                 self.holds(tick.replaceable or not timing.large, "a peer must be able to serve")
 
     def test_restart(self):
@@ -109,8 +111,10 @@ class FailbackTests(MachineCase):
     """A wait began at time 10."""
 
     STATES = tuple(
-        failback.State(stage, penalty, *((10.0, PEER) if stage is failback.Stage.WAITING else ()))
-        for stage in failback.Stage
+        failback.FailbackState(
+            stage, penalty, *((10.0, PEER) if stage is failback.FailbackStage.WAITING else ())
+        )
+        for stage in failback.FailbackStage
         for penalty in (0, 5)
     )
     SETTINGS = 0, 1, 5, math.inf
@@ -122,8 +126,10 @@ class FailbackTests(MachineCase):
             yield state, input, after
 
     def test_health(self):
-        Stage = failback.Stage
-        inputs = [failback.Health(*one) for one in product(EligibilityState, (0, 5), failback.View)]
+        Stage = failback.FailbackStage
+        inputs = [
+            failback.OwnHealth(*one) for one in product(EligibilityState, (0, 5), failback.Insight)
+        ]
         for state, health, after in self.transitions(inputs):
             able = health.standing < EligibilityState.FAILING
             self.holds(failback.step(after, health) == after, "repetition changes nothing")
@@ -133,7 +139,7 @@ class FailbackTests(MachineCase):
                     after.stage is (Stage.RETURNING if able else Stage.ABSENT), "no shortcut"
                 )
             if state.stage is Stage.STARTING:
-                early = health.view is failback.View.STALE
+                early = health.view is failback.Insight.STALE
                 if early or health.standing is EligibilityState.FAILING:
                     self.holds(after.stage is Stage.STARTING, "a slow start is no absence")
             elif able:
@@ -143,7 +149,7 @@ class FailbackTests(MachineCase):
                 self.holds(after.stage is Stage.ABSENT, "a failure is an absence")
 
     def test_peers_and_configuration(self):
-        Stage, View = failback.Stage, failback.View
+        Stage, View = failback.FailbackStage, failback.Insight
         inputs = [
             failback.Peers(12.0, *one)
             for one in product(self.SETTINGS, View, BOTH, *[(NOBODY, PEER)] * 3)
@@ -166,20 +172,20 @@ class FailbackTests(MachineCase):
                 self.holds(after == state, "a return needs a health check result")
 
     def test_votes_and_commands(self):
-        Stage = failback.Stage
-        for state, event, after in self.transitions(failback.Event):
+        Stage = failback.FailbackStage
+        for state, event, after in self.transitions(failback.FailbackEvent):
             if state.stage is Stage.ABSENT:
                 self.holds(after == state, "the recovery is still to come")
                 continue
             for setting in self.SETTINGS:
-                excluded = failback.excluded_until(after, setting, failback.View.STALE) > 12
-                expected = event is failback.Event.VOTED_DOWN and setting > 0
+                excluded = failback.excluded_until(after, setting, failback.Insight.STALE) > 12
+                expected = event is failback.FailbackEvent.VOTED_DOWN and setting > 0
                 self.holds(excluded == expected, "both take effect at once")
 
     def test_inheritance(self):
         for one, other in product(self.STATES, repeat=2):
             self.case = one, other
-            merged = failback.inherit([one, other], failback.Stage.STARTING)
+            merged = failback.inherit([one, other], failback.FailbackStage.STARTING)
             self.holds(merged in (one, other), "a change is no event")
             self.holds(merged.stage is max(one.stage, other.stage), "a merger ends no wait")
 
@@ -199,27 +205,30 @@ class QuarantineTests(MachineCase):
         ),
     )
     STATES = tuple(
-        quarantine.State(stage, *history)
+        quarantine.QuarantineState(stage, *history)
         for stage, history in product(STAGES, ((1, NOBODY), (0, NOBODY), (-3, frozenset("c"))))
     )
     INPUTS = (
-        *quarantine.Event,
-        *map(quarantine.Started, BOTH),
+        *quarantine.QuarantineEvent,
+        *map(quarantine.ColdStart, BOTH),
         *(quarantine.GaveUp(cause, "y", holds) for cause, holds in product(CAUSES, BOTH)),
         quarantine.Resolved("c", "the check"),
         *(quarantine.Claims(*facts) for facts in booleans(4)),
-        *(quarantine.Tick(time, *facts) for time, facts in product((10, 60, 90), booleans(3))),
+        *(
+            quarantine.QuarantineTick(time, *facts)
+            for time, facts in product((10, 60, 90), booleans(3))
+        ),
     )
 
     def evidence(self, state, input):
         """Return whether an input at time 70 is one of the documented ends of a quarantine."""
-        stage, Event = state.stage, quarantine.Event
+        stage, Event = state.stage, quarantine.QuarantineEvent
         match input:
             case quarantine.Resolved():
                 return not state.spent
             case quarantine.Claims() if stage.cause is ExclusionCause.ALIVE_FAILED:
                 return input.regained or (input.holds and not stage.held)
-            case quarantine.Tick() if input.retry_after <= 60:
+            case quarantine.QuarantineTick() if input.retry_after <= 60:
                 if stage.dry_run in (quarantine.DryRun.FAILED, quarantine.DryRun.REPEATED):
                     return False
                 patience = input.retry_after * (4 if input.disturbs and state.trust < 0 else 1)
@@ -231,7 +240,7 @@ class QuarantineTests(MachineCase):
         return input in (Event.FORGIVEN, Event.HOOKS_CHANGED)
 
     def test_transitions(self):
-        Event = quarantine.Event
+        Event = quarantine.QuarantineEvent
         for state, input in product(self.STATES, self.INPUTS):
             after = quarantine.step(state, input, 70.0)
             self.case = state, input, after
@@ -240,13 +249,13 @@ class QuarantineTests(MachineCase):
             if was:
                 self.holds(now != self.evidence(state, input), "exactly evidence ends it")
             else:
-                looping = isinstance(input, quarantine.Started) and state.trust < -1
+                looping = isinstance(input, quarantine.ColdStart) and state.trust < -1
                 self.holds(now == (failed or looping), "exactly failures begin it")
             self.holds((after.trust < state.trust) <= (failed or input is Event.FORGIVEN), "trust")
             if now and not was:
                 self.holds(after.stage.earned == (state.trust == 1), "stability earns one retry")
                 self.holds(after.trust == state.trust - failed, "each quarantine costs trust")
-            if isinstance(input, quarantine.Tick):
+            if isinstance(input, quarantine.QuarantineTick):
                 due = quarantine.deadline(state, input.retry_after) <= 70
                 self.holds((after != state) == due, "the present setting gives the deadline")
                 self.holds(
@@ -276,11 +285,11 @@ class DrainTests(MachineCase):
     def test_changes(self):
         for before, after in product(self.CONFIGURATIONS, repeat=2):
             for systems in (None, *([name] for name in before)):
-                drain = Drain().drained(systems, before).configured(before)
+                drain = DrainState().drained(systems, before).configured(before)
                 changed = drain.configured(after)
                 self.case = drain, after, changed
                 self.holds(changed.configured(after) == changed, "a restart changes nothing")
-                self.holds(changed.undrained(None, after) == Drain(), "undrain leaves nothing")
+                self.holds(changed.undrained(None, after) == DrainState(), "undrain leaves nothing")
                 if systems is None:
                     self.holds(changed.systems >= after.keys(), "the node stays drained")
                     continue
@@ -289,7 +298,7 @@ class DrainTests(MachineCase):
                     self.holds((name in changed.systems) == inherits, "it follows the resources")
 
     def test_last_system_ends_the_drain_of_the_node(self):
-        drain = Drain().drained(None, "ab").undrained("a", "ab")
+        drain = DrainState().drained(None, "ab").undrained("a", "ab")
         assert_that([drain.node, drain.undrained("b", "ab").node], equal_to([True, False]))
 
     def test_swapped_names(self):
