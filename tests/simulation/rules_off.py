@@ -57,7 +57,7 @@ from flip.reconciler.situations import Situations
 from flip.wire.claims import Phase
 from flip.wire.messages import ClaimNumber, GrantRequest, Record, Status, Update
 from tests.simulation.address_rules_off import ADDRESS_RULES
-from tests.simulation.rule import Rule, Settings, nothing
+from tests.simulation.rule import Rule, Settings, false, nothing
 
 
 @contextmanager
@@ -194,15 +194,6 @@ async def _leave_anyway(self: Shutdown, programs: Any) -> bool:
         self._membership.amend(status=Status.LEFT)
         self._membership.push_to_all()
     return clean
-
-
-def _never_isolated(
-    self: Readiness, *, open: bool | None = None, isolated: bool | None = None
-) -> None:
-    _set(self, open=open)
-
-
-_set = Readiness._set
 
 
 def _no_penalty(downs: int) -> float:
@@ -463,7 +454,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "isolation": Rule(
         "An isolated node releases the systems that are configured for that.",
-        [(Readiness, "_set", _never_isolated)],
+        [(Readiness, "isolated", False)],
     ),
     "merge": Rule(
         "The record with the higher incarnation and version wins.",
@@ -616,7 +607,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R3-out": Rule(
         "A node that could not hold a data point does not displace a working owner.",
-        [(Quarantine, "_is_needed", _true)],
+        [(Quarantine, "_served", false)],
     ),
     **ADDRESS_RULES,
 }
