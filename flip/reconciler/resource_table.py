@@ -140,6 +140,7 @@ class ResourceTable:
         """
         made = {datum: self.present(datum) for datum in self.holdings}
         before, down = self.system, self._down
+        replaced = self.hooks["alive"] != hooks["alive"]
         alike = self.hooks == hooks and _lease(before) == _lease(system)
         self.system, self.hooks, self._config = system, hooks, as_json(system.config)
         self._down, self._claims = hooks["down"].recorded, Phases(system.data).amended(self._claims)
@@ -147,7 +148,9 @@ class ResourceTable:
         for datum, holding in list(self.holdings.items()):
             stays = datum in configured
             holding.cleaning = holding.cleaning and stays
-            if not alike or before.type != system.type:
+            if replaced and holding.phase is Phase.TAKING:
+                holding.reset_backoff()  # the failures were those of a different program
+            elif not alike or before.type != system.type:
                 holding.stop_waiting()  # a new hook may work, and peers may now be waiting for it
             if holding.phase is None:
                 if not stays and holding.running is None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import product
 from typing import NamedTuple
 
@@ -25,7 +25,7 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, penalties, standing
 from flip.wire.forecast import Forecast, Outlook
 
-ORDERS = 32  # intermediate states to examine; with more, any data point may be released
+ORDERS = 32  # intermediate states to examine; with more, any node may get any data point
 
 Owners = Mapping[str, tuple[str, ...]]  # by data point
 SlowHooks = dict[tuple[str, str], dict[str, str]]  # descriptions, by event and node, and data point
@@ -130,7 +130,8 @@ class _Rehearsal:
         if (paralysed := self._paralysed()) is not None:
             return paralysed
         health = self._settled_health()
-        detours = {*self._detours(health)}
+        interim = [*self._interim(health)]
+        detours = {one for owners in interim for one in self._displaced(owners)}
         certain = self._is_determined(health, moving=bool(detours))
         owners = self._place(health)
         while (id := self._quarantined(owners, health)) is not None:
@@ -143,6 +144,8 @@ class _Rehearsal:
         }
         reasons = ((one, self._outage(one, owners.get(one, ()), health)) for one in self._kept)
         unserved = {datum: why for datum, why in reasons if why}
+        if self._candidates(health).way is PlacementMode.STAY:
+            unserved = dict(self._stranded(interim)) | unserved
         # After a timeout, the node's quarantine races with the lease watchdog's longer attempts.
         certain = certain and not (self._system.exclusive and self._slow and unserved)
         return Fate(acquired, frozenset(detours), certain, unserved)
@@ -194,8 +197,8 @@ class _Rehearsal:
         returned = {id: health[id]._replace(state=EligibilityState.RETURNED) for id in waiting}
         return health | returned
 
-    def _detours(self, settled: Mapping[str, NodeHealth]) -> Iterator[tuple[str, str]]:
-        """Yield what may be released while the nodes reach their new health, in any order."""
+    def _interim(self, settled: Mapping[str, NodeHealth]) -> Iterator[Owners]:
+        """Yield the possible placements while the nodes reach their new health, in any order."""
         before, name = self._change.before, self._name
         options = []
         for id, final in settled.items():
@@ -205,10 +208,20 @@ class _Rehearsal:
             options.append(states)
         count = math.prod(map(len, options))
         if count > ORDERS:
-            yield from self._displaced({})
+            yield from (dict.fromkeys(self._system.data, (id,)) for id in settled)
         elif count > 1 and any(self._kept.values()):
             for some in product(*options):
-                yield from self._displaced(self._place(dict(zip(settled, some, strict=True))))
+                yield self._place(dict(zip(settled, some, strict=True)))
+
+    def _stranded(self, interim: Iterable[Owners]) -> Iterator[tuple[str, str]]:
+        """Yield the data points that may be on a broken node when the last one turns unhealthy."""
+        for owners in interim:
+            for datum, ids in owners.items():
+                if ids and all(defects := [self._defect(id, datum) for id in ids]):
+                    yield (
+                        datum,
+                        f"no node would be healthy, and it may stay on {ids[0]}: {defects[0]}",
+                    )
 
     def _gossiped(self, id: str) -> NodeHealth:
         record = self._change.records.get(id)

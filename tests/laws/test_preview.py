@@ -52,7 +52,7 @@ class Truth(WorldObserver):
         if call.event == "alive" and good:
             self._acquired.add(key)
         elif call.event == "alive":
-            self.failing.add(machine.id)
+            self.failing.add((machine.id, call.system))
         if not good and call.event != "check" and (call.event, call.datum) not in machine.failing:
             self.killed.add(key[:2])
 
@@ -61,7 +61,7 @@ class Truth(WorldObserver):
             self._end((*point, machine.id))
 
     def process_changed(self, machine):
-        self.failing.discard(machine.id)
+        self.failing = {one for one in self.failing if one[0] != machine.id}
 
     def _end(self, key):
         self._acquired.discard(key)
@@ -188,8 +188,10 @@ def compare(rng, world, before, file):
     id = rng.choice([one for one in running if one in after.servers] or running)
     held, served, health = truth.held(), truth.reachable(before), truth.health()
     truth.begin()
-    for other in world.machines.keys() - truth.failing:
-        world[other].failing.clear()  # no preview can know of a failure before the first attempt
+    for machine in world.machines.values():  # no preview knows of a failure before an attempt
+        for name, system in before.systems.items():
+            if (machine.id, name) not in truth.failing:
+                machine.failing -= {("alive", datum) for datum in system.data}
 
     preview = changes.apply(world, id, file, dry=True)
     if isinstance(preview, FlipError) or preview["outcome"] != "not asked":
@@ -246,7 +248,8 @@ def compare_outages(preview, truth, served, after):
     if lost and not outages:
         yield f"{sorted(lost)} is not served any more, but the change was not refused for that"
     for outage in outages:
-        if not any(outage.startswith(f"{name}: ") for name, _ in lost | hurt):
+        risk = "it may stay on" in outage  # whether it does is a race
+        if not risk and not any(outage.startswith(f"{name}: ") for name, _ in lost | hurt):
             yield f"unjustified refusal: {outage}"
 
 

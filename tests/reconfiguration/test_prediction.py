@@ -102,6 +102,15 @@ class PlacementTests(PredictionCase):
         assert_that(answer, has_entries(refusals=[], moves=[], uncertain=["ip"]))
         assert_that([one["certain"] for one in answer["releases"]], equal_to([False] * 3))
 
+    def test_race_towards_a_broken_node(self):
+        """The node that notices last gets everything, and keeps it."""
+        world = self.running(with_system(larger(3, 1), type="replicate"))
+        world["n1"].failing.add(("alive", "d0"))
+        self.restart("n1")
+        for machine in world.machines.values():
+            machine.ailing.fails.add("ip")
+        self.assert_refused(with_system(self.file, check=CHECK), "it may stay on n1")
+
     def test_only_a_quarantined_node_remains(self):
         world = self.running(with_system(larger(3, 1), alive_attempts=1))
         world["n1"].failing.add(("alive", "d0"))
