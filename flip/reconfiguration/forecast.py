@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from twisted.internet import defer
 from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
-from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.python.failure import Failure
 
 from flip.addresses.detection import vips_of
@@ -105,7 +105,7 @@ async def _failing_checks(
     probes = []
 
     def note(failure: Failure, key: tuple[str, Check]) -> None:
-        if failure.trap(CheckFailed, TimedOut) is TimedOut:
+        if failure.trap(CheckFailed, defer.TimeoutError) is defer.TimeoutError:
             failed[key] = f"no result within {PROBE_LIMIT:g} s"
         else:
             failed[key] = getattr(failure.value, "details", "")

@@ -93,6 +93,13 @@ class PlacementTests(PredictionCase):
             found = self.releases(with_system(self.file, check=check))
             assert_that(found, equal_to([("d1", "n1", "moved")]))
 
+    def test_check_that_hangs(self):
+        """The host answers before the reviewer gives up on it."""
+        world = self.running()
+        world["n1"].ailing.hangs.add("ip")
+        slow = with_system(self.file, check=CHECK | {"interval": 30_000, "timeout": 20_000})
+        assert_that(self.preview(slow)["doubts"], has_item(contains_string("no result within 7")))
+
     def test_check_that_fails_everywhere(self):
         """The nodes notice one after the other, so resources may move before they stay."""
         world = self.running()
