@@ -25,6 +25,7 @@ from flip.reconciler.releases import RetryPolicy, awaited_releases
 from flip.reconciler.restart_conditions import RestartConditions, must_hand_over
 from flip.reconciler.restart_stages import Input, Stage, advance
 from flip.reconciler.restart_ticket import MutedVips, RestartTicket
+from flip.reconciler.shutdown import HANDOVER_LIMIT
 from flip.reconciler.state_hooks import StateHooks
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause
@@ -67,7 +68,7 @@ class GracefulRestart:
         )
         self._vacated: frozenset[str] = frozenset()
         self._why: str | None = None  # no resource can stay
-        self._began = self._limit = self._announced = 0.0
+        self._began = self._limit = self._announced = self._idle_since = 0.0
         self._away = QUICKEST  # the expected seconds between the two runs
         self._inputs = 0  # how many there have been
         self._sleep: Deferred[None] | None = None
@@ -214,6 +215,10 @@ class GracefulRestart:
             raise CannotRestart(f"It has to release {stuck}. Fix the down hook first.")
         if not ahead:
             busy = self._conditions.busy(self._vacated)
+            if busy is not None:
+                self._idle_since = now
+            elif now < self._idle_since + HANDOVER_LIMIT:
+                busy = self._conditions.untaken(self._vacated)  # they may need this node's grants
             if obstacle := self._conditions.obstacle():
                 return self._cannot_keep(obstacle)
             if now >= self._limit:

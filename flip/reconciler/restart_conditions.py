@@ -90,6 +90,15 @@ class RestartConditions:
             return "a notify script is running"
         return "a state hook is running" if self._state_hooks.running else None
 
+    def untaken(self, vacated: Collection[str]) -> str | None:
+        """Return which of these systems has a data point that no peer holds yet, or None."""
+        view, systems = self._reconciler.cluster_view, self._reconciler.systems
+        for name in sorted(vacated):
+            data = systems[name].system.data if name in systems and not view.alone(name) else ()
+            if any(Phase.HELD not in view.claims(name, datum).values() for datum in data):
+                return f"{name} has not been taken over"
+        return None
+
     def stuck(self, vacated: Collection[str]) -> str | None:
         """Return a data point of these systems whose release has failed, with the error."""
         failed = (

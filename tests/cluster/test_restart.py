@@ -322,6 +322,15 @@ class WaitingTests(RestartTestCase):
         self.upgrade("flip1")
         world.await_served("flip1", {ONE, TWO}, 3)
 
+    def test_next_owner_needs_this_voter(self):
+        world = self.begin(exclusive=True)
+        world["flip2"].reboot()
+        world.run(4)
+        schedule_faults(world, [read(f"slow-disk flip1:200ms@{world.now:.1f}")])
+        self.upgrade("flip1")
+        world.await_end(world["flip1"], 3)
+        assert_that(world["flip"].held(), equal_to({ONE, TWO}))
+
     def test_no_sync_alarm(self):
         """A peer that restarts accepts no connections."""
         world = self.begin()

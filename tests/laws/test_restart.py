@@ -4,6 +4,7 @@ A world is forked. Nodes restart in one twin and not in the other, and both must
 Nothing happens while a node is away, so the restarted twin may be late by that time, never early.
 """
 
+import math
 import random
 from collections import defaultdict
 from typing import Any, NamedTuple
@@ -17,6 +18,7 @@ from flip.reconciler.restart_conditions import must_hand_over
 from flip.reconfiguration.restart_command import decode_ticket, encode_ticket
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.observer import WorldObserver
+from flip.wire.eligibility import EligibilityState
 from tests.laws import changes, states
 from tests.laws.campaign import check, forked, main
 from tests.laws.hosts import running
@@ -95,6 +97,8 @@ class History(WorldObserver):
 
     def served_changed(self, machine, point, serves):
         self._note(point[0], f"{point[1]} on {machine.id}", serves)
+        if serves and machine.standing(point[0]) is EligibilityState.UNFIT:
+            self.unserved[point] = math.inf  # an unhealthy host serves nothing
         if serves and point in self._since:
             self._interrupted(point, self._since.pop(point))
         elif not any(point in one.served for one in self._world.machines.values()):
@@ -103,7 +107,13 @@ class History(WorldObserver):
     def standing_changed(self, machine, system, standing):
         if self._standings.get((machine.id, system)) is not standing:  # a new run repeats it
             self._standings[machine.id, system] = standing
-            self._note(system, f"standing of {machine.id}", standing.name)
+            subject = f"standing of {machine.id}"
+            earlier = self.changes[system, subject]
+            # A node that recovers before it is ready counts as returned until it knows better.
+            brief = earlier and earlier[-1] > (self._world.now - AWAY, "")
+            if brief and earlier[-1][1] == "RETURNED" and standing is EligibilityState.FIT:
+                earlier.pop()
+            self._note(system, subject, standing.name)
 
     def process_changed(self, machine):
         if machine.node is None and machine.ticket is not None:
@@ -143,7 +153,9 @@ def facts(world):
                 for one in parts.reconciler.eligibility.exclusions
                 if one.system == name
             )
-            found[name, f"claims of {id}"] = shown["members"][id]["systems"][name]["claims"]
+            # A node withdraws its mere intentions when it announces a restart.
+            claims = shown["members"][id]["systems"][name]["claims"].items()
+            found[name, f"claims of {id}"] = {one for one in claims if one[1] != "taking"}
             found[name, f"failures on {id}"] = sorted(system["failed"])
     return found
 
@@ -260,9 +272,9 @@ def compare(world, restarting):
         if must_hand_over(system.system) or name not in world[id].config.me.systems
     }
     usual, twin = forked(watch, world, (), late), forked(watch, world, restarting, late)
-    # A handover that fails can only be undone; `tests.cluster.test_restart` has an example.
-    fails = leaving and any(one[0] == "down" for id in running(world) for one in world[id].failing)
-    exempt = leaving if twin.restarted or fails else set()
+    # Nobody can foresee that the hooks of a handover fail; `RefusalTests` has an example.
+    fails = leaving and any(one.failing for one in running(world).values())
+    exempt = {*leaving, None} if fails else leaving if twin.restarted else set()
     faults = [*differences(usual, twin, pending, late, end, exempt)]
     if fails:
         return faults
