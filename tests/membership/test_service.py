@@ -146,7 +146,7 @@ class ServiceTestCase(ClockTestCase):
     def cut(self, *ids: str) -> None:
         """Nothing gets to or from these any more."""
         for id in ids:
-            address = self.members[id]._config.me.ip
+            address = self.members[id].config.me.ip
             everywhere = {server.ip for server in self.members[id]._config.servers.values()}
             self.network.cut([address], everywhere - {address})
             self.network.cut(everywhere - {address}, [address])
