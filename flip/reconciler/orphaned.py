@@ -18,6 +18,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.config import System
+from flip.config.resources import resource_of, slots
 from flip.journal.journal import Held, Journal
 from flip.log import LISTED, Logger
 from flip.membership.roster import Claims
@@ -241,6 +242,30 @@ class Overlap:
                         point[1] in self._systems[name].points
                     ):
                         self._waiting.setdefault(point, []).append(former)
+        self._block_successors([held for held in recorded if self._has_departed(held)])
+
+    def _has_departed(self, held: Held) -> bool:
+        """Return whether a record's data point is no longer configured with these members."""
+        reconciler = self._systems.get(held.system)
+        if reconciler is None or held.datum not in reconciler.points:
+            return True
+        return reconciler.configured(held.datum)[0] != held.members
+
+    def _block_successors(self, departed: Sequence[Held]) -> None:
+        """Block the data points of other systems that have their resources, with any hooks."""
+        formers: dict[str, list[Held]] = {}
+        for held in departed:
+            for member in held.members:
+                formers.setdefault(resource_of(member), []).append(held)
+        for name, reconciler in self._systems.items() if formers else ():
+            provided = reconciler.system.provider is not None
+            for slot in slots(reconciler.system):
+                for held in formers.get(slot.resource, ()):
+                    if held.system != name and not (
+                        provided and Hook.of_record(held.down).provided
+                    ):
+                        former = held.system, held.datum
+                        self._waiting.setdefault((name, slot.datum), []).append(former)
 
     def switch(self, hooks: Mapping[str, Mapping[str, Hook]]) -> None:
         """Recompute the overlaps after the reconcilers have applied a new configuration."""

@@ -213,3 +213,16 @@ class ReplicationTests(VerdictCase):
             world.run(1)
         assert_that(hosts(world), equal_to(["n0", "n1", "n2", "n3"]))
         assert_that([run for run in world["n0"].runs if run[1] == "down"], empty())
+
+
+class LocalSuccessionTests(VerdictCase):
+    def test_renamed_with_different_hooks(self):
+        """The former `down` has ended before the new `alive` starts on the same host."""
+        renamed = cluster([["x"]], ["web"], alive="start", down="stop")
+        world = self.healthy(cluster([["x"]]), renamed=renamed)
+        owner = world["n0"]
+        owner.hook_time = Uniform(HOOK, HOOK)
+        owner.runs.clear()
+        world.change(Method.APPLY, "renamed")
+        world.run_until(lambda: owner.held("web"), 20)
+        assert_that(owner.held("ip"), empty())

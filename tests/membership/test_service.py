@@ -147,7 +147,7 @@ class ServiceTestCase(ClockTestCase):
         """Nothing gets to or from these any more."""
         for id in ids:
             address = self.members[id].config.me.ip
-            everywhere = {server.ip for server in self.members[id]._config.servers.values()}
+            everywhere = {server.ip for server in self.members[id].config.servers.values()}
             self.network.cut([address], everywhere - {address})
             self.network.cut(everywhere - {address}, [address])
 

@@ -136,11 +136,13 @@ class OverlapTests(GroupTestCase):
         assert_that(self.wait(), equal_to(["alive b"]))
 
     def test_other_hooks(self) -> None:
-        """What other hooks made live for another system is something else, whatever its name."""
+        """A resource is identified by its name, also if its new system has different hooks."""
         left = Held("old", "b", Phase.HELD, OLD, LO0, ("b",))
         self.build(config(system(data="b"), servers={"me": ["ip"]}, quorum=1), left=(left,))
         self.act()
-        assert_that(self.hooks.news(), contains_inanyorder("down b", "alive b"))
+        assert_that(self.hooks.news(), equal_to(["down b"]))
+        self.hooks.succeed("b", "old")
+        assert_that(self.wait(), equal_to(["alive b"]))
 
     def test_forsaken(self) -> None:
         """An operator who drops the former claim ends the wait."""
