@@ -205,6 +205,9 @@ class Attempts:
             self.hook_log.done(call.event, call.datum, ended.duration, due)
             return None
         holding.failures += 1
+        blameless = call.hook.provided or ended.refused or self._permit.lapsed(call.datum)
+        if call.event == "alive" and not blameless:
+            self.durations.failed[call.hook].add(call.datum)
         holding.took = seconds
         if holding.failures == 1:
             holding.failing_since = holding.began

@@ -9,10 +9,14 @@ from flip.programs.call import Hook, HookCall
 
 
 class RunTimes(defaultdict[tuple[str, bool], Durations]):
-    """The histograms of hook durations by event and success, and the latest time per resource."""
+    """The histograms of hook durations by event and success, and the latest time per resource.
+
+    :ivar failed: by program, the data points for which `alive` has failed since it last worked.
+    """
 
     def __init__(self) -> None:
         super().__init__(Durations)
+        self.failed: defaultdict[Hook, set[str]] = defaultdict(set)
         self._latest: dict[tuple[Hook, str, bool], dict[str, float]] = {}
 
     def succeeded(self, call: HookCall, seconds: float, *, redundant: bool) -> None:
@@ -21,6 +25,8 @@ class RunTimes(defaultdict[tuple[str, bool], Durations]):
         :param redundant: the resource was probably in the desired state already. Such a run may be
             quick, so it does not replace the time of one that did the work.
         """
+        if call.event == "alive":
+            self.failed.clear()  # the program works again
         if not call.hook.provided:
             latest = self._latest.setdefault((call.hook, call.event, redundant), {})
             latest.update(dict.fromkeys(call.members, seconds / len(call.members)))

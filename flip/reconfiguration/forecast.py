@@ -234,6 +234,9 @@ class _Forecaster:
                 continue
             errors = reconciler.failures().items()
             failing = [datum for datum, error in errors if error.startswith("alive")]
+            failing = failing or sorted(
+                reconciler.durations.failed.get(reconciler.hooks["alive"], ())
+            )
             if failing and (name == system.name or not system.points.keys().isdisjoint(failing)):
                 data = () if not self._held(name) else tuple(failing)
                 yield Impediment("its alive hook is failing", data, fails=True)

@@ -125,6 +125,15 @@ class PlacementTests(PredictionCase):
         world.run(3)
         self.assert_refused(with_servers(self.file, n0=IDLE, n2=IDLE), "n1: its alive hook is fail")
 
+    def test_only_a_drained_broken_replica_remains(self):
+        """Its failures still count after it has stopped trying."""
+        world = self.running(with_system(larger(3, 1), type="replicate"))
+        world["n1"].failing.add(("alive", "d0"))
+        self.restart("n1")
+        self.result(self.node("n1").parts.reconciler.failback.drain())
+        world.run(10)
+        self.assert_refused(with_servers(self.file, n0=IDLE, n2=IDLE), "n1: its alive hook is fail")
+
     def test_missing_capability(self):
         world = self.running(with_data(larger(3, 0), ONE, TWO))
         for id in world.machines:
