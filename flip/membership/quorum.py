@@ -63,6 +63,7 @@ class QuorumTracker:
         None without witnesses. A witness only breaks an exact tie.
     :ivar round_trips: round-trip times of direct pings.
     :ivar round_trip: each member's latest round-trip time, with outliers damped.
+    :ivar known_down: the members that were down before a graceful restart, until this run is ready.
     """
 
     def __init__(
@@ -84,6 +85,7 @@ class QuorumTracker:
         self.settled = False
         self.in_touch_since = self.epoch
         self.reachable: dict[str, bool] = {}
+        self.known_down: frozenset[str] = frozenset()
         # These three hold the send time of the newest request that was answered.
         self.last_ack: dict[str, float] = {}  # direct ack to a ping
         self.last_sign: dict[str, float] = {}  # any direct reply
@@ -226,6 +228,8 @@ class QuorumTracker:
             self.settled = False
         self.in_touch = in_touch
         self.settled = in_touch and (self.settled or self._has_settled(needed))
+        if self.settled:
+            self.known_down = frozenset()
         return (self.in_touch, self.settled) != before
 
     def needed(self, *, witnessed: bool) -> int:
@@ -259,6 +263,8 @@ class QuorumTracker:
     def _wait_is_over(self, id: str) -> bool:
         if id in self._roster.confirmed:
             return True
+        if id in self.known_down and self._witness is None and not self._roster.present(id):
+            return True  # the sync with a quorum would show its return
         missed = self._missed.get(id)
         if missed is None:
             return False

@@ -18,6 +18,7 @@ class SilentPeersMemory(Memory, frozen=True):
     :ivar silent_since: by unreachable peer, the first of its missed probes.
     :ivar sync_errors: by peer, why the last state exchange failed.
     :ivar was_ready: whether the node may use its witness although a peer refuses it.
+    :ivar was_settled: whether it was ready when the run ended.
     """
 
     updates: tuple[Update, ...] = ()
@@ -26,6 +27,7 @@ class SilentPeersMemory(Memory, frozen=True):
     sync_errors: dict[str, str] = msgspec.field(default_factory=dict)
     witness_missing: bool = False
     was_ready: bool = False
+    was_settled: bool = False
 
 
 class SilentPeers:
@@ -46,6 +48,7 @@ class SilentPeers:
             dict(membership.sync.errors),
             witness_missing=membership.witness is not None and membership.witness.missing,
             was_ready=not membership.refusals.starting,
+            was_settled=membership.settled,
         )
 
     def resume(self, memory: SilentPeersMemory) -> None:
@@ -61,6 +64,8 @@ class SilentPeers:
             membership.witness.assume_missing()
         if memory.was_ready:
             membership.refusals.ready()
+        if memory.was_settled:
+            membership.quorum_tracker.known_down = frozenset(memory.down)
         for update in memory.updates:
             if update.member in memory.down:
                 roster.keep_down(update.member, update.accused)

@@ -87,6 +87,10 @@ class Handovers:
         self._earlier = {(name, datum, owner): at for name, datum, owner, at in memory.releases}
         self._resumed = self._clock.seconds()
 
+    def remembers(self, system: str, owner: str) -> bool:
+        """Return whether the previous run saw a member begin a release in a system."""
+        return any((name, id) == (system, owner) for name, _, id in self._earlier)
+
     def _began(self, system: str, datum: str, loss: OwnerLoss) -> float:
         if loss.began > self._resumed + RESTART_GRACE:
             return loss.began  # a later release

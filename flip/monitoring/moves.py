@@ -187,7 +187,8 @@ class MoveTracker:
             return  # it is cleaning up after its previous run
         for system, phases in claims.items():
             data = [one for one, phase in phases.items() if phase is Phase.RELEASING]
-            if data and (cause := self._causes.of_loss(change, system)).reason in REQUESTED:
+            cause = self._causes.of_loss(change, system) if data else None
+            if cause and (cause.reason in REQUESTED or self.handovers.remembers(system, member)):
                 owners = zip(data, self._owners(system, data, member), strict=True)
                 data = [one for one, owner in owners if owner is None]
                 self._lose(system, data, OwnerLoss(member, cause, began=now))

@@ -430,6 +430,16 @@ class MemoryTests(RestartTestCase):
         world.run(9.1)
         assert_that(world["flip1"].running_node.parts.membership.in_touch)
 
+    def test_dead_peer(self):
+        """The node does not wait for its probe of a peer that it knows to be down."""
+        world = self.begin()
+        world["flip2"].reboot()
+        world.run(5)
+        self.events["flip1"] = world["flip1"].running_node.journal.newest_event
+        membership = self.restart("flip1").membership
+        world.run_until(lambda: membership.settled, 0.2)
+        assert_that((membership.settled, self.kinds("flip1") & MOVES), equal_to((True, set())))
+
     def test_check_counters(self):
         world = self.begin(check={"tcp": "127.0.0.1:80", "interval": 2000, "fall": 5})
         schedule_faults(world, [read(f"fail-check flip1/ip@{world.now + 0.1:.1f}")])

@@ -27,8 +27,9 @@ from tests.samples import sampled
 WATCHED = 10.0  # seconds for which the twins are compared after the last restart could have ended
 AWAY = 3.0  # seconds that one restart may delay anything, including the wait for its turn
 HANDOVER = 0.5  # seconds for which a handover may interrupt a resource
-# What a restart reports about itself, and what any start reports again.
-OWN_EVENTS = {"restarting", "restarted", "started", "seen", "in-touch", "settled"}
+# What a restart reports about itself, and what any start reports again. Standings are compared
+# directly.
+OWN_EVENTS = {"restarting", "restarted", "started", "seen", "in-touch", "settled", "standing"}
 
 
 class Case(NamedTuple):
@@ -84,6 +85,7 @@ class History(WorldObserver):
             for id, machine in world.machines.items()
             for name in machine.config.me.systems
         }
+        self._initial = {key: standing.name for key, standing in self._standings.items()}
         world.observe(self)
 
     def _note(self, system, subject, value):
@@ -113,7 +115,9 @@ class History(WorldObserver):
             brief = earlier and earlier[-1] > (self._world.now - AWAY, "")
             if brief and earlier[-1][1] == "RETURNED" and standing is EligibilityState.FIT:
                 earlier.pop()
-            self._note(system, subject, standing.name)
+            before = earlier[-1][1] if earlier else self._initial.get((machine.id, system))
+            if before != standing.name:
+                self._note(system, subject, standing.name)
 
     def process_changed(self, machine):
         if machine.node is None and machine.ticket is not None:
@@ -178,6 +182,11 @@ class Outcome(NamedTuple):
     events: set
     restarted: set
 
+    @property
+    def stuck(self):
+        """The systems in which a release keeps failing."""
+        return {system for system, one in self.facts[-1] if one.startswith("release-failed")}
+
 
 def watch(world, restarting, late, *, forced=False):
     """Run a twin to its end. Its facts are taken there, and in the `late` seconds before."""
@@ -222,10 +231,18 @@ def differences(usual, twin, pending, late, end, exempt):
             yield f"{key}: {found} instead of {expected}"
     for key in sorted(usual.facts[-1].keys() | twin.facts[-1].keys(), key=str):
         found = twin.facts[-1].get(key)
+        if key[1].startswith("address-conflict") and exempt:
+            continue  # it follows the address to its next owner
+        if key[1].startswith("release-failed") and found and key[0] in usual.stuck:
+            continue  # a new run also notices a peer's release whose beginning nobody saw
         if key[0] not in exempt and all(found != one.get(key) for one in usual.facts):
             yield f"{key}: {found} instead of {usual.facts[-1].get(key)}"
     for system, event in sorted(twin.events - usual.events, key=str):
-        if system not in exempt:
+        kind, code, *_, id = event.split()
+        # An alarm is recorded up to a few seconds after it begins.
+        due = any(one.startswith(code) and one.endswith(id) for _, one in usual.facts[-1])
+        follows = "address-conflict" in (kind, code) and exempt
+        if system not in exempt and not (kind == "alarm" and due) and not follows:
             yield f"an additional event: {system} {event}"
     for id, deadline, function in sorted(pending & usual.timers):
         kept = any(id == one and abs(at - deadline) < 0.1 for one, at, _ in twin.timers)
@@ -275,13 +292,15 @@ def compare(world, restarting):
     # Nobody can foresee that the hooks of a handover fail; `RefusalTests` has an example.
     fails = leaving and any(one.failing for one in running(world).values())
     exempt = {*leaving, None} if fails else leaving if twin.restarted else set()
+    # Which hooks run before a quarantine begins depends on their random durations.
+    exempt |= {system for system, event in usual.events if event.startswith("gave-up")}
     faults = [*differences(usual, twin, pending, late, end, exempt)]
     if fails:
         return faults
     faults += interruptions(usual, twin, config)
     if refused := {*restarting} - twin.restarted:
         forced = forked(lambda: watch(world, restarting, late, forced=True))
-        if not interruptions(usual, forced, config):
+        if all(seconds <= HANDOVER for seconds in forced.unserved.values()):
             faults.append(f"the restart of {sorted(refused)} was refused, but loses nothing")
     return faults
 
