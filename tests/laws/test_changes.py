@@ -99,9 +99,10 @@ def names(before, after):
 
 
 def peers(file, name):
-    """Return what determines which nodes serve a system while another one is away."""
+    """Return what determines the absences from a system, and who served it meanwhile."""
     listing = {id: name in changes.listed(one) for id, one in file["servers"].items()}
-    return listing, file.get("quorum"), file.get("witness")
+    checks = file["cluster"]["system"].get(name, {}).get("check")
+    return listing, checks, file.get("quorum"), file.get("witness")
 
 
 def twin_of(state, world, file):
