@@ -269,7 +269,9 @@ def play(seed):
             changes.apply(world, min(running(world)), case.change.file, force=True)
             world.run(WATCHED)
         world.run(case.wait)
-        restarting = [id for id in case.restarting if id in running(world)]
+        # A node that was removed starts as one that asks to join.
+        listed = case.change.file["servers"] if case.change else case.restarting
+        restarting = [id for id in case.restarting if id in running(world) and id in listed]
         faults = compare(world, restarting) if restarting else []
     finally:
         world.close()
