@@ -45,9 +45,14 @@ class OwnerLoss:
 
 
 class HandoversMemory(Memory, frozen=True):
-    """The system, data point, owner and beginning of each release in progress."""
+    """The state of `Handovers`.
+
+    :ivar releases: the system, data point, owner and beginning of each release in progress.
+    :ivar turned: each member, and when its role last changed.
+    """
 
     releases: tuple[tuple[str, str, str, float], ...] = ()
+    turned: tuple[tuple[str, float], ...] = ()
 
 
 class Handovers:
@@ -80,12 +85,12 @@ class Handovers:
             for datum, loss in losses.items()
             if loss.since == math.inf and loss.began > -math.inf
         )
-        return HandoversMemory(tuple(releases))
+        return HandoversMemory(tuple(releases), tuple(self._turned.items()))
 
     def resume(self, memory: HandoversMemory) -> None:
-        """Give no release more time because this node has restarted."""
+        """Give no release or peer more time because this node has restarted."""
         self._earlier = {(name, datum, owner): at for name, datum, owner, at in memory.releases}
-        self._resumed = self._clock.seconds()
+        self._turned, self._resumed = dict(memory.turned), self._clock.seconds()
 
     def remembers(self, system: str, owner: str) -> bool:
         """Return whether the previous run saw a member begin a release in a system."""
@@ -99,7 +104,9 @@ class Handovers:
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
         returned = change.state.present and not change.state_before.present
-        if returned or _role(change.record) != _role(change.record_before):
+        resuming = self._clock.seconds() < self._resumed + RESTART_GRACE
+        familiar = resuming and change.record_before is None  # the previous run knew this peer
+        if returned or (_role(change.record) != _role(change.record_before) and not familiar):
             self._turned[change.member] = self._clock.seconds()
         before, after = change.record_before, change.record
         if after is not None and _starts(before, after):

@@ -321,6 +321,7 @@ class WaitingTests(RestartTestCase):
         world.run(1)
         self.upgrade("flip1")
         world.await_served("flip1", {ONE, TWO}, 3)
+        world.await_end(world["flip1"], 8)
 
     def test_next_owner_needs_this_voter(self):
         world = self.begin(exclusive=True)
