@@ -8,7 +8,7 @@ that it is a duplicate. `flip.addresses.duplicates` asks for later probes.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
 
@@ -154,6 +154,11 @@ class ConflictDetector:
                 else:
                     self._forget(point)
 
+    @property
+    def duplicates(self) -> Collection[Point]:
+        """The data points for which another host has answered while this node held them."""
+        return self._duplicates.keys()
+
     def concerns(self, system: str) -> bool:
         """Return whether a system's data points can be blocked by a conflict."""
         return system in self._waiting_systems
@@ -176,7 +181,10 @@ class ConflictDetector:
 
     def taken(self, points: Iterable[Point]) -> None:
         """Schedule a probe of newly acquired data points, to detect duplicates."""
-        self._taken.update(dict.fromkeys(points))
+        for point in points:
+            self._taken[point] = None
+            if self.ready and point in self.answered and point not in self._announced_at:
+                self._probe(point)  # the earlier reply may be from an owner that has released it
         if self._taken and self._sweep is None and self.ready:
             self._sweep = self._clock.callLater(AFTERWARDS, self._probe_acquired)
 

@@ -313,7 +313,7 @@ class AddressService:
     def defects(self) -> Defects:
         """Return the data points whose addresses are missing, contested or unmanaged."""
         kept = self._managed.by_point
-        answered = () if self._cluster is None else self._cluster.conflicts.answered
+        answered = () if self._cluster is None else self._cluster.conflicts.duplicates
         missing = frozenset(point for point, one in kept.items() if one.missing)
         contested = frozenset(point for point in answered if point in kept)
         return Defects(missing=missing, contested=contested, stray=self._unmanaged.points)

@@ -306,6 +306,17 @@ class TakenTests(ConflictsCase):
         self.held.update(ips)
         self.conflicts.taken([("ip", ip) for ip in ips])
 
+    def test_reply_of_the_former_owner(self) -> None:
+        """A reply from before the acquisition is no duplicate, and is verified at once."""
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.doubt()
+        self.clock.advance(0.2)
+        self.kernel.neighbours.clear()
+        self.take("10.0.0.1")
+        assert_that(self.conflicts.duplicates, empty())
+        self.clock.advance(2)
+        assert_that(self.conflicts.answered, empty())
+
     def test_told(self) -> None:
         """It is told once, and the neighbours again and again, until nobody else answers."""
         self.kernel.neighbours["10.0.0.3"] = "02:00:00:00:00:99"
