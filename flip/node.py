@@ -308,7 +308,8 @@ class Node(OrderedService):
             consensus = ConsensusService(
                 config.id, boot, reactor, rng, store, membership, host, log.warn
             )
-        hold_down = VoterHoldDown(config, reactor, journal)
+        known = consensus.acceptor_set.was_known if consensus else lambda revision: False
+        hold_down = VoterHoldDown(config, reactor, journal, known)
         voter = Voter(
             config,
             journal,

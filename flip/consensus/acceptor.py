@@ -110,7 +110,7 @@ class Acceptor:
             accepted=None,
             proposal=b"",
             base=self._base(page, document),
-            founders={},
+            founders={id: one for id, one in page.founders.items() if one == page.disk},
         )
         written.addErrback(unwritten)  # if the write fails, a restarted node fetches it again
         self._acceptor_store.keep(number, document)

@@ -97,6 +97,13 @@ class AcceptorSet:
         page = self._acceptor_store.page
         return page.number > 0 and decode(page.document).members.get(self.me) != page.disk
 
+    def was_known(self, revision: int) -> bool:
+        """Return whether this node's storage is known to have been a member under a revision."""
+        page = self._acceptor_store.page
+        if not revision:
+            return page.founders.get(self.me) == page.disk
+        return revision == page.number and not self.has_lost_vote()
+
     def deciding(self, document: bytes) -> Members:
         """Return the acceptors and the quorum for the revision after `document`.
 

@@ -39,10 +39,20 @@ class VoterHoldDown:
     another node's, lacks the marker. It is written only after a full hold-down, so a crash or stop
     in the meantime starts the hold-down again.
 
+    :param known: returns whether the cluster knew this node's storage under a revision. Lost
+        storage cannot have granted anything under a later one.
     :ivar until: the clock time at which the hold-down ends; not in the future if there is none.
     """
 
-    def __init__(self, config: Config, clock: IReactorTime, journal: Journal) -> None:
+    def __init__(
+        self,
+        config: Config,
+        clock: IReactorTime,
+        journal: Journal,
+        known: Callable[[int], bool] = lambda revision: False,
+    ) -> None:
+        self._known = known
+        self._revision, self._was_known = config.revision, known(config.revision)
         self._clock = clock
         self._journal = journal
         self._name = _name(config)
@@ -59,10 +69,16 @@ class VoterHoldDown:
         This node may have voted before in a system that is added. A forced reconfiguration removes
         voters, and the leases that they granted are unknown.
         """
+        later = config.revision > self._revision and (
+            self._was_known or self._known(self._revision)
+        )
+        self._revision, self._was_known = config.revision, later or self._known(config.revision)
         if self._name != _name(config):
             self._name, self._began = _name(config), self._clock.seconds()
-            self._complete, self._forced = False, True
-        until, now = self._began + self._needed(config), self._clock.seconds()
+            self._complete, self._forced, later = False, True, False
+        until = self.until if later else self._began + self._needed(config)
+        now = self._clock.seconds()
+        self._complete |= later and until <= now
         if until > max(self.until, now):
             self.until = until
             self.stop()

@@ -6,11 +6,13 @@ here are the faults, and how long nobody serves because of them.
 
 from __future__ import annotations
 
+import copy
 import statistics
 from collections.abc import Callable
 
 from hamcrest import (
     assert_that,
+    contains_string,
     empty,
     equal_to,
     greater_than,
@@ -19,6 +21,7 @@ from hamcrest import (
     none,
 )
 from msgspec import structs
+from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import AlarmCode
 from flip.exclusive.lease import DRIFT
@@ -40,6 +43,7 @@ from tests.cluster.case import (
     system,
 )
 from tests.cluster.test_lives import kinds
+from tests.laws import changes, states
 from tests.matchers import has_item, is_not
 from tests.samples import sampled
 
@@ -555,3 +559,35 @@ class RescueTests(ExclusiveTestCase):
         assert_that(world["flip1"].held("job"), equal_to(jobs))
         assert_that(len(jobs), equal_to(1))
         world.await_served("flip", FLIP1_DOWN["flip"], DETECTION + WAIT)
+
+
+class LongerLeaseTests(SynchronousTestCase):
+    """The voters of a new cluster have finished their hold-down, and then the lease is raised."""
+
+    def changed(self):
+        file = larger(3, 1)
+        file["cluster"]["system"]["ip"]["exclusive"] = True
+        world = states.State(0, file, ()).world()
+        self.addCleanup(world.close)
+        world.run_until(lambda: world["n0"].held(), 20)
+        longer = copy.deepcopy(file)
+        longer["cluster"]["system"]["ip"]["lease"] = 60_000
+        return world, longer
+
+    def test_no_second_hold_down(self):
+        world, longer = self.changed()
+        changes.apply(world, "n1", longer)
+        for _ in range(15):
+            world.run(1)
+            assert_that(world["n0"].held(), equal_to({"d0"}))
+
+    def test_lost_disk(self):
+        """A voter that fetches the longer lease may have granted it with its former disk."""
+        world, longer = self.changed()
+        changes.apply(world, "n1", longer)
+        world.run(1)
+        world["n2"].reboot()
+        world["n2"].lose_disk()
+        world["n2"].start()
+        world.run(15)
+        assert_that(world["n2"].running_node.parts.silence.alarm, contains_string("hold-down"))
