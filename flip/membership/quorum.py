@@ -237,6 +237,12 @@ class QuorumTracker:
         roster, witness = self._roster, None if self._witness is None else witnessed
         return _needed(len(roster), roster.quorum, witness, len(roster.confirmed))
 
+    @property
+    def relies_on_witness(self) -> bool:
+        """True if this node has quorum, and would have none without its witness."""
+        reached = len(self._roster) - len(self._out_of_reach)
+        return self.in_touch and reached < self.needed(witnessed=False)
+
     def needed_to_vote(self, *, witnessed: bool) -> int:
         """Return how many running members, including itself, this node must hear to vote."""
         roster, witness = self._roster, None if self._witness is None else witnessed

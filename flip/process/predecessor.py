@@ -51,6 +51,13 @@ class Predecessor(msgspec.Struct, frozen=True):
         value: str | None = parser.parse_known_args(self.argv)[0].value
         return value
 
+    def listens_on(self, address: str, port: int) -> bool:
+        """Return whether it is known to have a socket on exactly this address and port."""
+        with suppress(OSError):
+            own, wanted = set(_open_files(self.pid)), ipaddress.ip_address(address)
+            return any(ip == wanted and f"socket:[{inode}]" in own for ip, inode in _bound(port))
+        return False
+
     def frees(self, address: str, port: int) -> bool:
         """Return whether no other process keeps UDP or TCP from being bound, as far as is known."""
         try:

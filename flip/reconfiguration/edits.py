@@ -125,13 +125,20 @@ class FileEdits:
 
         return await self._config_commands.submit(target)
 
-    async def _reload_locally(self, file: Values, why: NoFirstRevision) -> list[str]:
+    async def review_local(self, wanted: Values) -> None:
+        """Check cluster-wide settings that only this node is about to activate.
+
+        :raises CannotAgree: a resource would be unserved, or exclusive on two nodes.
+        """
         try:
-            outages = (await self._config_commands.review(shared(file))).outages
+            outages = (await self._config_commands.review(wanted)).outages
         except ConfigError:
             outages = []  # `take` applies the rules for a local reload
         if outages:
             raise refusal(outages)
+
+    async def _reload_locally(self, file: Values, why: NoFirstRevision) -> list[str]:
+        await self.review_local(shared(file))
         precedence = self._node.precedence_for(file)
         changes = await self._node.take(file, precedence=precedence)
         if self._consensus.number:

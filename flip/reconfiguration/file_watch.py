@@ -258,6 +258,9 @@ class FileWatch:
                         raise
                     locally = True
             if locally:
+                parts = self._running()
+                if parts.membership.in_touch or parts.reconciler.ownership.held:
+                    await self._edits.review_local(file)
                 await node.take(node.loaded.file, restarting=True)
                 if consensus.number:  # a revision arrived meanwhile, and takes precedence
                     return

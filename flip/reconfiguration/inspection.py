@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from ipaddress import ip_address
 from typing import Any, NamedTuple
 
@@ -47,6 +47,18 @@ def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[Vali
     if error is not None:
         message = f"cannot listen on {will_be}, port {new.port} ({error})"
         yield ValidationIssue(("servers", after.id), message)
+    elif after.bind != before.bind and (reason := unreachable_bind(after, host.has_address)):
+        yield ValidationIssue(("bind",), reason)
+
+
+def unreachable_bind(config: Config, has_address: Callable[[str], bool]) -> str | None:
+    """Return why the peers could not reach a node at its `bind` address, or None."""
+    own, bind = ip_address(config.me.ip), ip_address(config.bind or config.me.ip)
+    if bind.is_unspecified or bind == own:
+        return None
+    if has_address(config.me.ip) or (bind.is_loopback and not own.is_loopback):  # else, NAT
+        return f"peers send to {own}, so they could not reach this node on {bind}"
+    return None
 
 
 def unusable_routes(host: HostAccess, before: Config, after: Config) -> list[str]:

@@ -17,6 +17,7 @@ from typing import Any
 from twisted.internet.protocol import DatagramProtocol, Factory
 
 from flip.config import Config
+from flip.config.identity import is_local
 from flip.control.server import ControlService
 from flip.errors import CannotListen, CannotRestart, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
@@ -24,6 +25,7 @@ from flip.journal.relocation import must_move
 from flip.membership.listening import NodeSockets
 from flip.process.predecessor import Predecessor
 from flip.programs.hooks import search_hooks
+from flip.reconfiguration.inspection import unreachable_bind
 
 
 def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
@@ -80,6 +82,9 @@ def _listen(config: Config, reactor: Any, running: Predecessor | None) -> None:
         in_use = getattr(cause, "errno", None) == errno.EADDRINUSE
         if not (in_use and running and running.frees(config.bind or config.me.ip, config.me.port)):
             raise
+    edited = running and config.bind and not running.listens_on(config.bind, config.me.port)
+    if edited and (reason := unreachable_bind(config, is_local)):
+        raise CannotRestart(f"bind: {reason}.")
 
 
 def _listener(path: Path) -> int | None:

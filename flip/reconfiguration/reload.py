@@ -44,6 +44,7 @@ from flip.observers import call_each
 from flip.reconfiguration.forecast import foresee
 from flip.reconfiguration.inspection import connectivity, unusable_routes
 from flip.reconfiguration.missing_programs import MissingPrograms
+from flip.reconfiguration.witness_change import witness_obstacle
 from flip.wire.forecast import Forecast
 from flip.wire.messages import ConsensusResponse, Unservable
 
@@ -297,6 +298,11 @@ class Reload:
         if not after.revision and not after.joining:
             roster = self._running().membership.roster
             problems += older_nodes.refusals(roster, self.shared, loaded.shared)
+        witness = after.witness.addresses if after.witness else ()
+        if after.servers.keys() == before.servers.keys() and (
+            reason := witness_obstacle(self._running(), witness)
+        ):
+            problems.append(ValidationIssue(("witness",), reason))
         if problems:
             raise ConfigError(str(after.path), tuple({one.problem: None for one in problems}))
         return await self._activate(loaded)

@@ -24,6 +24,7 @@ from flip.monitoring.parts import NodeParts
 from flip.process.output import print_error
 from flip.process.predecessor import DESCRIPTION, Predecessor
 from flip.reconciler.restart_ticket import RestartTicket
+from flip.reconfiguration.witness_change import witness_obstacle
 from flip.wire.messages import RESTART_GRACE
 
 CHECK_LIMIT = 60.0  # seconds for the installed version to load and to validate the configuration
@@ -87,6 +88,9 @@ class ProcessRestart:
             me = Predecessor(os.getpid(), str(config.state_dir), tuple(sys.orig_argv), True, serves)
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
             _, control = await self._in_thread(_next_paths, config)
+            witness = await self._in_thread(_next_witness, config)
+            if witness is not None and (reason := witness_obstacle(self._running(), witness)):
+                raise CannotRestart(f"Its file changes the witness, but {reason}.")
 
         handover = await self._prepare(check)
         how = f"keeping its resources for up to {RESTART_GRACE:.0f} s"
@@ -105,6 +109,15 @@ def _next_paths(config: Config) -> tuple[Path, Path]:
         if (located := locate(config.path, read_document(config.path), config.id)) is not None:
             return located[1].state_dir, located[1].control
     return config.state_dir, config.control
+
+
+def _next_witness(config: Config) -> list[str] | None:
+    """Return the witness addresses in the file; None if its servers differ too. Blocks."""
+    with suppress(ConfigError):
+        file = read_document(config.path).value
+        if config.witness is not None and {*file.get("servers", ())} >= config.servers.keys():
+            return [*file.get("witness", {}).get("ping", ())]
+    return None
 
 
 def leave_state(config: Config) -> Path:

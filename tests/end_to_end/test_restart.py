@@ -85,7 +85,7 @@ class RestartTests(DaemonTestCase):
         return Path(self.nodes.status(id)["journal"]["path"]).parent
 
     def test_check_agrees_with_the_start(self):
-        """A restart is refused with exactly those files with which the node could not start."""
+        """A restart is refused with exactly those files with which the node could not run."""
         nodes, original = self.begin(), self.path.read_text()
         port = nodes.configuration["servers"]["flip1"]["port"]
         other = socket.create_server(("127.0.0.77", port))
@@ -94,6 +94,7 @@ class RestartTests(DaemonTestCase):
         edits = {
             "assign requested address": {"bind": "203.0.113.254"},
             "already in use": {"bind": "127.0.0.77"},
+            "could not reach this node": {"bind": "127.0.0.78"},
             "is not a socket": {"control": str(nodes.root / "file")},
             'Set "control"': {"control": str(nodes.root / "file" / "control")},
             "is in use": {"control": str(nodes.workplace.control("flip"))},

@@ -1,7 +1,11 @@
 """Changes to a cluster that has no revision yet."""
 
+import copy
+
 from hamcrest import all_of, assert_that, contains_string, equal_to, has_key, is_not, none
 
+from flip.errors import ConfigError
+from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
 
@@ -179,3 +183,41 @@ class FileByFileTests(FoundersCase):
         self.reload("n2", self.file)
         world.run(10)
         assert_that(self.node().parts.consensus.founders.disks, has_key("n2"))
+
+
+class SurvivorTests(FoundersCase):
+    """An edit that a reload refuses does not take effect through a restart either."""
+
+    def upgrade(self, id, file):
+        self.world[id].file = file
+        schedule_faults(self.world, [read(f"upgrade {id}@{self.world.now + 0.1:.2f}")])
+        self.world.run(20)
+
+    def survivor(self):
+        file = larger(2, 2, witness={"ping": ["10.0.0.254"]})
+        world = self.running(file, founded=False)
+        world["n1"].reboot()
+        world.run(6)
+        return file
+
+    def test_outage(self):
+        edited = copy.deepcopy(self.survivor())
+        edited["servers"]["n0"]["systems"] = []
+        self.upgrade("n0", edited)
+        assert_that(self.served(), equal_to(["d0", "d1"]))
+        assert_that(self.alarms("n0")["config-uncommitted"], contains_string("unsafe"))
+
+    def test_witness(self):
+        file = self.survivor()
+        without = {name: value for name, value in file.items() if name != "witness"}
+        error = self.assertRaises(ConfigError, self.reload, "n0", without)
+        assert_that(str(error), contains_string("only through its witness"))
+        self.reload("n0", file | {"witness": {"ping": ["10.0.0.254", "10.0.0.253"]}})
+
+    def test_exclusive_beside_a_holder(self):
+        world = self.running(founded=False)
+        world.cut(["n2"], ["n0", "n1"])
+        world.run(6)
+        for id in ("n0", "n1"):
+            self.upgrade(id, with_system(self.file, exclusive=True))
+        assert_that([one.exclusive("ip") for one in world.machines.values()], equal_to([False] * 3))
