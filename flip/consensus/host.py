@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple, Protocol
 
 from flip.config import Config, Problem
@@ -12,6 +12,7 @@ from flip.config.document import Document
 from flip.config.identity import DISCARD, is_local
 from flip.config.loading import from_document, read_document
 from flip.errors import AddressError
+from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets, attachments
 from flip.programs.hooks import Hook, find_hooks, find_notified, search_hooks
 
@@ -69,6 +70,9 @@ class HostAccess(Protocol):
 
     def address_error(self) -> str | None:
         """Return the reason why this process may not manage addresses, if any."""
+
+    def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
+        """Return why the kernel would reject addresses; see `flip.kernel.obstacles`."""
 
 
 class LocalHost:
@@ -143,6 +147,15 @@ class LocalHost:
         from flip.kernel import capabilities
 
         return capabilities.complaint(capabilities.missing())
+
+    def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
+        from flip.kernel.blocking import listed
+        from flip.kernel.obstacles import obstacles
+
+        try:
+            return obstacles(puts, listed(), ours)
+        except AddressError:
+            return {}
 
 
 def _socket(ip: str, kind: int) -> socket.socket:

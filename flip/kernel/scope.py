@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 CONF, CONF6 = "/proc/sys/net/ipv4/conf", "/proc/sys/net/ipv6/conf"
 NOT_OF_THE_HOST = 3  # arp_ignore value: do not answer for addresses of scope "host"
 
@@ -32,8 +34,17 @@ def lacking_for_macvlan(parent: str) -> dict[str, int]:
 
 def lost_ipv6(interface: str) -> bool:
     """Return whether IPv6 is disabled on an interface, although a new one would have it."""
-    own, default = (_setting(name, "disable_ipv6", 0, ipv6=True) for name in (interface, "default"))
-    return bool(own) and not default
+    return disables_ipv6(interface) and not disables_ipv6("default")
+
+
+def disables_ipv6(interface: str) -> bool:
+    """Return whether an interface's sysctl disables IPv6."""
+    return bool(_setting(interface, "disable_ipv6", 0, ipv6=True))
+
+
+def supports_ipv6(interface: str) -> bool:
+    """Return whether the kernel has IPv6 for an interface at all; True if that is unknown."""
+    return os.path.isdir(f"{CONF6}/{interface}") or not os.path.isdir(f"{CONF}/{interface}")
 
 
 def _arp_ignore(name: str) -> int:

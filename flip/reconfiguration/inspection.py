@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import Any, NamedTuple
 
 from flip.addresses.detection import detect, vips_of, with_interfaces, without_interface
 from flip.addresses.links import interfaces
+from flip.addresses.managed import assignment
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
 from flip.config.routes import unknown_sources, unknown_tables
 from flip.consensus.host import HostAccess
+from flip.errors import HookFailed
+from flip.kernel.interface import AddAddress
+from flip.reconciler.acquisitions import as_json
 from flip.wire.messages import Unservable
 
 ADDRESS_HOOK = "ip_up"
+UNDETECTED = "/"  # stands for an interface that is not known; no real one has this name
 MISSING, DOWN = "does not exist", "is down"  # the latter is a result of `HostAccess.interfaces`
 
 
@@ -101,8 +107,8 @@ def interface_faults(host: HostAccess, before: Config, after: Config) -> list[In
     links = host.interfaces() if after.me.systems else None
     if links is None:
         return []
-    found = []
-    for name, (system, undetected) in detected_systems(host, after).items():
+    found, detected = [], detected_systems(host, after)
+    for name, (system, undetected) in detected.items():
         former = before.systems.get(name)
         if undetected is not None:
             data = tuple(one.id for one in without_interface(system))
@@ -117,7 +123,35 @@ def interface_faults(host: HostAccess, before: Config, after: Config) -> list[In
             if device and device not in links:
                 reason = f"a route's interface {shown(device)} {MISSING}"
                 found.append(InterfaceFault(name, "", reason, system.data))
-    return found
+    return [*found, *_rejections(host, before, after, [system for system, _ in detected.values()])]
+
+
+def _rejections(
+    host: HostAccess, before: Config, after: Config, systems: Iterable[System]
+) -> Iterator[InterfaceFault]:
+    """Yield the data points with an address that the kernel would reject."""
+    puts = [(system.name, *one) for system in systems for one in _puts(system)]
+    if not puts:
+        return
+    former = (before.systems[name] for name in before.me.systems)
+    ours = {put.address.ip for system in former for _, put in _puts(system)}
+    reasons = host.obstacles([put for _, _, put in puts], ours)
+    alike: dict[tuple[str, str, str], dict[str, None]] = {}
+    for name, datum, put in puts:
+        if reason := reasons.get(put.address):
+            interface = interface_of(after.systems[name].points[datum].config)
+            alike.setdefault((name, interface, reason), {})[datum] = None
+    yield from (InterfaceFault(*key, tuple(data), fails=True) for key, data in alike.items())
+
+
+def _puts(system: System) -> Iterator[tuple[str, AddAddress]]:
+    """Yield the addresses that a system adds, each with its data point."""
+    for point in system.points.values() if sets_addresses(system) else ():
+        config = {**point.config, "interface": interface_of(point.config) or UNDETECTED}
+        config |= {} if system.provider else {"virtual_mac": False}
+        with suppress(HookFailed):  # the data of the bundled hook are not validated
+            puts = assignment(point.members, as_json(config)).puts(None, None, None)
+            yield from ((point.id, put) for put in puts)
 
 
 def _link_faults(

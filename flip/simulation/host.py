@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import replace
 from functools import lru_cache, partial
 from pathlib import Path
@@ -20,6 +20,7 @@ from flip.consensus.host import Programs
 from flip.errors import ConfigError
 from flip.journal.disk import Disk
 from flip.journal.grant_store import Elsewhere
+from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets
 from flip.programs.call import Hook
 from flip.programs.hooks import missing_hook
@@ -96,6 +97,9 @@ class SimulatedHost:
 
     def address_error(self) -> str | None:
         return None
+
+    def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
+        return {}
 
 
 def validated(description: Mapping[str, Any]) -> Config:

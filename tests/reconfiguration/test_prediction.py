@@ -13,6 +13,7 @@ from hamcrest import (
 )
 from msgspec.structs import replace
 
+from flip.kernel.interface import AddAddress
 from flip.reconfiguration import effects
 from flip.reconfiguration.summary import release_lines
 from flip.simulation.distributions import Uniform
@@ -24,6 +25,7 @@ from tests.reconfiguration.case import ReconfigurationCase, renamed, with_data, 
 from tests.reconfiguration.test_config_commands import addresses, with_servers
 
 ONE, TWO = "192.0.2.10", "192.0.2.11"
+SIX = "fd00::10"
 TYPO = {"config": {"interface": "eht0"}}
 IDLE = {"systems": []}
 CHECK = {"tcp": "127.0.0.1:80", "interval": 200, "timeout": 100}
@@ -44,6 +46,16 @@ class PredictionCase(ReconfigurationCase):
         for machine in world.machines.values():
             machine.lacks.add("eht0")
         return world
+
+    def without_ipv6(self, *ids):
+        def obstacles(puts, ours):
+            return {put.address: "no IPv6" for put in puts if put.address.version == 6}
+
+        for id in ids:
+            self.patch(self.node(id)._reload.host, "obstacles", obstacles)
+            self.world[id].stack.refuses = lambda change: (
+                isinstance(change, AddAddress) and change.address.version == 6
+            )
 
     def as_older(self, *ids):
         """Make nodes answer a review without a forecast."""
@@ -139,6 +151,18 @@ class PlacementTests(PredictionCase):
         for id in world.machines:
             self.patch(self.node(id)._reload.host, "address_error", lambda: "CAP_NET_ADMIN missing")
         self.assert_refused(addresses(), "CAP_NET_ADMIN missing")
+
+    def test_rejected_address(self):
+        """A group needs a host that accepts all of its members."""
+        self.running(addresses())
+        dual = with_data(self.file, [ONE, SIX], TWO)
+        self.without_ipv6("n0")
+        answer = self.preview(dual)
+        assert_that(answer, has_entries(refusals=[], doubts=has_item(contains_string("no IPv6"))))
+        assert_that(self.releases(dual), has_item((ONE, "n0", "moved")))
+        self.without_ipv6("n1", "n2")
+        self.assert_refused(dual, "no IPv6")
+        self.assert_refused(with_system(dual, config={}), "no IPv6")
 
     def test_existing_outage(self):
         """What is not served now does not block a change."""
