@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from flip.config.hosts import host
@@ -69,6 +69,19 @@ def origins(before: Resources, after: Resources) -> dict[str, list[str]]:
             passed_on = emptied and any(not lost[name].isdisjoint(one) for one in after.values())
             givers = givers if passed_on else [name]
         found[name] = givers
+    return found
+
+
+def sources(
+    before: Resources, after: Resources, among: Collection[str]
+) -> dict[str, tuple[str, ...]]:
+    """Return, for each system after a change, those of `among` that listed its new resources."""
+    found = {}
+    for name, resources in after.items():
+        gained = set(resources).difference(before.get(name, ()))
+        found[name] = tuple(
+            sorted(one for one in among if gained.intersection(before.get(one, ())))
+        )
     return found
 
 

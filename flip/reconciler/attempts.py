@@ -207,7 +207,7 @@ class Attempts:
         holding.failures += 1
         blameless = call.hook.provided or ended.refused or self._permit.lapsed(call.datum)
         if call.event == "alive" and not blameless:
-            self.durations.failed[call.hook].add(call.datum)
+            self.durations.failed[call.hook][call.datum] = call.members
         holding.took = seconds
         if holding.failures == 1:
             holding.failing_since = holding.began

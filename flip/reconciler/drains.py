@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from flip.config import System
-from flip.config.resources import Resources, origins, resources_by_system
+from flip.config.resources import Resources, origins, resources_by_system, sources
 from flip.journal.grant_store import DrainScope
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
@@ -85,6 +85,17 @@ class Drains:
         if drain.systems or drain.node:
             drain = drain.configured(resources_by_system(systems))
         return drain.systems
+
+    def escapes(self, systems: Mapping[str, System]) -> dict[str, tuple[str, ...]]:
+        """Return the drained systems whose resources `switch` would pass to each undrained one."""
+        drain = self._stored()
+        if not drain.systems:
+            return {}
+        drained = self.foresee(systems)
+        free = resources_by_system({name: systems[name] for name in systems.keys() - drained})
+        return sources(
+            {**drain.resources, **resources_by_system(self._systems)}, free, drain.systems
+        )
 
     def add(self, systems: Iterable[str] | None) -> None:
         """Drain some systems, or with None the node; wait for `Journal.durable`."""

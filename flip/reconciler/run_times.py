@@ -11,12 +11,13 @@ from flip.programs.call import Hook, HookCall
 class RunTimes(defaultdict[tuple[str, bool], Durations]):
     """The histograms of hook durations by event and success, and the latest time per resource.
 
-    :ivar failed: by program, the data points for which `alive` has failed since it last worked.
+    :ivar failed: by program, the data points for which `alive` has failed since it last worked,
+        each with the members that it had then.
     """
 
     def __init__(self) -> None:
         super().__init__(Durations)
-        self.failed: defaultdict[Hook, set[str]] = defaultdict(set)
+        self.failed: defaultdict[Hook, dict[str, tuple[str, ...]]] = defaultdict(dict)
         self._latest: dict[tuple[Hook, str, bool], dict[str, float]] = {}
 
     def succeeded(self, call: HookCall, seconds: float, *, redundant: bool) -> None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from msgspec import structs
 
 from flip.config import Config, System
 from flip.config.build import seen_by
+from flip.config.resources import resources_by_system, sources
 from flip.reconciler.acquisitions import PLACE, outdated
 from flip.reconfiguration.effects import Proposal
 from flip.reconfiguration.inspection import interface_of
@@ -35,7 +36,7 @@ def forecast_of(change: Proposal, id: str) -> Forecast:
         if answer is not None and name in after:
             data.update(_respelled(system, after[name]))
         released[name] = tuple(sorted(data))
-    outlooks = {}
+    outlooks, undrained = {}, _undrained(record, before, after)
     for name, system in after.items():
         outlook = _gossiped(record, name)
         unchanged = name in before and _terms(before[name]) == _terms(system)
@@ -45,7 +46,7 @@ def forecast_of(change: Proposal, id: str) -> Forecast:
             outlook = _unable(outlook, OBJECTING, unchanged=unchanged)
         elif answer is not None:
             outlook = _with_reports(outlook, system, answer.unservable)
-        outlooks[name] = outlook
+        outlooks[name] = structs.replace(outlook, undrained=undrained.get(name, ()))
     return Forecast(outlooks, released)
 
 
@@ -54,6 +55,17 @@ def _systems(config: Config, id: str) -> dict[str, System]:
         return {}
     seen = seen_by(config, id)
     return {name: seen.systems[name] for name in seen.me.systems}
+
+
+def _undrained(
+    record: Record | None, before: Mapping[str, System], after: Mapping[str, System]
+) -> dict[str, tuple[str, ...]]:
+    """Return `Outlook.undrained` by system; an older node's drain is bound to the system's name."""
+    drained = [name for name in before if standing(record, name) is EligibilityState.DRAINED]
+    if not drained:
+        return {}
+    free = {name: system for name, system in after.items() if name not in drained}
+    return sources(resources_by_system(before), resources_by_system(free), drained)
 
 
 def _respelled(before: System, after: System) -> Iterator[str]:

@@ -18,7 +18,8 @@ from flip.consensus.active_config import ActiveConfig
 from flip.consensus.host import HostAccess
 from flip.errors import CheckFailed
 from flip.monitoring.parts import NodeParts
-from flip.reconciler.acquisitions import outdated
+from flip.reconciler.acquisitions import acquisition, carries_over, outdated
+from flip.reconciler.system import SystemReconciler
 from flip.reconfiguration.inspection import (
     DOWN,
     MISSING,
@@ -135,6 +136,27 @@ def _probe(system: System | None, check: Check) -> object:
     return replace(check, interval=0, rise=0, fall=0, penalty=0), *config
 
 
+def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str]:
+    """Return the data points whose `alive` has failed, unless a change removes the likely cause.
+
+    That is a member of the group or, for the provider, anything that determines the addresses.
+    """
+    before, known = (
+        reconciler.system,
+        reconciler.durations.failed.get(reconciler.hooks["alive"], {}),
+    )
+
+    def recurs(datum: str) -> bool:
+        if datum not in before.points or datum not in after.points:
+            return after.provider is None  # a program may be broken for every data point
+        if after.provider is not None:
+            return carries_over(acquisition(before, datum), acquisition(after, datum))
+        return {*known.get(datum, before.points[datum].members)} <= {*after.points[datum].members}
+
+    failing = [one for one, error in reconciler.failures().items() if error.startswith("alive")]
+    return [*filter(recurs, failing or sorted(known))]
+
+
 class _Forecaster:
     """Combines the findings with the node's history: drains, failback, quarantine and run times."""
 
@@ -153,6 +175,7 @@ class _Forecaster:
         health = {name: self._health(system) for name, system in self._systems.items()}
         failback = self._reconciler.failback
         drained = failback.drains.foresee(self._systems)
+        undrained = failback.drains.escapes(self._systems)
         incumbents = failback.foresee(
             self._systems, {name: one[:2] for name, one in health.items()}
         )
@@ -166,6 +189,7 @@ class _Forecaster:
                 tuple(sorted(incumbents[name])),
                 (*self._interface_obstacles(name), *self._hook_obstacles(system)),
                 self._run_times(system),
+                undrained.get(name, ()),
             )
         for name, system in self._config.systems.items():
             if name not in outlooks and (times := self._run_times(system)):
@@ -232,11 +256,7 @@ class _Forecaster:
             explained = any(one.system == name for one in self._found.faults_before)
             if explained or reconciler.hooks["alive"] != self._hooks[system.name]["alive"]:
                 continue
-            errors = reconciler.failures().items()
-            failing = [datum for datum, error in errors if error.startswith("alive")]
-            failing = failing or sorted(
-                reconciler.durations.failed.get(reconciler.hooks["alive"], ())
-            )
+            failing = _recurring_failures(reconciler, system)
             if failing and (name == system.name or not system.points.keys().isdisjoint(failing)):
                 data = () if not self._held(name) else tuple(failing)
                 yield Impediment("its alive hook is failing", data, fails=True)

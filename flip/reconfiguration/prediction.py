@@ -154,6 +154,11 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
             known = answer is not None and any(one.system == name for one in answer.unservable)
             if outlook.state >= EligibilityState.FAILING > state and not known:
                 yield f"{id} would be ineligible for {name}: {outlook.reason}"
+            if outlook.undrained:
+                yield (
+                    f"{id} is drained for {few(outlook.undrained, LISTED)}, but could serve those"
+                    f" resources again as part of {name}; drain {name} there to prevent that"
+                )
         absent = [id for id in change.before.servers if id not in change.present]
         if system.fenced and absent:
             wait = max((kept(one.lease) for one in change.before.systems.values()), default=0.0)

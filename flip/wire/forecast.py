@@ -25,6 +25,8 @@ class Outlook(msgspec.Struct, array_like=True, frozen=True):
     :ivar state: an `EligibilityState`, without regard to failback; `reason` explains it.
     :ivar incumbents: the peers to which the host defers failback while one of them is as healthy.
     :ivar run_times: the seconds that the system's hooks have taken there, by event and data point.
+    :ivar undrained: the systems that are drained on the host, and pass resources to this one, which
+        is not.
     """
 
     state: int = 0
@@ -33,6 +35,7 @@ class Outlook(msgspec.Struct, array_like=True, frozen=True):
     incumbents: tuple[str, ...] = ()
     obstacles: tuple[Impediment, ...] = ()
     run_times: dict[str, dict[str, float]] = {}
+    undrained: tuple[str, ...] = ()
 
 
 class Forecast(msgspec.Struct, array_like=True, frozen=True):

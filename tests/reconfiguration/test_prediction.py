@@ -1,5 +1,7 @@
 """The preview of particular changes, on simulated nodes; `tests.laws` has the generated ones."""
 
+import json
+
 from hamcrest import (
     assert_that,
     contains_exactly,
@@ -10,6 +12,7 @@ from hamcrest import (
     has_item,
     has_length,
     less_than,
+    not_,
 )
 from msgspec.structs import replace
 
@@ -85,6 +88,26 @@ class PlacementTests(PredictionCase):
         for file in (with_data(self.file, "d0", "d1", "d2", "d3"), renamed(self.file)):
             targets = {one["target"] for one in self.preview(file)["moves"]}
             assert_that(targets - {"n1", "n2", None}, empty())
+
+    def test_end_of_a_drain(self):
+        """Resources that join an undrained system are no longer covered, unlike renamed ones."""
+        file = with_servers(larger(3, 2), n0={"systems": ["ip", "web"]})
+        systems = file["cluster"]["system"]
+        systems["web"] = systems["ip"] | {"data": ["w"]}
+        self.running(file)
+        self.result(self.node("n0").parts.reconciler.failback.drain(["ip"]))
+        self.world.run(2)
+        merged = with_data(self.file, "d0")
+        merged["cluster"]["system"]["web"]["data"] = ["w", "d1"]
+        rename = json.loads(json.dumps(self.file).replace('"ip", "web"', '"new", "web"'))
+        rename["cluster"]["system"]["new"] = systems["ip"]
+        rename["cluster"]["system"]["ip"]["data"] = ["other"]
+        warning = has_item(contains_string("n0 is drained for ip, but could serve"))
+        assert_that(self.preview(rename)["doubts"], not_(warning))
+        assert_that(self.preview(merged)["doubts"], warning)
+        self.as_older("n0")
+        for changed in (merged, rename):
+            assert_that(self.preview(changed)["doubts"], warning)
 
     def test_deferred_failback(self):
         """The resources return if the change ends the wait, and not otherwise."""
@@ -163,6 +186,24 @@ class PlacementTests(PredictionCase):
         self.without_ipv6("n1", "n2")
         self.assert_refused(dual, "no IPv6")
         self.assert_refused(with_system(dual, config={}), "no IPv6")
+
+    def test_failing_vip_is_corrected(self):
+        """A change that ends the quarantine also ends the expectation of a failure."""
+        world = self.running(with_data(addresses(), ONE))
+        self.without_ipv6("n0")
+        self.apply(with_data(self.file, [ONE, SIX]))
+        world.run(10)
+        corrected = with_system(self.file, config={"interface": "eth0", "label": "x"})
+        assert_that(self.releases(corrected), equal_to([(ONE, "n1", "moved")]))
+
+    def test_failing_member_is_removed(self):
+        world = self.running(with_system(with_data(larger(3, 0), ["a", "b"]), alive_attempts=1))
+        world["n1"].failing.add(("alive", "b"))
+        self.apply(with_system(self.file, order=["n1"]))
+        world.run(3)
+        alone = with_servers(self.file, n0=IDLE, n2=IDLE)
+        self.assert_refused(alone, "n1: its alive hook is failing")
+        assert_that(self.preview(with_data(alone, ["a", "c"]))["refusals"], empty())
 
     def test_existing_outage(self):
         """What is not served now does not block a change."""
