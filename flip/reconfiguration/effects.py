@@ -8,7 +8,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.config import Config, System
-from flip.config.resources import exclusive_slots, slots
+from flip.config.resources import exclusive_slots, resource_of, slots
 from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
 from flip.log import few
@@ -85,8 +85,25 @@ def partitions(change: Proposal) -> Iterator[str]:
             f"servers: {few(moved, LISTED)} would change their address at once and could lose"
             " contact; change one server at a time"
         )
+    taken = _server_addresses(change.final) - _server_addresses(change.before)
+    for system, datum, id in sorted(taken)[:LISTED]:
+        yield (
+            f"{system}: {datum} has the address of the server {id}, which its owner could no longer"
+            " reach; use a different address"
+        )
     if loses_quorum(change):
         yield f"quorum: {change.settled.quorum} cannot be reached with the nodes that are running"
+
+
+def _server_addresses(config: Config) -> set[tuple[str, str, str]]:
+    """Return the system, data point and server of each VIP that is also a server's address."""
+    owners = {resource_of(server.ip): id for id, server in config.servers.items()}
+    found = (
+        one for system in filter(sets_addresses, config.systems.values()) for one in slots(system)
+    )
+    return {
+        (one.system, one.datum, owners[one.resource]) for one in found if one.resource in owners
+    }
 
 
 def double_owners(change: Proposal) -> Iterator[str]:

@@ -195,7 +195,8 @@ class _Forecaster:
             if name not in outlooks and (times := self._run_times(system)):
                 outlooks[name] = Outlook(run_times=times)  # for the nodes that take over
         dormant = {name: tuple(self._dormant(name)) for name in self._reconciler.systems}
-        return Forecast(outlooks, self._found.outdated, dormant)
+        stuck = tuple(filter(self._is_stuck, self._reconciler.systems))
+        return Forecast(outlooks, self._found.outdated, dormant, stuck)
 
     def _health(self, system: System) -> tuple[EligibilityState, int, str]:
         """Return the state and the penalty for a system apart from drains and failback, and why."""
@@ -283,6 +284,11 @@ class _Forecaster:
         reconciler = self._reconciler.systems.get(name)
         claims = {} if reconciler is None else reconciler.claims()
         return {datum for datum, phase in claims.items() if phase is Phase.HELD}
+
+    def _is_stuck(self, name: str) -> bool:
+        """Return whether `down` is failing for a resource that may be active."""
+        holdings = self._reconciler.systems[name].holdings.values()
+        return any(one.recorded and (one.error or "").startswith("down") for one in holdings)
 
     def _dormant(self, name: str) -> Iterator[str]:
         """Yield the claimed data points that cannot be reached, or whose acquisition fails."""

@@ -6,7 +6,7 @@ to these answers, and this module compares the result with the present owners.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache, partial
 from typing import NamedTuple
 
@@ -65,11 +65,12 @@ def predict(change: Proposal) -> Prediction:
             for id in change.holders(name, datum):
                 before[name].setdefault(id, []).append(datum)
     after = {name: fate.division for name, fate in fates.items()}
+    releases = [*_releases(change, forecasts, fates, before)]
     return Prediction(
         moves(before, after),
-        [*_releases(change, forecasts, fates, before)],
+        releases,
         [*_outages(change, forecasts, fates)],
-        [*_warnings(change, forecasts)],
+        [*_warnings(change, forecasts), *_stuck_releases(forecasts, releases)],
         [name for name, fate in fates.items() if not fate.certain],
     )
 
@@ -144,6 +145,19 @@ def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]
             held = any(claims.get(id) is Phase.HELD for id in working)
             if held or (able and len(working) == len(staying)):
                 yield resource, name
+
+
+def _stuck_releases(forecasts: Forecasts, releases: Iterable[PredictedRelease]) -> Iterator[str]:
+    """Yield a warning for each node that must release data points while its `down` hook fails."""
+    alike: dict[tuple[str, str], list[str]] = {}
+    for one in releases:
+        if one.system in forecasts[one.node].stuck:
+            alike.setdefault((one.system, one.node), []).append(one.datum)
+    for (name, id), data in alike.items():
+        yield (
+            f"{name}: the down hook is failing on {id}, so {few(data, LISTED)} may be unserved"
+            " until it succeeds; repair it first"
+        )
 
 
 def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:

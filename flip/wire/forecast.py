@@ -45,8 +45,10 @@ class Forecast(msgspec.Struct, array_like=True, frozen=True):
     :ivar outdated: by active system, the data points that the host would release even if the
         placement left them there.
     :ivar dormant: by active system, the data points that the host claims but does not serve now.
+    :ivar stuck: the active systems whose `down` hook is failing on the host.
     """
 
     outlooks: dict[str, Outlook] = {}
     outdated: dict[str, tuple[str, ...]] = {}
     dormant: dict[str, tuple[str, ...]] = {}
+    stuck: tuple[str, ...] = ()

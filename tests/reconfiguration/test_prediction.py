@@ -21,10 +21,11 @@ from flip.reconfiguration import effects
 from flip.reconfiguration.summary import release_lines
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
+from flip.simulation.host import validated
 from flip.wire.messages import ConsensusResponse, Unservable
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_confirm_down import confirm
-from tests.reconfiguration.case import ReconfigurationCase, renamed, with_data, with_system
+from tests.reconfiguration.case import ReconfigurationCase, data_of, renamed, with_data, with_system
 from tests.reconfiguration.test_config_commands import addresses, with_servers
 
 ONE, TWO = "192.0.2.10", "192.0.2.11"
@@ -205,6 +206,20 @@ class PlacementTests(PredictionCase):
         self.assert_refused(alone, "n1: its alive hook is failing")
         assert_that(self.preview(with_data(alone, ["a", "c"]))["refusals"], empty())
 
+    def test_server_address_as_a_vip(self):
+        """Other hooks may do anything with it, and an existing one blocks no change."""
+        self.running(addresses())
+        taken = with_data(self.file, ONE, [TWO, self.file["servers"]["n1"]["ip"] + "/32"])
+        self.assert_refused(taken, "has the address of the server n1")
+        self.assert_refused(
+            with_servers(self.file, n3={"ip": ONE, "port": 2200, "systems": []}), "of the server n3"
+        )
+        hooked = validated(with_system(larger(3, 0), alive="other", data=data_of(taken)))
+        config = validated(taken)
+        for before, after in ((self.world.base, hooked), (config, config)):
+            change = effects.Proposal(before, after, after, {}, [*after.servers], {})
+            assert_that([*effects.partitions(change)], empty())
+
     def test_existing_outage(self):
         """What is not served now does not block a change."""
         world = self.running(addresses())
@@ -286,6 +301,17 @@ class ReleaseTests(PredictionCase):
                 self.releases(with_data(self.file, ONE)), equal_to([(TWO, "n1", "removed")])
             )
             self.as_older("n0", "n1")
+
+    def test_failing_down_hook(self):
+        """It matters only if the change releases something on that node."""
+        world = self.running(with_system(larger(3, 2), type="failover"))
+        world["n0"].failing.add(("down", "d1"))
+        changed = with_system(with_data(self.file, "d0"), config={"x": 1})
+        assert_that(self.preview(changed)["doubts"], empty())
+        self.apply(with_data(self.file, "d0"))
+        warning = contains_string("the down hook is failing on n0, so d0 may be unserved")
+        assert_that(self.preview(changed)["doubts"], has_item(warning))
+        assert_that(self.preview(with_data(self.file, "d0", "d2"))["doubts"], empty())
 
     def test_same_interface(self):
         """Detection finds the interface that was named; only an older node releases for that."""
