@@ -62,6 +62,21 @@ def missing_voters(change: Proposal, system: System) -> list[str]:
     return absent if len(system.voters) - len(absent) < majority(len(system.voters)) else []
 
 
+def untested(change: Proposal, name: str) -> list[str]:
+    """Return the older nodes of a system, which do not forecast the results of its new checks."""
+    if name not in change.settled.systems:
+        return []
+    former, checks = change.before.systems.get(name), {*change.settled.systems[name].checks}
+    members = change.before.servers_of(name) if former is not None else ()
+    changed = former is None or checks != {*former.checks}
+    return [
+        id
+        for id in change.staying(change.settled, name)
+        if id in change.answers and change.answers[id].forecast is None
+        if (changed if id in members else checks)
+    ]
+
+
 def loses_quorum(change: Proposal) -> bool:
     """Return whether the running nodes have a quorum now, and would not have one afterwards."""
     had, has = (

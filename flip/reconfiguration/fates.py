@@ -20,7 +20,7 @@ from flip.reconciler.candidates import (
     replicates,
     stay,
 )
-from flip.reconfiguration.effects import LISTED, Proposal, loses_quorum, missing_voters
+from flip.reconfiguration.effects import LISTED, Proposal, loses_quorum, missing_voters, untested
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, penalties, standing
 from flip.wire.forecast import Forecast, Outlook
@@ -42,7 +42,7 @@ class Fate(NamedTuple):
     """The placement of a system once the cluster is at rest after a change.
 
     :ivar detours: the data points, with their holders, that an intermediate placement may move.
-    :ivar certain: whether `owners` is independent of timing and of nodes that did not answer.
+    :ivar certain: whether `owners` is independent of timing and of nodes that sent no forecast.
     :ivar unserved: the data points that no node would serve, each with the reason.
     """
 
@@ -156,6 +156,8 @@ class _Rehearsal:
         :param moving: whether an intermediate placement may move a data point.
         """
         if not all(id in self._change.answers for id in health):
+            return False
+        if untested(self._change, self._name):
             return False
         vacant = not all(self._kept.values())
         changes = [(self._gossiped(id), one) for id, one in health.items()]

@@ -15,7 +15,7 @@ from flip.config.resources import resource_of, slots
 from flip.exclusive.lease import kept
 from flip.log import few
 from flip.reconfiguration.assumptions import forecast_of
-from flip.reconfiguration.effects import LISTED, Proposal, missing_voters
+from flip.reconfiguration.effects import LISTED, Proposal, missing_voters, untested
 from flip.reconfiguration.fates import Fate, fate_of, slow_hooks
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, standing
@@ -173,6 +173,11 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
                     f"{id} is drained for {few(outlook.undrained, LISTED)}, but could serve those"
                     f" resources again as part of {name}; drain {name} there to prevent that"
                 )
+        if older := untested(change, name):
+            yield (
+                f"{name}: the flip version on {few(older)} cannot forecast its health under the new"
+                " checks, so resources may move"
+            )
         absent = [id for id in change.before.servers if id not in change.present]
         if system.fenced and absent:
             wait = max((kept(one.lease) for one in change.before.systems.values()), default=0.0)

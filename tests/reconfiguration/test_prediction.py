@@ -35,6 +35,10 @@ IDLE = {"systems": []}
 CHECK = {"tcp": "127.0.0.1:80", "interval": 200, "timeout": 100}
 
 
+def adds_ipv6(change):
+    return isinstance(change, AddAddress) and change.address.version == 6
+
+
 class PredictionCase(ReconfigurationCase):
     def preview(self, file):
         return self.apply(file, dry=True)
@@ -57,9 +61,7 @@ class PredictionCase(ReconfigurationCase):
 
         for id in ids:
             self.patch(self.node(id)._reload.host, "obstacles", obstacles)
-            self.world[id].stack.refuses = lambda change: (
-                isinstance(change, AddAddress) and change.address.version == 6
-            )
+            self.world[id].stack.refuses = adds_ipv6
 
     def as_older(self, *ids):
         """Make nodes answer a review without a forecast."""
@@ -129,6 +131,16 @@ class PlacementTests(PredictionCase):
             found = self.releases(with_system(self.file, check=check))
             assert_that(found, equal_to([("d1", "n1", "moved")]))
 
+    def test_new_check_on_an_older_node(self):
+        """Its result there is unknown, and so are the owners."""
+        self.running()
+        self.as_older("n1")
+        warning = has_item(contains_string("on n1 cannot forecast"))
+        answer = self.preview(with_system(self.file, check=CHECK))
+        assert_that(answer, has_entries(doubts=warning, uncertain=["ip"]))
+        answer = self.preview(with_system(self.file, delay=60))
+        assert_that(answer, has_entries(doubts=[], uncertain=[]))
+
     def test_check_that_hangs(self):
         """The host answers before the reviewer gives up on it."""
         world = self.running()
@@ -191,7 +203,7 @@ class PlacementTests(PredictionCase):
     def test_failing_vip_is_corrected(self):
         """A change that ends the quarantine also ends the expectation of a failure."""
         world = self.running(with_data(addresses(), ONE))
-        self.without_ipv6("n0")
+        world["n0"].stack.refuses = adds_ipv6
         self.apply(with_data(self.file, [ONE, SIX]))
         world.run(10)
         corrected = with_system(self.file, config={"interface": "eth0", "label": "x"})
