@@ -56,6 +56,7 @@ class FailbackMemory(Memory, frozen=True):
     states: dict[str, FailbackState] = field(default_factory=dict)
     node: FailbackStage = FailbackStage.STARTING
     senior: frozenset[str] = frozenset()
+    unassigned: dict[str, FailbackState] = field(default_factory=dict)
 
 
 class Failback:
@@ -85,16 +86,19 @@ class Failback:
         self.states = dict.fromkeys(self._systems, FailbackState(FailbackStage.STARTING))
         self._node = FailbackStage.STARTING  # the stage in which an added system begins
         self._senior: set[str] = set()  # peers that were active before this node joined
+        self._unassigned: dict[str, FailbackState] = {}  # waits in systems taken from this node
         self._resumed = False
         self._excluded: dict[str, float] = {}  # the end of each exclusion that was imposed
 
     def memory(self) -> FailbackMemory:
         """Return the state for the next run."""
-        return FailbackMemory(dict(self.states), self._node, frozenset(self._senior))
+        senior = frozenset(self._senior)
+        return FailbackMemory(dict(self.states), self._node, senior, dict(self._unassigned))
 
     def resume(self, memory: FailbackMemory) -> None:
         """Continue the previous run, which the peers have waited for."""
         self._node, self._senior, self._resumed = memory.node, set(memory.senior), True
+        self._unassigned = dict(memory.unassigned)
         self.states = {
             name: memory.states.get(name, FailbackState(self._node)) for name in self._systems
         }
@@ -113,13 +117,28 @@ class Failback:
     def switch(self, config: Config, systems: Iterable[str]) -> None:
         """Apply a new configuration; a system's state follows its resources."""
         before, self._systems = self._systems, {name: config.systems[name] for name in systems}
+        known = self._unassigned | self.states
         self.states = {
-            name: inherit((self.states[one] for one in origins), self._node)
+            name: self._inherit(name, origins)
             for name, origins in system_origins(before, self._systems).items()
+        }
+        self._unassigned = {
+            name: state
+            for name, state in known.items()
+            if state.stage is FailbackStage.WAITING
+            and name in config.systems
+            and name not in self.states
         }
         self._excluded = {name: end for name, end in self._excluded.items() if name in self.states}
         self.drains.switch(self._systems)
         self._impose()
+
+    def _inherit(self, name: str, origins: Iterable[str]) -> FailbackState:
+        """Return a system's state after a change; a wait resumes if the system is given back."""
+        states = [self.states[one] for one in origins]
+        if not states and name in self._unassigned:
+            return self._unassigned[name]
+        return inherit(states, self._node)
 
     def foresee(
         self, systems: Mapping[str, System], health: Mapping[str, tuple[EligibilityState, int]]
@@ -134,7 +153,7 @@ class Failback:
             failback, (standing, penalty) = systems[name].failback, health[name]
             serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
             able = standing < EligibilityState.FAILING
-            state = inherit((self.states[one] for one in origins), self._node)
+            state = self._inherit(name, origins)
             state = step(state, OwnHealth(standing, penalty, Insight.CURRENT))
             state = step(state, Peers(now, failback, Insight.CURRENT, able, peers, serving, senior))
             waits = excluded_until(state, failback, Insight.CURRENT) > now + SOON
@@ -185,6 +204,8 @@ class Failback:
             causes = ExclusionCause.DRAINED, ExclusionCause.RETURNED
             if any(self._eligibility.has(cause, name) for cause in causes):
                 self._note(name, "undrained", f"{name}: {self._me} is no longer drained")
+        for name in list(self._unassigned) if systems is None else systems:
+            self._unassigned.pop(name, None)
         self.drains.remove(systems)
         self._impose()
         self._eligibility.declare()

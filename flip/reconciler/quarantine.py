@@ -13,7 +13,8 @@ another one back. While peers serve, time alone therefore never ends a quarantin
 - The node is stopped and started, unless the previous runs ended in quarantine too. The journal
   records this, because a node in a restart loop would otherwise cause an outage on every start.
   `flip restart` changes nothing.
-- The hook program or its configuration changes.
+- The hook program or its configuration changes, `hook_timeout` rises, or a failed group loses a
+  member.
 - An operator runs `flip retry`.
 - `alive` succeeds after all, because all nodes are candidates when all have failed.
 
@@ -22,6 +23,7 @@ another one back. While peers serve, time alone therefore never ends a quarantin
 
 from __future__ import annotations
 
+import dataclasses
 import math
 import os
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -82,6 +84,7 @@ class QuarantineMemory(Memory, frozen=True):
     version: int = 0
     given_up: dict[str, str] = field(default_factory=dict)
     losses: dict[str, tuple[int, float]] = field(default_factory=dict)
+    tolerated: float = 0.0
 
 
 class QuarantineHistory(NamedTuple):
@@ -118,6 +121,7 @@ class Quarantine:
         self._version = _checksum(self._system, self._hooks)
         self._unfit: dict[Exclusion, str] = {}  # health checks and links, as of the last pass
         self._losses: dict[str, tuple[int, float]] = {}  # consecutive count, latest time
+        self._tolerated = 0.0  # the longest earlier `hook_timeout` during this quarantine
         self._trial: Trial | None = None
         self._resumed = False
         self._timer = DeadlineTimer(clock, self._tick)
@@ -159,12 +163,13 @@ class Quarantine:
         """Return the state for the next run."""
         recently = self._clock.seconds() - CALM
         losses = {datum: one for datum, one in self._losses.items() if one[1] > recently}
-        return QuarantineMemory(self.state, self._version, dict(self.given_up), losses)
+        given_up = dict(self.given_up)
+        return QuarantineMemory(self.state, self._version, given_up, losses, self._tolerated)
 
     def resume(self, memory: QuarantineMemory) -> None:
         """Continue the previous run's state, under the present configuration."""
         self.state = step(memory.state, QuarantineEvent.RESTARTED, self._clock.seconds())
-        self._version, self._resumed = memory.version, True
+        self._version, self._tolerated, self._resumed = memory.version, memory.tolerated, True
         self.given_up, self._losses = dict(memory.given_up), dict(memory.losses)
         if isinstance(self.state.stage, Quarantined):
             self._eligibility.add(self.state.stage.cause, (self._name,))
@@ -188,6 +193,8 @@ class Quarantine:
         if not system.data:
             return  # it is being emptied, and its successor inherits the state
         outlasts = self.outlasts(system, hooks)
+        if isinstance(self.state.stage, Quarantined) and system.hook_timeout < self._timeout:
+            self._tolerated = self._timeout
         self._system, self._hooks, self._version = system, hooks, _checksum(system, hooks)
         self.given_up = {one: why for one, why in self.given_up.items() if one in system.points}
         self._become(self.state if outlasts else self._step(QuarantineEvent.HOOKS_CHANGED))
@@ -195,11 +202,20 @@ class Quarantine:
     def outlasts(self, system: System, hooks: Mapping[str, Hook]) -> bool:
         """Return whether the failures so far would also have occurred with this configuration."""
         failed = [one for one in self._failed(self._system) if one in system.points]
+        members = {member for one in failed for member in self._system.points[one].members}
+        listed = (member for point in system.points.values() for member in point.members)
+        alike = dataclasses.replace(system, hook_timeout=self._system.hook_timeout)
         return (
             system.type in ONE_OWNER
+            and system.hook_timeout <= self._timeout
+            and members.issubset(listed)
             and _checksum(self._system, self._hooks) == self._version
-            and _checksum(self._system, self._hooks, failed) == _checksum(system, hooks, failed)
+            and _checksum(self._system, self._hooks, failed) == _checksum(alike, hooks, failed)
         )
+
+    @property
+    def _timeout(self) -> float:
+        return max(self._system.hook_timeout, self._tolerated)
 
     def retire(self) -> None:
         """Withdraw the exclusion, because a new reconciler is replacing this system's."""
@@ -297,6 +313,7 @@ class Quarantine:
             self._eligibility.add(stage.cause, (self._name,))
         elif isinstance(before, Quarantined) and isinstance(stage, Free):
             self.given_up.clear()
+            self._tolerated = 0.0
             text = f"{self._name}: quarantine ended ({stage.why})"
             _log.info("{text}", text=text)
             self._journal.note_event("let-in", text, EventDetails(self._name))

@@ -28,6 +28,7 @@ from flip.reconciler.cluster_view import ClusterView, Point, by_system, decisive
 from flip.reconciler.eligibility import Eligibility, count_down
 from flip.reconciler.failback import Failback
 from flip.reconciler.forced_release import force_release
+from flip.reconciler.former_holders import FormerHolders
 from flip.reconciler.forwarding import uninformed_heirs
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
@@ -104,6 +105,8 @@ class Reconciler:
         self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
         self._succession = Succession(config, self.systems, self.cluster_view)
+        self._former = FormerHolders(config, clock, membership)
+        self.cluster_view.hinder(self._former.obstacle, self._former.concerns, always=True)
         self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         answered, monitored = membership.quorum_tracker.last_ack, membership.detector.monitors
@@ -140,6 +143,7 @@ class Reconciler:
 
         Outgoing systems that are already empty are removed here. `switch` must be called next.
         """
+        self._former.switch(config)
         quarantines = {name: one.quarantine for name, one in self.systems.items()}
         self._histories = inheritances(quarantines, config)
         ending = [one for one in self.systems.values() if not outlives(one, config)]
@@ -163,7 +167,7 @@ class Reconciler:
         self._config, self._vacated = config, vacated
         histories, self._histories = self._histories, {}
         listed = [config.systems[name] for name in hooks]
-        left = self.cluster_view.switch(config)
+        left, leaving = self.cluster_view.switch(config), self.readiness.leaving
         self.eligibility.switch(hooks)
         self.readiness.switch(**readiness_timing(config, listed))
         self._conflict_check.switch(propagation_time(config, listed))
@@ -171,10 +175,10 @@ class Reconciler:
             for system in listed:
                 name = system.name
                 if name in self.systems:
-                    self.systems[name].switch(config, hooks[name])
+                    self.systems[name].switch(config, hooks[name], leaving=leaving)
                 else:
                     self.systems[name] = self._create_system(system, hooks[name])
-                    self.systems[name].remember((), complete=True)
+                    self.systems[name].remember((), complete=True, adopt=leaving)  # no cleanup
                     self.systems[name].quarantine.inherit(histories.get(name))
         for name in sorted(self.systems):
             self.systems[name] = self.systems.pop(name)
@@ -218,6 +222,7 @@ class Reconciler:
             "eligibility": self.eligibility,
             "readiness": self.readiness,
             "failback": self.failback,
+            "former holders": self._former,
             **{f"quarantine {name}": one.quarantine for name, one in self.systems.items()},
         }
 
@@ -308,6 +313,8 @@ class Reconciler:
             return
         self._grants.heed(change)
         touched = self.cluster_view.learn(change)
+        if freed := self._former.heed(change.member, was_present=change.state_before.present):
+            self._claims_changed(freed)
         if touched:
             self._claims_changed(touched)
         if change.member != self._config.id:

@@ -131,12 +131,14 @@ class ResourceTable:
             elif self.system.remove_on_start:
                 self.holdings[datum] = Holding(cleaning=True)
 
-    def switch(self, system: System, hooks: Mapping[str, Hook]) -> None:
+    def switch(self, system: System, hooks: Mapping[str, Hook], *, leaving: bool = False) -> None:
         """Apply a new configuration.
 
         A resource that was removed, or whose members or config changed, is released with the hook
         that acquired it. If only a program changed, `alive` runs again, as after a restart. Other
         resources are not affected.
+
+        :param leaving: this node will acquire nothing, so added data points need no cleanup.
         """
         made = {datum: self.present(datum) for datum in self.holdings}
         before, down = self.system, self._down
@@ -178,7 +180,7 @@ class ResourceTable:
                 self._record(datum, holding.phase)
             elif made[datum] != self.present(datum):
                 self._record(datum, holding.phase)  # so that its routes are found after a crash
-        added = [datum for datum in system.data if datum not in known]
+        added = [datum for datum in system.data if datum not in known and not leaving]
         # In an exclusive system, added data points are released first, as at startup.
         self._suspect(added, complete=not system.exclusive)
         for datum in added:

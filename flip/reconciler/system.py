@@ -100,12 +100,12 @@ class SystemReconciler:
         self._points = frozenset(system.data)
         self._topology = TOPOLOGIES[system.type]
 
-    def switch(self, config: Config, hooks: Mapping[str, Hook]) -> None:
+    def switch(self, config: Config, hooks: Mapping[str, Hook], *, leaving: bool = False) -> None:
         """Apply a new configuration; running hooks continue."""
         system, shared = config.systems[self.system.name], not self.single_owner
         if (system, hooks) != (self.system, self._resource_table.hooks):
             self._configure(system)
-            self._resource_table.switch(system, hooks)
+            self._resource_table.switch(system, hooks, leaving=leaving)
             self._hook_queue.switch(limit(system), patience(system))
             self._verifier.switch()
             self.quarantine.switch()

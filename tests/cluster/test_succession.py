@@ -200,6 +200,118 @@ class SuccessionTests(VerdictCase):
         world.run_until(lambda: world["n2"].held("db") == {"x"}, 5)
 
 
+class NewlyExclusiveTests(VerdictCase):
+    """n0 holds x without a lease when a change makes it exclusive."""
+
+    def releasing(self, systems=("ip",), seed=1):
+        changed = demoted(cluster([["x"]], systems, exclusive=True))
+        world = self.healthy(cluster([["x"]]), seed, changed=changed)
+        world["n0"].failing.add(("down", "x"))
+        world.change(Method.APPLY, "changed")
+        world.run(3)
+        return world
+
+    def assert_waits(self, world, system="ip"):
+        world.run(30)
+        assert_that(hosts(world), equal_to(["n0"]))
+        shown = str(status(world["n1"].running_node.parts)["systems"][system])
+        assert_that(shown, contains_string("flip confirm-down n0"))
+
+    def test_holder_is_killed(self):
+        """The next owner waits beyond any lease, until the holder has returned and released."""
+        world = self.releasing(["web"])
+        world["n0"].kill()
+        self.assert_waits(world, "web")
+        world["n0"].failing.clear()
+        world.start("n0")
+        world.run_until(lambda: hosts(world) == ["n1"], 20)
+
+    def test_holder_is_cut_off(self):
+        """The wait survives a restart of the next owner, and ends with a confirmation."""
+        world = self.releasing()
+        world.cut(["n0"], world.others("n0"))
+        world.run(5)
+        self.inject(world, "upgrade n1")
+        self.assert_waits(world)
+        world["n0"].reboot()
+        world["n2"].running_node.parts.membership.confirm_down(["n0"])
+        world.run_until(lambda: hosts(world) == ["n1"], 10)
+
+    def test_holder_has_acquired_a_lease(self):
+        """Its failure is then an ordinary one, also for a peer that missed its release."""
+        changed = cluster([["x"]], exclusive=True)
+        world = self.healthy(cluster([["x"]]), changed=changed)
+        world["n0"].hook_time = Uniform(HOOK, HOOK)
+        world.change(Method.APPLY, "changed")
+        world.run(1.5)
+        world["n1"].freeze()
+        world.run(25)
+        world["n1"].thaw()
+        world.run(8)
+        assert_that(hosts(world), equal_to(["n0"]))
+        world["n0"].kill()
+        world.run_until(lambda: hosts(world) == ["n1"], 30)
+
+    def test_holder_is_stopping(self):
+        """Its successful `down` is its last, so the lower `hook_timeout` never applies to it."""
+        changed = cluster([["x"]], exclusive=True)
+        changed["cluster"]["system"]["ip"]["hook_timeout"] = 1000
+        world = self.healthy(cluster([["x"]]), changed=changed)
+        world["n0"].hook_time = Uniform(5, 5)
+        world["n0"].leave()
+        world.change(Method.APPLY, "changed")
+        world.run_until(lambda: not world["n0"].running and hosts(world) == ["n1"], 15)
+
+
+class HistoryTests(VerdictCase):
+    """A change keeps the history that it does not concern."""
+
+    def changes(self, world, *files):
+        """Apply each file; return the hosts of x after each."""
+        found = []
+        for file in files:
+            world.change(Method.APPLY, file)
+            world.run(12)
+            found += hosts(world)
+        return found
+
+    def quarantined(self, data, member, **files):
+        world = self.healthy(cluster([data]), **files)
+        world["n0"].failing.add(("alive", member))
+        world["n0"].reboot()
+        world.start("n0")
+        world.run(15)
+        assert_that(hosts(world), equal_to(["n1"]))
+        world["n0"].failing.clear()
+        return world
+
+    def test_only_a_longer_timeout_ends_a_quarantine(self):
+        files = {str(limit): cluster([["x"]]) for limit in (1000, 6000, 7000)}
+        files["1000"] = cluster([["x"]], ["web"], exclusive=True)
+        for limit, description in files.items():
+            for system in description["cluster"]["system"].values():
+                system["hook_timeout"] = int(limit)
+        world = self.quarantined(["x"], "x", **files)
+        assert_that(self.changes(world, *files), equal_to(["n1", "n1", "n0"]))
+
+    def test_only_a_lost_member_ends_a_quarantine(self):
+        files = {"more": cluster([[["x", "y", "z"]]]), "fewer": cluster([[["x", "z"]]])}
+        world = self.quarantined([["x", "y"]], "y", **files)
+        assert_that(self.changes(world, *files), equal_to(["n1", "n0"]))
+
+    def test_failback_wait_resumes(self):
+        """The system or the membership is taken from a returned node, and given back."""
+        for displace in (unlisted, removed):
+            manual = cluster([["x"]], failback="manual")
+            without = displace(cluster([["x"]], failback="manual"))
+            world = self.healthy(manual, without=without, again=manual)
+            world["n0"].reboot()
+            world.run(5)
+            world.start("n0")
+            world.run(5)
+            assert_that(self.changes(world, "without", "again"), equal_to(["n1", "n1"]))
+
+
 class ReplicationTests(VerdictCase):
     def test_owner_keeps_its_replica(self):
         """The owner applies the change last, and does not yield to the new replicas."""

@@ -1,0 +1,205 @@
+"""Keeps a newly exclusive resource from its next owner while a peer may serve it without a lease.
+
+Such a peer has no deadline and no watchdog, so neither a verdict nor the time that has passed shows
+that it has stopped. Its last known claim therefore counts until it drops it, leaves, is removed or
+is confirmed down. docs/internals/leases.md has the limits.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+import msgspec
+from twisted.internet.interfaces import IReactorTime
+
+from flip.config import Config
+from flip.config.resources import ResourceSlot, exclusive_slots, slots
+from flip.log import Logger
+from flip.membership.service import Membership
+from flip.process.memories import Memory
+from flip.reconciler.cluster_view import Point
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState, standing
+from flip.wire.messages import Status
+
+REACTION = 1.0  # seconds within which an active node that applies a change publishes its releases
+
+_log = Logger()
+
+
+class FormerHolder(msgspec.Struct):
+    """A peer that has not yet shown that it follows a change.
+
+    :ivar possible: the slots that it could hold without a lease before the change.
+    :ivar claimed: those that it claimed when its claims were last known.
+    :ivar since: since when it is known to be active with this node's configuration.
+    """
+
+    possible: set[ResourceSlot] = set()
+    claimed: set[ResourceSlot] = set()
+    since: float | None = None
+
+
+class FormerHoldersMemory(Memory, frozen=True):
+    """The former holders, by ID."""
+
+    lasting = True
+    holders: dict[str, FormerHolder] = msgspec.field(default_factory=dict)
+
+
+class FormerHolders:
+    """Follows the claims that peers made under an earlier configuration, without a lease."""
+
+    def __init__(self, config: Config, clock: IReactorTime, membership: Membership) -> None:
+        self._config = config
+        self._clock = clock
+        self._roster = membership.roster
+        self._tracker = membership.quorum_tracker
+        self._holders: dict[str, FormerHolder] = {}
+        self._waits: dict[Point, set[ResourceSlot]] = {}  # the former slots of exclusive points
+
+    def memory(self) -> FormerHoldersMemory:
+        """Return the state for the next run."""
+        return FormerHoldersMemory(dict(self._holders))
+
+    def resume(self, memory: FormerHoldersMemory) -> None:
+        """Continue the previous run's waits."""
+        self._holders = {id: one for id, one in memory.holders.items() if id in self._roster}
+        self._index()
+
+    def switch(self, config: Config) -> None:
+        """Apply a new configuration, which the roster already uses."""
+        before, self._config = self._config, config
+        if config.digest == before.digest:
+            return
+        ended = _ended(before, config)
+        exclusive = _exclusive(before) if ended or self._holders else set()
+        former, self._holders = self._holders, {}
+        for id in self._roster.others:
+            holder, member = former.get(id, FormerHolder()), self._roster[id]
+            added = {
+                one
+                for name, some in ended.items()
+                if id in before.servers_of(name)
+                for one in some
+                if one.resource not in exclusive
+            }
+            holder.possible |= added
+            holder.since = None
+            if not (self._roster.present(id) or self._follows(id)):
+                # It was down before this change, which was then forced or does not concern it.
+                holder.possible = {one for one in holder.possible if one.resource in exclusive}
+            elif self._tracker.reachable.get(id):
+                holder.claimed |= added  # until its claims, which may be unknown, say otherwise
+            elif member.claims is not None:
+                # If this node is catching up, the peer may have held a lease for a long time.
+                unleased = (Phase.RELEASING, Phase.UNSURE) if self._follows(id) else tuple(Phase)
+                holder.claimed |= {one for one in added if _phase(member.claims, one) in unleased}
+            holder.claimed &= holder.possible
+            if holder.possible:
+                self._holders[id] = holder
+                self._update(id)
+        self._index()
+
+    def heed(self, id: str, *, was_present: bool) -> list[Point]:
+        """Handle a change of a member; return the data points that may no longer be blocked."""
+        holder = self._holders.get(id)
+        if holder is None:
+            return []
+        before = holder.claimed
+        self._update(id)
+        dropped, waits = before - holder.claimed, self._waits.items()
+        if was_present and not self._roster.present(id):
+            for system in sorted({one[0] for one, some in waits if some & holder.claimed}):
+                _log.warn("{system}: {text}", system=system, text=self._describe(id, "resources"))
+        freed = [point for point, some in waits if some & dropped] if dropped else []
+        if not self._holders:
+            self._waits = {}
+        return freed
+
+    def concerns(self, system: str) -> bool:
+        """Return whether any data point of a system may be blocked."""
+        claimed = any(holder.claimed for holder in self._holders.values())
+        return claimed and any(name == system for name, _ in self._waits)
+
+    def obstacle(self, system: str, datum: str) -> str | None:
+        """Return why a data point is blocked, or None if it is not."""
+        if (formers := self._waits.get((system, datum))) is None:
+            return None
+        for id, holder in self._holders.items():
+            if claimed := holder.claimed & formers:
+                return self._describe(id, f"{min(claimed).datum} of {min(claimed).system}")
+        return None
+
+    def _describe(self, id: str, what: str) -> str:
+        if self._roster.present(id):
+            return f"{id} must first release {what}"
+        return (
+            f"{id} is down and may still serve {what} without a lease; start flip there, or run"
+            f" 'flip confirm-down {id}' if its host is off"
+        )
+
+    def _follows(self, id: str) -> bool:
+        record = self._roster[id].record
+        return record is not None and record.config_digest == self._config.digest
+
+    def _update(self, id: str) -> None:
+        holder, claims = self._holders[id], self._roster[id].claims
+        if id in self._roster.left or id in self._roster.confirmed:
+            holder.claimed = set()
+            del self._holders[id]
+        elif claims is not None and not self._follows(id):
+            holder.claimed = {one for one in holder.possible if _phase(claims, one) is not None}
+            holder.since = None
+        elif claims is not None:
+            renewed = (None, Phase.TAKING, *self._settled_phases(id, holder))
+            holder.claimed = {one for one in holder.claimed if _phase(claims, one) not in renewed}
+            if not holder.claimed:
+                del self._holders[id]
+
+    def _settled_phases(self, id: str, holder: FormerHolder) -> tuple[Phase, ...]:
+        """Return `HELD` if the peer has had time to begin its releases, so that its holds are new.
+
+        Gossip may skip the records between the release of a data point and its next acquisition.
+        """
+        record = self._roster[id].record
+        systems = {one.system for one in holder.claimed}
+        unknown = any(standing(record, name) is EligibilityState.UNKNOWN for name in systems)
+        answered = self._tracker.last_ack.get(id, -math.inf)
+        settled = holder.since is not None and answered > holder.since + REACTION
+        if record is None or record.status != Status.ACTIVE or unknown:
+            holder.since = None
+        elif holder.since is None:
+            holder.since = self._clock.seconds()
+        return (Phase.HELD,) if settled else ()
+
+    def _index(self) -> None:
+        formers: dict[str, set[ResourceSlot]] = {}
+        for holder in self._holders.values():
+            for one in holder.possible:
+                formers.setdefault(one.resource, set()).add(one)
+        self._waits = {}
+        for one in sorted(exclusive_slots(self._config.systems)) if formers else ():
+            if one.resource in formers:
+                self._waits.setdefault(one[1:], set()).update(formers[one.resource])
+
+
+def _ended(before: Config, after: Config) -> dict[str, set[ResourceSlot]]:
+    """Return the slots without a lease that a change removes or makes exclusive, by system."""
+    found = {}
+    for name, system in before.systems.items():
+        now = after.systems.get(name)
+        if not system.exclusive and system != now:
+            kept = () if now is None or now.exclusive else slots(now)
+            if ended := set(slots(system)).difference(kept):
+                found[name] = ended
+    return found
+
+
+def _exclusive(config: Config) -> set[str]:
+    return {one.resource for one in exclusive_slots(config.systems)}
+
+
+def _phase(claims: Mapping[str, Mapping[str, Phase]], slot: ResourceSlot) -> Phase | None:
+    return claims.get(slot.system, {}).get(slot.datum)
