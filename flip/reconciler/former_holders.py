@@ -16,6 +16,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.config import Config
 from flip.config.resources import ResourceSlot, exclusive_slots, slots
 from flip.log import Logger
+from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.process.memories import Memory
 from flip.reconciler.cluster_view import Point
@@ -102,15 +103,15 @@ class FormerHolders:
                 self._update(id)
         self._index()
 
-    def heed(self, id: str, *, was_present: bool) -> list[Point]:
+    def heed(self, change: Change) -> list[Point]:
         """Handle a change of a member; return the data points that may no longer be blocked."""
-        holder = self._holders.get(id)
-        if holder is None:
+        id = change.member
+        if (holder := self._holders.get(id)) is None:
             return []
         before = holder.claimed
         self._update(id)
         dropped, waits = before - holder.claimed, self._waits.items()
-        if was_present and not self._roster.present(id):
+        if change.state_before.present and not change.state.present:
             for system in sorted({one[0] for one, some in waits if some & holder.claimed}):
                 _log.warn("{system}: {text}", system=system, text=self._describe(id, "resources"))
         freed = [point for point, some in waits if some & dropped] if dropped else []
@@ -125,12 +126,16 @@ class FormerHolders:
 
     def obstacle(self, system: str, datum: str) -> str | None:
         """Return why a data point is blocked, or None if it is not."""
-        if (formers := self._waits.get((system, datum))) is None:
-            return None
-        for id, holder in self._holders.items():
-            if claimed := holder.claimed & formers:
-                return self._describe(id, f"{min(claimed).datum} of {min(claimed).system}")
+        for id, former in self.awaited(system, datum).items():
+            return self._describe(id, f"{former.datum} of {former.system}")
         return None
+
+    def awaited(self, system: str, datum: str) -> dict[str, ResourceSlot]:
+        """Return the peers that block a data point, each with a slot that it has to release."""
+        if (formers := self._waits.get((system, datum))) is None:
+            return {}
+        claimed = {id: holder.claimed & formers for id, holder in self._holders.items()}
+        return {id: min(some) for id, some in claimed.items() if some}
 
     def _describe(self, id: str, what: str) -> str:
         if self._roster.present(id):

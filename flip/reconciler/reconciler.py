@@ -105,8 +105,8 @@ class Reconciler:
         self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
         self._succession = Succession(config, self.systems, self.cluster_view)
-        self._former = FormerHolders(config, clock, membership)
-        self.cluster_view.hinder(self._former.obstacle, self._former.concerns, always=True)
+        self.former_holders = former = FormerHolders(config, clock, membership)
+        self.cluster_view.hinder(former.obstacle, former.concerns, always=True)
         self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         answered, monitored = membership.quorum_tracker.last_ack, membership.detector.monitors
@@ -143,7 +143,7 @@ class Reconciler:
 
         Outgoing systems that are already empty are removed here. `switch` must be called next.
         """
-        self._former.switch(config)
+        self.former_holders.switch(config)
         quarantines = {name: one.quarantine for name, one in self.systems.items()}
         self._histories = inheritances(quarantines, config)
         ending = [one for one in self.systems.values() if not outlives(one, config)]
@@ -222,7 +222,7 @@ class Reconciler:
             "eligibility": self.eligibility,
             "readiness": self.readiness,
             "failback": self.failback,
-            "former holders": self._former,
+            "former holders": self.former_holders,
             **{f"quarantine {name}": one.quarantine for name, one in self.systems.items()},
         }
 
@@ -313,7 +313,7 @@ class Reconciler:
             return
         self._grants.heed(change)
         touched = self.cluster_view.learn(change)
-        if freed := self._former.heed(change.member, was_present=change.state_before.present):
+        if freed := self.former_holders.heed(change):
             self._claims_changed(freed)
         if touched:
             self._claims_changed(touched)

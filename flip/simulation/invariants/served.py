@@ -46,7 +46,7 @@ class Served(Invariant):
     - a running node changes the system's settings or the placement;
     - the nodes' configurations differ in who grants the system's leases, or they differ at all
       while TCP, which a node needs to read the other's claims, is blocked;
-    - a fence blocks the system.
+    - a fence blocks the system, or a node that failed while the data point became exclusive.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -113,7 +113,8 @@ class Served(Invariant):
         """Yield each unserved, doubly served or misplaced data point, with a description."""
         outdated = [one for one in side if not self._is_current(one)]
         for point in self._points[name].difference(*(machine.served for machine in side)):
-            if not self._answered(point, side) and not self._has_former_name(point, outdated):
+            excused = self._answered(point, side) or _awaits_absent_holder(point, side)
+            if not excused and not self._has_former_name(point, outdated):
                 yield point, "unserved"
         if not self.truth.single((name, ""), *side):
             return
@@ -226,6 +227,15 @@ def _points(config: Config) -> dict[str, frozenset[Point]]:
         name: frozenset((name, datum) for datum in system.points)
         for name, system in config.systems.items()
     }
+
+
+def _awaits_absent_holder(point: Point, side: Collection[Machine]) -> bool:
+    """Return whether a node outside the quorum last claimed a data point without a lease."""
+    return any(
+        not machine.state(id).present
+        for machine in side
+        for id in machine.running_node.parts.reconciler.former_holders.awaited(*point)
+    )
 
 
 def _granting(system: System) -> object:
