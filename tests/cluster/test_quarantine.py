@@ -127,7 +127,7 @@ class HookTests(QuarantineCase):
         self.await_holdings(world, ALL_ACTIVE)
 
     def test_becomes_exclusive(self) -> None:
-        """So may another way to keep the system; it stays out if it fails then, too."""
+        """That is no evidence of recovery, but `flip retry` still ends the quarantine."""
         for mended, expected in ((True, ALL_ACTIVE), (False, FLIP1_DOWN)):
             world = self.broken()
             if mended:
@@ -136,6 +136,9 @@ class HookTests(QuarantineCase):
             base = world.configure(changed)
             for id in world.machines:
                 world.reload(id, base)
+            world.run(30)
+            assert_that(holdings(world), equal_to(FLIP1_DOWN))
+            world["flip1"].running_node.parts.reconciler.retry()
             world.run(30)
             assert_that(holdings(world), equal_to(expected), "\n".join(world.history))
             assert_that(self.moves(world, 20 * RETRY), equal_to(0))
