@@ -9,7 +9,7 @@ from typing import NamedTuple
 from flip.config.canonical import equivalent
 from flip.config.change_rules import differences, own_obstacles
 from flip.config.locations import place
-from flip.config.merge import merge
+from flip.config.merge import MergeConflict, merge
 from flip.config.server_references import restricted
 from flip.config.withdrawn import restored
 from flip.consensus.acceptor_store import AcceptorState
@@ -66,6 +66,7 @@ class FileEdits:
         :raises FlipError: it is not in effect. Nothing has changed, except with `PartlyReloaded`.
         """
         node, consensus, wanted = self._node, self._consensus, shared(file)
+        await self._refuse_undone(shared(node.loaded.file), wanted)
         with node.staging(file):
             if problems := [*own_obstacles(node.loaded.config, await node.parse(file))]:
                 raise ConfigError(node.host.path, tuple(one.problem for one in problems))
@@ -82,6 +83,17 @@ class FileEdits:
         if not consensus.number:
             await consensus.accept(wanted)
         return [*report, *(change for change in local if change not in report)]
+
+    async def _refuse_undone(self, loaded: Values, wanted: Values) -> None:
+        """Raise `EditConflict` if the cluster has undone an edit since the last start or reload.
+
+        The base follows a file whose edits a peer has committed, so it no longer shows them.
+        """
+        consensus, elsewhere = self._consensus, self._node.elsewhere
+        if consensus.number and await elsewhere(_undone, loaded, wanted, consensus.page):
+            await consensus.confirm()  # a later revision may have made the edit again
+            if conflicts := await elsewhere(_undone, loaded, wanted, consensus.page):
+                raise _conflict(conflicts)
 
     async def commit(self, wanted: Values, *, overrule: bool = False) -> list[str]:
         """Commit the edits in a file's cluster-wide settings, and make these the base.
@@ -144,6 +156,11 @@ class FileEdits:
         if self._consensus.number:
             raise CannotAgree("The first revision was committed in the meantime; reload again.")
         await self._consensus.accept(shared(file), precedence)
+        config = self._node.loaded.config
+        servers = [id for id in config.servers if id != config.id]
+        answers = await self._consensus.poll(filter(self._consensus.acceptor_set.present, servers))
+        if all(id in answers and answers[id].running == self._node.fingerprint for id in servers):
+            return [*changes, "applied; all nodes run this file now"]
         _log.warn("the file was applied to this node only: {why}", why=why.details)
         return [*changes, f"applied to this node only; reload the other nodes as well. {why}"]
 
@@ -203,9 +220,7 @@ def edited(
         if withdrawn and not conflicts and merged.file is not theirs:
             conflicts = tuple(restored(merged.file, theirs, withdrawn))
         if conflicts:
-            lines = [f"  {conflict}" for conflict in conflicts[:LISTED]]
-            places = tuple(place(conflict.path) for conflict in conflicts)
-            raise EditConflict("\n".join(("", *lines, RESOLVE)), places)
+            raise _conflict(conflicts)
         return merged.file
     found = differences(committed, wanted)
     if not found:
@@ -213,6 +228,23 @@ def edited(
     lines = [f"  {one}" for one in found[:LISTED]]
     unknown = "This node has no earlier version of the file, so any difference may be outdated:"
     raise EditConflict("\n".join((unknown, *lines, RESOLVE)), tuple(found))
+
+
+def _undone(loaded: Values, wanted: Values, page: AcceptorState) -> tuple[MergeConflict, ...]:
+    """Return the edits since `loaded` that the base has absorbed and the cluster has given up."""
+    base, withdrawn = base_of(page), withdrawn_since_base(page)
+    if base is None or not withdrawn or not all("cluster" in one for one in (loaded, base, wanted)):
+        return ()
+    if equivalent(loaded, base):
+        return ()
+    committed = decode(page.document).file
+    return tuple(restored(merge(loaded, wanted, committed).file, committed, withdrawn))
+
+
+def _conflict(conflicts: tuple[MergeConflict, ...]) -> EditConflict:
+    lines = [f"  {conflict}" for conflict in conflicts[:LISTED]]
+    places = tuple(place(conflict.path) for conflict in conflicts)
+    return EditConflict("\n".join(("", *lines, RESOLVE)), places)
 
 
 def _check_combination(host: HostAccess, merged: Values) -> None:

@@ -183,6 +183,18 @@ class UndoneTests(ReconfigurationCase):
             for id in IDS:
                 self.reload(id, self.file)
 
+    def test_deployed_before_the_first_reload(self):
+        """The base has followed the file, but the reload must not report success."""
+        world = self.running()
+        edited = world["n1"].file = world["n2"].file = with_data(self.file, *MORE)
+        self.undone(edited)
+        for late in (edited, edited, edited | {"max_packet": 1000}):
+            assert_that(self.refused(self.reload, "n1", late), contains_string("has undone"))
+        assert_that(self.committed(), equal_to(self.file))
+        self.reload("n1", self.file)
+        self.apply(edited)
+        self.reload("n2")
+
     def test_long_ago_and_while_away(self):
         """The node has seen neither revision, and the history no longer has them."""
         world = self.running()
@@ -248,6 +260,15 @@ class NewClusterTests(ReconfigurationCase):
         self.reload("n1", edited)
         world.run(15)
         assert_that(self.alarms("n0"), not_(has_key("config-mismatch")))
+
+    def test_last_local_reload(self):
+        """It does not ask for more."""
+        self.incomplete()
+        edited = self.file | {"ping_timeout": 1600}
+        for id in IDS[:2]:
+            self.reload(id, edited)
+        self.restart("n2")
+        assert_that(self.reload("n2", edited), contains_string("all nodes run this file"))
 
     def test_files_differ_by_host(self):
         """Then no first revision is forced on them."""

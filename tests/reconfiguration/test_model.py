@@ -88,12 +88,14 @@ class Model(Operator, RuleBasedStateMachine):
         assert_that(base, is_in(versions))
         assert_that(base.items() - versions[0].items() - self.committed_since[id], empty())
         edits = {name: value for name, value in facts.items() if value != base[name]}
+        # Edits that the base has absorbed still fail the reload once they are undone.
+        asked = edits.items() | {(name, facts[name]) for name in self.named[id]}
         try:
             self.reload(id)
         except FlipError as error:
             conflicts = any(
                 self.acknowledged[name] not in (base[name], edits[name]) for name in edits
-            ) or not self.undone().isdisjoint(edits.items())
+            ) or not self.undone().isdisjoint(asked)
             expected = (
                 conflicts if isinstance(error, EditConflict) else edits.get("key") in self.revoked
             )
@@ -106,7 +108,10 @@ class Model(Operator, RuleBasedStateMachine):
     @rule(ids=TARGETS)
     def restart_nodes(self, ids):
         for id in ids:
+            founded = self.node(id).committed is not None
             self.restart(id)
+            if not founded:  # the others need not wait for a node that is stopped
+                self.acknowledge([one for one in IDS if one != id])
             self.acknowledge(IDS)  # only a file that all nodes have started with may be committed
 
     @rule(id=NODES, edit=EDITS)
