@@ -123,7 +123,7 @@ class Daemon(MultiService):
             loaded, page = agreed
             save = partial(disk.save, name=AGREEMENT)
             acceptor_store = AcceptorStore(page, save, self._in_thread, time.time, history.keep)
-        reload = Reload(
+        self._reload = reload = Reload(
             loaded, lambda: self.node.parts, self._in_thread, self._switch, prober=self._prober
         )
         self.node = Node(
@@ -290,6 +290,7 @@ class Daemon(MultiService):
         watch.start()
         # Stop the node first, so that ``flip status`` and ``flip release`` work while it waits.
         await self.node.stopService()
+        self._reload.stop()
         watch.stop()
         ticket, gate = self.node.next_ticket, self._hooked.gate
         keeps = ticket is not None and ticket.keeps

@@ -225,12 +225,25 @@ def _data_troubles(status: NodeStatus) -> Iterator[Alarm]:
             text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
             yield Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
         if system["twice"]:
-            text = f"{name}: split brain: more than one node holds {few(system['twice'], NAMED)}"
-            yield Alarm(AlarmCode.SPLIT_BRAIN, text, name, name)
+            yield _split_brain(name, system["twice"], system.get("unreleased", {}))
         if incomplete := system.get("incomplete"):
             data = list(dict.fromkeys(datum for some in incomplete.values() for datum in some))
             text = f"{name}: {few(data, NAMED)} not served on {few(list(incomplete), NAMED)}"
             yield Alarm(AlarmCode.REPLICA_MISSING, text, name, name)
+
+
+def _split_brain(name: str, twice: list[str], unreleased: dict[str, list[str]]) -> Alarm:
+    """Return the alarm for second copies; only a pending `down` is no proof of one."""
+    possible = {datum for data in unreleased.values() for datum in data}
+    if certain := [datum for datum in twice if datum not in possible]:
+        text = f"{name}: split brain: more than one node holds {few(certain, NAMED)}"
+        return Alarm(AlarmCode.SPLIT_BRAIN, text, name, name)
+    nodes = few(sorted(unreleased), NAMED)
+    text = (
+        f"{name}: possible split brain: {few(twice, NAMED)} may still be active on {nodes}, where"
+        " the down hook has not succeeded yet"
+    )
+    return Alarm(AlarmCode.SPLIT_BRAIN, text, name, name, f"See 'flip status' on {nodes}")
 
 
 def _risks(status: NodeStatus) -> list[AlarmFields]:

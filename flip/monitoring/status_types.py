@@ -193,6 +193,7 @@ class DataStatus(TypedDict):
     points: int  # number of configured data points
     unserved: list[str]  # data points that no node serves, except those in `moving`
     twice: list[str]  # single-owner data points with several owners (split brain)
+    unreleased: NotRequired[dict[str, list[str]]]  # by node: those of `twice` that it may have
     moving: NotRequired[list[str]]  # between two owners, in a planned move that is on schedule
     incomplete: NotRequired[dict[str, list[str]]]  # by node: the replicas that it is missing
 

@@ -151,10 +151,11 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
     anywhere = set[str]().union(*served.values())
     gaps = [datum for datum in system.data if datum not in anywhere]
     twice: list[str] = []
+    unreleased: dict[str, list[str]] = {}
     incomplete: dict[str, list[str]] = {}
     if TOPOLOGIES[system.type].single_owner:
         moving = _moving(cluster, system, gaps, transitions)
-        twice = _twice(cluster, system, transitions)
+        twice, unreleased = _twice(cluster, system, transitions)
     else:
         replicas = cluster.replicas(system)
         moving = set(gaps if transitions.reconfigured and replicas else ())
@@ -169,6 +170,7 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
         "points": len(system.data),
         "unserved": [datum for datum in gaps if datum not in moving],
         "twice": twice,
+        "unreleased": unreleased,
         "moving": [datum for datum in gaps if datum in moving],
         "incomplete": incomplete,
     }
@@ -206,20 +208,25 @@ def _of(system: System, points: Iterable[Point]) -> set[str]:
     return {datum for name, datum in points if name == system.name}
 
 
-def _twice(cluster: _Cluster, system: System, transitions: Transitions) -> list[str]:
-    """Return the data points that several hosts hold, or have failed to clean up in time."""
+def _twice(
+    cluster: _Cluster, system: System, transitions: Transitions
+) -> tuple[list[str], dict[str, list[str]]]:
+    """Return the data points that several hosts hold, or have failed to clean up in time.
+
+    :returns: also, by node, those of them for which its pending `down` is the only evidence.
+    """
     holders: Counter[str] = Counter()
+    pending: dict[str, list[str]] = {}
     for id, host in cluster.hosts.items():
         # A starting node also runs `down` as a precaution, for resources that it never had.
         real = _of(system, host.impairments.defects.leftover)
         cleaning = id in transitions.starting
-        holders.update(
-            datum
-            for datum, phase in host.claims.get(system.name, {}).items()
-            if phase is Phase.HELD
-            or (datum in real and not transitions.narrowed)
-            or (phase is Phase.RELEASING and not (cleaning or transitions.narrowed))
-        )
+        for datum, phase in host.claims.get(system.name, {}).items():
+            overdue = datum in real or (phase is Phase.RELEASING and not cleaning)
+            if phase is Phase.HELD:
+                holders[datum] += 1
+            elif overdue and not transitions.narrowed:
+                pending.setdefault(datum, []).append(id)
     # The claims of an absent server are unknown, but its answers on the link are not. While all
     # servers are present, an answer can also come from a router that proxies ARP.
     absent = any(host.absence for host in cluster.hosts.values())
@@ -227,7 +234,16 @@ def _twice(cluster: _Cluster, system: System, transitions: Transitions) -> list[
         defects = host.impairments.defects
         holders.update(_of(system, defects.stray) - host.claims.get(system.name, {}).keys())
         holders.update(_of(system, defects.contested) if absent else ())
-    return [one for one in system.data if holders[one] > 1 and one not in transitions.overtaken]
+    twice = [
+        one
+        for one in system.data
+        if holders[one] + len(pending.get(one, ())) > 1 and one not in transitions.overtaken
+    ]
+    unreleased: dict[str, list[str]] = {}
+    for datum in twice:
+        for id in pending[datum] if holders[datum] <= 1 else ():
+            unreleased.setdefault(id, []).append(datum)
+    return twice, unreleased
 
 
 def _moving(

@@ -23,7 +23,7 @@ class Predecessor(msgspec.Struct, frozen=True):
     """A daemon that is about to execute the installed version. Fields are only ever added.
 
     :ivar moves_state: whether it moves its state if `state_dir` was edited.
-    :ivar serves: the systems in which it has claims; None if it does not tell.
+    :ivar serves: the systems in which it serves something; None if it does not tell.
     """
 
     pid: int

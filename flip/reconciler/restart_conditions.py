@@ -111,9 +111,22 @@ class RestartConditions:
         return next(failed, None)
 
     def to_hand_over(self) -> list[str]:
-        """Return the systems that cannot stay, and in which this node has claims."""
-        systems = self._reconciler.systems.items()
-        return [name for name, one in systems if must_hand_over(one.system) and one.claims()]
+        """Return the systems that cannot stay, and in which this node has claims.
+
+        A leftover that a peer serves already has no lease that a restart could outlast.
+        """
+        view = self._reconciler.cluster_view
+        return [
+            name
+            for name, one in self._reconciler.systems.items()
+            if must_hand_over(one.system)
+            and any(
+                phase is not Phase.RELEASING
+                or not one.single_owner
+                or Phase.HELD not in view.present_claimants(name, datum).values()
+                for datum, phase in one.claims().items()
+            )
+        ]
 
     def lost_by_releasing(self, names: Iterable[str]) -> str | None:
         """Return why releasing these systems would end a service, or None.

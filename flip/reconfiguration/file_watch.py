@@ -88,7 +88,6 @@ class FileWatch:
     def stop(self) -> None:
         """Stop watching the file."""
         self._stopped = True
-        self._node.stop()
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
 

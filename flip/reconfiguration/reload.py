@@ -92,13 +92,15 @@ class Reload:
         self._missing.update(self.loaded.missing)
 
     def stop(self) -> None:
-        """Stop looking for programs."""
+        """Stop looking for programs, after the node has stopped: its shutdown may need one."""
         if self._missing is not None:
             self._missing.stop()
+            self._missing = None
 
     def _search(self) -> Deferred[object]:
         async def search() -> object:
-            return await self._activate(await self.elsewhere(with_programs, self.host, self.loaded))
+            loaded = await self.elsewhere(with_programs, self.host, self.loaded)
+            return None if self._missing is None else await self._activate(loaded)
 
         return self._lock.run(lambda: Deferred.fromCoroutine(search()))
 

@@ -25,6 +25,7 @@ from flip.process.output import print_error
 from flip.process.predecessor import DESCRIPTION, Predecessor
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.witness_change import witness_obstacle
+from flip.wire.claims import Phase
 from flip.wire.messages import RESTART_GRACE
 
 CHECK_LIMIT = 60.0  # seconds for the installed version to load and to validate the configuration
@@ -83,8 +84,7 @@ class ProcessRestart:
         async def check() -> None:
             nonlocal version, control
             config = self._running().config
-            claims = self._running().reconciler.claims()
-            serves = tuple(name for name in claims if claims[name])
+            serves = served_systems(self._running().reconciler.claims())
             me = Predecessor(os.getpid(), str(config.state_dir), tuple(sys.orig_argv), True, serves)
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
             _, control = await self._in_thread(_next_paths, config)
@@ -101,6 +101,12 @@ class ProcessRestart:
         self._replace()
         boot = f"{parts.membership.own.record.boot:016x}"
         return RestartAnswer(boot=boot, version=version, handover=handover, control=str(control))
+
+
+def served_systems(claims: Mapping[str, Mapping[str, Phase]]) -> tuple[str, ...]:
+    """Return the systems in which a node holds or is acquiring a data point."""
+    serving = {Phase.HELD, Phase.TAKING}
+    return tuple(name for name, own in claims.items() if not serving.isdisjoint(own.values()))
 
 
 def _next_paths(config: Config) -> tuple[Path, Path]:

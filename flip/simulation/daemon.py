@@ -105,7 +105,7 @@ class SimulatedNode(Node):
     def stopService(self) -> Deferred[None]:
         """Leave the cluster."""
         self.file_watch.stop()
-        return super().stopService()
+        return super().stopService().addCallback(lambda _: self._reload.stop())
 
     def reload(self, config: Config) -> None:
         """Reload the configuration of a node that does not take part in consensus.

@@ -1,7 +1,10 @@
 """A node whose host lacks a program that the committed revision names."""
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_key, is_not
+from hamcrest import assert_that, contains_string, empty, equal_to, has_key, is_, is_not
+from twisted.internet.defer import Deferred
 
+from flip.monitoring.status import status
+from flip.reconfiguration.restart_command import served_systems
 from tests.cluster.case import holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase, with_system
 
@@ -56,6 +59,36 @@ class MissingProgramTests(ReconfigurationCase):
             world = self.lacking(setting, *IDS, exclusive=exclusive)
             world["n1"].lacks.clear()
             world.run_until(lambda world=world: len(holdings(world)["n1"]) == 3, 15)
+
+    def leftover(self, **settings):
+        """Let n2 return from a power loss without `down`, after its peers have taken over."""
+        world = self.running(with_system(larger(3, 3), down="old", **settings))
+        world["n2"].reboot()
+        world.run(10)
+        world["n2"].lacks.add("old")
+        self.restart("n2")
+        return world
+
+    def test_appears_during_the_shutdown(self):
+        world = self.leftover(exclusive=True)
+        world["n2"].leave()
+        world.run(15)
+        assert_that(world["n2"].node, is_not(None))
+        world["n2"].lacks.clear()
+        world.await_end(world["n2"], 5)
+
+    def test_leftover_is_no_proof_of_a_second_owner(self):
+        self.leftover()
+        for id in IDS:
+            troubles = {one["code"]: one["text"] for one in status(self.node(id).parts)["troubles"]}
+            assert_that(troubles["split-brain"], contains_string("d2 may still be active on n2"))
+
+    def test_leftover_does_not_prevent_a_restart(self):
+        for exclusive in (False, True):
+            self.leftover(exclusive=exclusive)
+            node = self.node("n2")
+            assert_that(served_systems(node.parts.reconciler.claims()), empty())
+            assert_that(self.result(Deferred.fromCoroutine(node.restart.prepare())), is_(None))
 
     def test_notify_script(self):
         """If no node has it, they serve all the same, and it is told their roles once it exists."""
