@@ -54,6 +54,7 @@ def _defects(node: NodeParts) -> Defects:
             if one.phase is Phase.HELD and (one.missing or (name, datum) in addresses.missing):
                 missing.add((name, datum))
             going = one.recorded and one.phase in (Phase.UNSURE, Phase.RELEASING)
+            going = going or one.superseded
             if going and system.single_owner and Phase.HELD in claimants(name, datum).values():
                 leftover.add((name, datum))
     return addresses._replace(

@@ -221,7 +221,10 @@ def _twice(
         # A starting node also runs `down` as a precaution, for resources that it never had.
         real = _of(system, host.impairments.defects.leftover)
         cleaning = id in transitions.starting
-        for datum, phase in host.claims.get(system.name, {}).items():
+        claims: Mapping[str, Phase] = host.claims.get(system.name, {})
+        if real and host.record and ailment(host.record, system.name) is ExclusionCause.PROGRAM:
+            claims = {**dict.fromkeys(real, Phase.RELEASING), **claims}  # it has given them up
+        for datum, phase in claims.items():
             overdue = datum in real or (phase is Phase.RELEASING and not cleaning)
             if phase is Phase.HELD:
                 holders[datum] += 1

@@ -50,6 +50,10 @@ class ResourceTable:
             self._claims, self._changed = self._claims.amended(self._changed), {}
         return self._claims
 
+    def errors(self) -> dict[str, str]:
+        """Return the error of each data point whose last hook has failed."""
+        return {datum: one.error for datum, one in self.holdings.items() if one.error is not None}
+
     @property
     def equipped(self) -> bool:
         """True unless the program of `alive` or `down` is missing."""
@@ -210,7 +214,7 @@ class ResourceTable:
         unsure = holding.recorded and holding.phase is Phase.UNSURE
         holding.kept = unsure and phase is Phase.TAKING
         holding.phase, holding.failures, holding.error, holding.adopted = phase, 0, None, False
-        holding.inherited = False
+        holding.inherited = holding.superseded = False
         if phase is Phase.TAKING:
             holding.recorded = True
         else:
@@ -245,6 +249,21 @@ class ResourceTable:
         if holding.phase is not None and holding.cleaning:
             self.holdings[datum] = Holding(cleaning=True)
         self.forget(datum)
+
+    def cannot_release(self, holding: Holding) -> bool:
+        """Return whether a release has failed, and the program of `down` is missing."""
+        return holding.error is not None and not self.hooks["down"].runnable
+
+    def supersede(self, datum: str) -> None:
+        """Replace the claim on a data point that a peer has acquired by a pending cleanup (R4).
+
+        The claim could no longer prevent a second owner, but would block every later handover. The
+        journal keeps its record until `down` has run.
+        """
+        holding = self.holdings[datum]
+        holding.stop_waiting()
+        self.holdings[datum] = Holding(cleaning=True, superseded=True, outdated=holding.outdated)
+        self._changed[datum] = None
 
     def forget(self, datum: str) -> None:
         """Drop the claim on a data point, and delete its journal record."""
@@ -334,6 +353,7 @@ class Holding:
     :ivar adopted: `alive` must run, even without quorum, only so that the built-in provider
         maintains a resource that was adopted in a graceful restart.
     :ivar inherited: the data point has been held ever since the previous run's graceful restart.
+    :ivar superseded: its claim gave way to a peer's, although the resource may still be active.
     """
 
     phase: Phase | None = None
@@ -359,6 +379,7 @@ class Holding:
     missing: bool = False
     timeout: float = 0.0
     inherited: bool = False
+    superseded: bool = False
 
     @property
     def published(self) -> Phase | None:

@@ -160,12 +160,7 @@ class SystemReconciler:
 
     def failures(self) -> dict[str, str]:
         """Return the last error of each data point that is being retried or was given up."""
-        failing = {
-            datum: holding.error
-            for datum, holding in self.holdings.items()
-            if holding.error is not None
-        }
-        return self.quarantine.given_up | failing
+        return self.quarantine.given_up | self._resource_table.errors()
 
     def remember(self, recorded: Sequence[Held], *, complete: bool, adopt: bool = False) -> None:
         """Claim what a previous run may have left (R4, R9), and start verification."""
@@ -356,7 +351,12 @@ class SystemReconciler:
     def _release(self, datum: str, holding: Holding) -> None:
         if holding.phase is not Phase.RELEASING:
             self._resource_table.claim(datum, holding, Phase.RELEASING)
-        if holding.retry is None:
+        if self.single_owner and self._resource_table.cannot_release(holding):
+            peers = self._cluster_view.present_claimants(self.system.name, datum)
+            if Phase.HELD in peers.values():
+                self._resource_table.supersede(datum)
+                self._permit.relinquish(datum)
+        if holding.phase is not None and holding.retry is None:
             urgency = HookPriority.DOWN if holding.recorded else HookPriority.CLEANING
             lapsed = self._permit.lapsed(datum)
             self._hook_queue.add(datum, HookPriority.LAPSED if lapsed else urgency)

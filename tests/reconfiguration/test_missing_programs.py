@@ -70,7 +70,10 @@ class MissingProgramTests(ReconfigurationCase):
         return world
 
     def test_appears_during_the_shutdown(self):
-        world = self.leftover(exclusive=True)
+        world = self.running(with_system(larger(3, 3), down="old", exclusive=True))
+        world["n2"].reboot()
+        world["n2"].lacks.add("old")
+        self.restart("n2")
         world["n2"].leave()
         world.run(15)
         assert_that(world["n2"].node, is_not(None))
@@ -84,11 +87,30 @@ class MissingProgramTests(ReconfigurationCase):
             assert_that(troubles["split-brain"], contains_string("d2 may still be active on n2"))
 
     def test_leftover_does_not_prevent_a_restart(self):
+        """A peer serves it, so neither the resource nor a lease can be lost."""
+        world = self.running(with_system(larger(3, 3), exclusive=True))
+        world["n2"].reboot()
+        world.run(10)
+        world["n2"].failing.add(("down", "d2"))
+        self.restart("n2")
+        node = self.node("n2")
+        assert_that(served_systems(node.parts.reconciler.claims()), empty())
+        assert_that(self.result(Deferred.fromCoroutine(node.restart.prepare())), is_(None))
+
+    def test_leftover_blocks_no_handover(self):
+        """It stays on record, and is cleaned up when the program is back."""
         for exclusive in (False, True):
-            self.leftover(exclusive=exclusive)
-            node = self.node("n2")
-            assert_that(served_systems(node.parts.reconciler.claims()), empty())
-            assert_that(self.result(Deferred.fromCoroutine(node.restart.prepare())), is_(None))
+            world = self.leftover(exclusive=exclusive)
+            owner = next(id for id, held in holdings(world).items() if "d2" in held)
+            world[owner].leave()
+            world.run(5)
+            assert_that(self.served(), equal_to(DATA))
+            journal = self.node("n2").journal
+            assert_that([one.datum for one in journal.held()], equal_to(["d2"]))
+            self.result(self.node("n2").parts.reconciler.failback.drain())
+            world["n2"].lacks.clear()
+            world.run(5)
+            assert_that(journal.held(), empty())
 
     def test_notify_script(self):
         """If no node has it, they serve all the same, and it is told their roles once it exists."""
