@@ -4,6 +4,8 @@ The model is a set of facts: two settings, the presence of three data points, an
 names a fact if it has changed that fact since the node's last successful reload.
 """
 
+from base64 import b64encode
+
 from hamcrest import assert_that, empty, equal_to, is_in, not_
 from hypothesis import Phase, settings
 from hypothesis import strategies as st
@@ -123,8 +125,9 @@ class Model(Operator, RuleBasedStateMachine):
     @rule(id=NODES)
     def rotate(self, id):
         self.rotations += 1
+        key = b64encode(self.rotations.to_bytes(32)).decode()  # a passphrase would cost 50 ms
         self.revoked.add(self.acknowledged["key"])
-        self.command(id, ("key", f"key {self.rotations}"))
+        self.command(id, ("key", key))
         assert_that(self.drop_key(id)["outcome"], equal_to("decided"))
         self.world.run(1)
 
