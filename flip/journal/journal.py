@@ -158,6 +158,18 @@ class Journal:
             self._contents.release_duties = duties
             self._writer.write(partial(Store.remember_release_duties, duties=duties))
 
+    @property
+    def unleased(self) -> tuple[tuple[str, ...], ...]:
+        """The last claims of failed peers that had no lease: ID, resource, system and datum."""
+        return self._contents.unleased
+
+    def remember_unleased(self, claims: Iterable[tuple[str, ...]]) -> None:
+        """Replace `unleased`."""
+        claims = tuple(sorted(claims))
+        if claims != self._contents.unleased:
+            self._contents.unleased = claims
+            self._writer.write(partial(Store.remember_unleased, claims=claims))
+
     def failures(self, code: str) -> tuple[ProgramFailure, ...]:
         """Return the failed programs that have an alarm with this code."""
         return self._contents.failures.get(code, ())

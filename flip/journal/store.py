@@ -133,6 +133,7 @@ class Contents:
     :ivar complete: whether `held` is known to list every claim.
     :ivar buried: the highest incarnation at which this node is recorded as voted down.
     :ivar trust: the quarantine records, by system.
+    :ivar unleased: see `Journal.unleased`.
     """
 
     held: dict[tuple[str, str], Held] = field(default_factory=dict)
@@ -144,6 +145,7 @@ class Contents:
     trust: dict[str, QuarantineRecord] = field(default_factory=dict)
     release_duties: tuple[ReleaseDuty, ...] = ()
     failures: dict[str, tuple[ProgramFailure, ...]] = field(default_factory=dict)  # by alarm code
+    unleased: tuple[tuple[str, ...], ...] = ()
 
 
 class Store:
@@ -223,6 +225,7 @@ class Store:
             ReleaseDuty(system, member, datum, tuple(program))
             for system, member, datum, program in json.loads(facts.get("release duties", "[]"))
         )
+        contents.unleased = tuple(map(tuple, json.loads(facts.get("unleased", "[]"))))
         for name, value in facts.items():
             if name.startswith(LEVEL):
                 system = name.removeprefix(LEVEL)
@@ -252,6 +255,7 @@ class Store:
         self.remember("complete", contents.complete)
         self.remember_drains(contents.drained)
         self.remember_release_duties(contents.release_duties)
+        self.remember_unleased(contents.unleased)
         for code, failures in contents.failures.items():
             self.remember_failures(code, failures)
         for time in contents.downs:
@@ -279,6 +283,10 @@ class Store:
 
     def remember_release_duties(self, duties: Sequence[ReleaseDuty]) -> None:
         row = ("release duties", json.dumps(duties))
+        self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
+
+    def remember_unleased(self, claims: Sequence[Sequence[str]]) -> None:
+        row = ("unleased", json.dumps(claims))
         self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", row)
 
     def remember_failures(self, code: str, failures: Sequence[ProgramFailure]) -> None:

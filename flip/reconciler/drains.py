@@ -58,6 +58,18 @@ class DrainState(msgspec.Struct, frozen=True):
         kept = {name: self.resources[name] for name in removed & self.resources.keys()}
         return DrainState(removed | drained, self.node, {**kept, **resources})
 
+    def skipped(self, before: Resources, after: Resources) -> DrainState:
+        """Return the state to configure if the changes between two configurations are unknown.
+
+        A drained system that is gone without a trace may have become any system that is new.
+        """
+        found = origins(before, after)
+        continued = {one for name, former in found.items() if after[name] for one in former}
+        if not any(before.get(name) for name in self.systems - continued):
+            return self
+        new = (name for name, former in found.items() if not former)
+        return replace(self, systems=self.systems.union(new))
+
 
 class Drains:
     """Stores this node's drains in the journal, and imposes their exclusions."""
@@ -73,10 +85,16 @@ class Drains:
         """True if the node is drained as a whole."""
         return self._stored().node
 
-    def switch(self, systems: Mapping[str, System]) -> None:
-        """Apply the drains to this node's systems, at the start and after each change."""
-        self._systems = systems
-        if self._store(self._stored()):
+    def switch(self, systems: Mapping[str, System], *, skipped: bool = False) -> None:
+        """Apply the drains to this node's systems, at the start and after each change.
+
+        :param skipped: whether this node has missed revisions in between.
+        """
+        before, self._systems = self._systems, systems
+        drain = self._stored()
+        if skipped and drain.systems:
+            drain = drain.skipped(resources_by_system(before), resources_by_system(systems))
+        if self._store(drain):
             self._journal.durable()  # until then, a start derives the same from the old record
 
     def foresee(self, systems: Mapping[str, System]) -> frozenset[str]:

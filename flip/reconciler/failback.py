@@ -76,7 +76,7 @@ class Failback:
         journal: Journal,
         membership: Membership,
     ) -> None:
-        self._me = config.id
+        self._me, self._revision = config.id, config.revision
         self._systems = {name: config.systems[name] for name in systems}
         self._eligibility = eligibility
         self._cluster_view = cluster_view
@@ -130,7 +130,9 @@ class Failback:
             and name not in self.states
         }
         self._excluded = {name: end for name, end in self._excluded.items() if name in self.states}
-        self.drains.switch(self._systems)
+        # The first revision only records the file that the nodes run.
+        skipped, self._revision = config.revision > max(1, self._revision) + 1, config.revision
+        self.drains.switch(self._systems, skipped=skipped)
         self._impose()
 
     def _inherit(self, name: str, origins: Iterable[str]) -> FailbackState:

@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
 from flip.config.resources import ResourceSlot, exclusive_slots, slots
+from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.membership.roster import Change
 from flip.membership.service import Membership
@@ -52,13 +53,22 @@ class FormerHoldersMemory(Memory, frozen=True):
 class FormerHolders:
     """Follows the claims that peers made under an earlier configuration, without a lease."""
 
-    def __init__(self, config: Config, clock: IReactorTime, membership: Membership) -> None:
+    def __init__(
+        self, config: Config, clock: IReactorTime, membership: Membership, journal: Journal
+    ) -> None:
         self._config = config
         self._clock = clock
         self._roster = membership.roster
         self._tracker = membership.quorum_tracker
+        self._journal = journal
         self._holders: dict[str, FormerHolder] = {}
         self._waits: dict[Point, set[ResourceSlot]] = {}  # the former slots of exclusive points
+        for id, *slot in journal.unleased:
+            if id in self._roster.others:
+                holder = self._holders.setdefault(id, FormerHolder())
+                holder.possible.add(ResourceSlot(*slot))
+                holder.claimed.add(ResourceSlot(*slot))
+        self._index()
 
     def memory(self) -> FormerHoldersMemory:
         """Return the state for the next run."""
@@ -102,6 +112,7 @@ class FormerHolders:
                 self._holders[id] = holder
                 self._update(id)
         self._index()
+        self._store()
 
     def heed(self, change: Change) -> list[Point]:
         """Handle a change of a member; return the data points that may no longer be blocked."""
@@ -117,7 +128,19 @@ class FormerHolders:
         freed = [point for point, some in waits if some & dropped] if dropped else []
         if not self._holders:
             self._waits = {}
+        if self._journal.unleased or not change.state.present:
+            self._store()
         return freed
+
+    def _store(self) -> None:
+        """Record the blocking claims of peers that have failed, until they are dropped."""
+        failed = self._roster.absent.union(id for id, *_ in self._journal.unleased)
+        blocking = set[ResourceSlot]().union(*self._waits.values())
+        self._journal.remember_unleased(
+            (id, *one)
+            for id in failed & self._holders.keys()
+            for one in self._holders[id].claimed & blocking
+        )
 
     def concerns(self, system: str) -> bool:
         """Return whether any data point of a system may be blocked."""

@@ -105,7 +105,7 @@ class Reconciler:
         self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
         self._succession = Succession(config, self.systems, self.cluster_view)
-        self.former_holders = former = FormerHolders(config, clock, membership)
+        self.former_holders = former = FormerHolders(config, clock, membership, journal)
         self.cluster_view.hinder(former.obstacle, former.concerns, always=True)
         self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)

@@ -218,9 +218,12 @@ class NewlyExclusiveTests(VerdictCase):
         assert_that(shown, contains_string("flip confirm-down n0"))
 
     def test_holder_is_killed(self):
-        """The next owner waits beyond any lease, until the holder has returned and released."""
+        """The next owner waits beyond any lease and its own crash, until the holder releases."""
         world = self.releasing(["web"])
         world["n0"].kill()
+        world.run(5)
+        world["n1"].kill()
+        world.start("n1")
         self.assert_waits(world, "web")
         world["n0"].failing.clear()
         world.start("n0")
@@ -230,7 +233,6 @@ class NewlyExclusiveTests(VerdictCase):
         """The wait survives a restart of the next owner, and ends with a confirmation."""
         world = self.releasing()
         world.cut(["n0"], world.others("n0"))
-        world.run(5)
         self.inject(world, "upgrade n1")
         self.assert_waits(world)
         world["n0"].reboot()
@@ -244,9 +246,9 @@ class NewlyExclusiveTests(VerdictCase):
         world["n0"].hook_time = Uniform(HOOK, HOOK)
         world.change(Method.APPLY, "changed")
         world.run(1.5)
-        world["n1"].freeze()
+        world.cut(["n1"], world.others("n1"))
         world.run(25)
-        world["n1"].thaw()
+        world.heal()
         world.run(8)
         assert_that(hosts(world), equal_to(["n0"]))
         world["n0"].kill()
@@ -298,6 +300,20 @@ class HistoryTests(VerdictCase):
         files = {"more": cluster([[["x", "y", "z"]]]), "fewer": cluster([[["x", "z"]]])}
         world = self.quarantined([["x", "y"]], "y", **files)
         assert_that(self.changes(world, *files), equal_to(["n1", "n0"]))
+
+    def test_drain_survives_missed_revisions(self):
+        """The system gets other resources and then another name, while the node is off."""
+        for missed, expected in ((True, "n1"), (False, "n0")):
+            files = {"data": cluster([["x"]]), "name": cluster([["x"]], ["web"])}
+            world = self.healthy(cluster([["old"]]), **files)
+            world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
+            world.run(2)
+            world["n0"].reboot()
+            world.run(5)
+            self.changes(world, *(files if missed else ["name"]))
+            world.start("n0")
+            world.run(12)
+            assert_that(hosts(world), equal_to([expected]))
 
     def test_failback_wait_resumes(self):
         """The system or the membership is taken from a returned node, and given back."""
