@@ -50,7 +50,10 @@ async def first_revision(
     if len(asked) >= majority(len(servers)):
         revision = first(file, founders)
     else:
-        await _require_all(membership, file, disks, clock, founded=bool(founders))
+        # A node that has lost its state is refused where the founders that it reaches would be.
+        reached = sum(answer.founded for answer in answers.values())
+        founded = bool(founders) or 0 < reached < majority(len(servers))
+        await _require_all(membership, file, disks, clock, founded=founded)
         revision, asked = first(file, disks), [*disks]
     question = ConsensusRequest(0, 0, RequestType.EXAMINE, 1, NO_BALLOT, encode(revision))
     answers = await paxos.ask_each(asked, question)

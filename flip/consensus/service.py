@@ -341,7 +341,7 @@ class ConsensusService:
         if question.matter is RequestType.EXAMINE and not answer.complaints:
             unservable, forecast = await self._host.foresee(decode(question.document))
             answer = replace(answer, unservable=unservable, forecast=forecast)
-        return self._host.annotate(answer)
+        return self._host.annotate(replace(answer, founded=bool(self.founders.disks)))
 
     def _heard(self, change: Change) -> None:
         record = change.record

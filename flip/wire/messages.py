@@ -358,6 +358,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     revision no longer configures. `unservable` answers `RequestType.EXAMINE`. `yields` is true if
     the node leaves the witness to the sender; see `flip.membership.refusals`. `forecast` is the
     detailed answer to `RequestType.EXAMINE`, of which older reviewers read only `unservable`.
+    `founded` is true while a majority may commit the first revision; see `flip.consensus.founders`.
     """
 
     incarnation: Incarnation
@@ -374,6 +375,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     unservable: tuple[Unservable, ...] = ()
     yields: bool = False
     forecast: Forecast | None = None
+    founded: bool = False
 
 
 class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):

@@ -98,6 +98,8 @@ class MajorityTests(FoundersCase):
         world.run(5)
         for id in IDS[:2]:
             self.refused(self.apply, self.file | {"ping_timeout": 1600}, id)
+            error = self.refused(self.reload, id, self.file | {"ping_timeout": 1600})
+            assert_that(error, contains_string("needs a majority"))
 
     def test_replaced_host_with_another_file(self):
         """It follows the majority."""
