@@ -68,7 +68,8 @@ def _membership(node: NodeParts) -> Iterator[Alarm]:
 
 def _releases(node: NodeParts) -> Iterator[Alarm]:
     for (name, datum), error in node.reconciler.orphaned.errors.items():
-        yield _release_failed(name, datum, f"left over from an earlier configuration; {error}")
+        cause = f"left over from an earlier configuration; {error}"
+        yield _release_failed(name, datum, cause, "it may still be active here")
     for name, reconciler in node.reconciler.systems.items():
         permit = node.grants.rights.get(name)
         threshold = RELEASE_FAILURES if permit is None else 1
@@ -78,11 +79,11 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
             if permit is not None and permit.lapsed(datum):
                 yield _lease_expired(name, datum, holding.error)
             elif holding.phase is Phase.RELEASING:
-                yield _release_failed(name, datum, holding.error)
+                yield _release_failed(name, datum, holding.error, "no other node can acquire it")
 
 
-def _release_failed(system: str, datum: str, error: str | None) -> Alarm:
-    message = f"{system}: {datum} cannot be released, so no other node can acquire it ({error})"
+def _release_failed(system: str, datum: str, error: str | None, consequence: str) -> Alarm:
+    message = f"{system}: {datum} cannot be released, so {consequence} ({error})"
     action = f"Fix the down hook, or stop the resource and run {_force(system, datum)}"
     return Alarm(AlarmCode.RELEASE_FAILED, message, f"{system}/{datum}", system, action)
 
