@@ -23,6 +23,7 @@ from twisted.internet.protocol import ClientCreator, connectionDone
 from twisted.python.failure import Failure
 
 from flip.errors import RevokedKeyPacket, SyncFailed, UnknownSender, WireError
+from flip.membership.port import MarkingConnector
 from flip.membership.sync import LAST, Address, SyncProtocol
 from flip.wire.messages import (
     Ballot,
@@ -111,7 +112,7 @@ def _reports_revocation(frame: bytes) -> bool:
 
 
 def _connect(reactor: Any, seal: Seal, address: Address, pause: float) -> Deferred[_Inquiry]:
-    creator = ClientCreator(reactor, _Inquiry, reactor, seal, pause)
+    creator = ClientCreator(MarkingConnector(reactor), _Inquiry, reactor, seal, pause)
     connected: Deferred[_Inquiry] = creator.connectTCP(*address)
     return connected
 

@@ -208,3 +208,19 @@ def listen_tcp(reactor: Any, port: int, factory: Factory, interface: str) -> ILi
     listening.startListening()
     mark(listening.socket)
     return listening
+
+
+class MarkingConnector:
+    """A reactor for `ClientCreator` whose connections are marked CS6 from their first packet."""
+
+    def __init__(self, reactor: Any) -> None:
+        self._reactor = reactor
+        self.callLater = reactor.callLater
+
+    def connectTCP(self, *arguments: Any, **options: Any) -> Any:
+        """Create the socket and mark it; Twisted connects it in the next iteration."""
+        connector = self._reactor.connectTCP(*arguments, **options)
+        handle = getattr(getattr(connector, "transport", None), "socket", None)
+        if isinstance(handle, socket.socket):  # simulated networks have no socket
+            mark(handle)
+        return connector

@@ -30,7 +30,7 @@ from flip.errors import (
     WireError,
 )
 from flip.log import Logger
-from flip.membership.port import mark
+from flip.membership.port import MarkingConnector, mark
 from flip.membership.roster import Roster
 from flip.wire.messages import (
     ConsensusRequest,
@@ -236,7 +236,9 @@ class Sync(Factory):
             raise SyncFailed(f"({peer} is not in this node's active configuration)")
         host, port = address
         # Not an endpoint, because importing those loads pyOpenSSL.
-        creator = ClientCreator(self._reactor, SyncProtocol, self._clock, self._seal)
+        creator = ClientCreator(
+            MarkingConnector(self._reactor), SyncProtocol, self._clock, self._seal
+        )
         protocol: SyncProtocol = await creator.connectTCP(host, port, timeout=TIME_LIMIT)
         protocol.send(peer, message)
         sender, answer = await protocol.message

@@ -55,8 +55,7 @@ while time.monotonic() < until:
     payload = packet[(packet[0] & 15) * 4:]
     flags = payload[13] if protocol == 6 else 0
     outgoing = address[1] == 0x0800 and address[2] == socket.PACKET_OUTGOING
-    opens, resets = flags & 18 == 2, flags & 4
-    if outgoing and not opens and not resets:  # a SYN comes before us, a RST may have no socket
+    if outgoing and not flags & 4:  # a RST may have no socket
         seen.add((protocol, tos))
         if wanted and wanted <= seen:
             wanted, until = None, time.monotonic() + 2  # is there anything else?
