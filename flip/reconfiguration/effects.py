@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
+from ipaddress import ip_address, ip_network
 from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.config import Config, System
 from flip.config.resources import exclusive_slots, resource_of, slots
+from flip.config.route_syntax import MAIN, REJECTS
 from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
 from flip.log import few
@@ -106,8 +108,25 @@ def partitions(change: Proposal) -> Iterator[str]:
             f"{system}: {datum} has the address of the server {id}, which its owner could no longer"
             " reach; use a different address"
         )
+    rejected = _rejected_servers(change.final) - _rejected_servers(change.before)
+    for system, to, id in sorted(rejected)[:LISTED]:
+        yield f"{system}: the route to {to} could keep its owner from reaching the server {id}"
     if loses_quorum(change):
         yield f"quorum: {change.settled.quorum} cannot be reached with the nodes that are running"
+
+
+def _rejected_servers(config: Config) -> set[tuple[str, str, str]]:
+    """Return the system, destination and server of each route that discards a server's traffic."""
+    return {
+        (name, route.words["to"], id)
+        for name, system in config.systems.items()
+        for route in (system.addressing.companions if system.addressing else ())
+        if route.setting == "routes" and route.words.get("kind") in REJECTS
+        # A default route does not override the one to the servers' subnet.
+        if route.words["table"] == MAIN and (network := ip_network(route.words["to"])).prefixlen
+        for id, server in config.servers.items()
+        if ip_address(server.ip) in network
+    }
 
 
 def _server_addresses(config: Config) -> set[tuple[str, str, str]]:

@@ -218,6 +218,20 @@ class PlacementTests(PredictionCase):
         self.assert_refused(alone, "n1: its alive hook is failing")
         assert_that(self.preview(with_data(alone, ["a", "c"]))["refusals"], empty())
 
+    def test_route_that_discards_a_server(self):
+        self.running(addresses())
+
+        def routed(route):
+            return with_system(self.file, config={"interface": "eth0", "routes": [route]})
+
+        self.assert_refused(routed("blackhole 10.0.0.0/25"), "from reaching the server n1")
+        for route in (
+            "blackhole 10.0.1.0/24",
+            "blackhole default",
+            "blackhole 10.0.0.0/25 table 7",
+        ):
+            assert_that(self.apply(routed(route), dry=True)["refusals"], empty(), route)
+
     def test_server_address_as_a_vip(self):
         """Other hooks may do anything with it, and an existing one blocks no change."""
         self.running(addresses())
