@@ -39,6 +39,8 @@ BACKOFF = 1.0  # maximum seconds to wait after two nodes have announced a restar
 QUICKEST = 1.0  # seconds that a node is assumed to be away at least
 POLL = 0.02  # seconds
 
+StartupCheck = Callable[[], Awaitable[Callable[[], bool] | None]]
+
 
 class GracefulRestart:
     """Brings a node into a state in which it can exit without releasing its resources.
@@ -67,6 +69,7 @@ class GracefulRestart:
             membership, reconciler, state_hooks, journal, notify_scripts
         )
         self._vacated: frozenset[str] = frozenset()
+        self._edited: Callable[[], bool] | None = None  # whether the last check is outdated
         self._why: str | None = None  # no resource can stay
         self._began = self._limit = self._announced = self._idle_since = 0.0
         self._away = QUICKEST  # the expected seconds between the two runs
@@ -83,13 +86,11 @@ class GracefulRestart:
         """The end of the announced grace period, if the node keeps its resources."""
         return self._announced + RESTART_GRACE if self.stage is Stage.KEEPING else None
 
-    async def prepare(
-        self, check: Callable[[], Awaitable[object]] = lambda: succeed(None)
-    ) -> str | None:
+    async def prepare(self, check: StartupCheck = lambda: succeed(None)) -> str | None:
         """Announce the restart to the peers. The caller must then stop the node.
 
         :param check: raises `CannotRestart` if the next run could not start. It is called again
-            after a configuration change.
+            after a configuration change, or if the function that it may return is true at the end.
         :returns: None on success, or the reason why the node must hand over everything instead.
         :raises CannotRestart: the restart is refused, and the node continues as before; or the
             node is already restarting, or is stopping.
@@ -109,6 +110,8 @@ class GracefulRestart:
                 inputs = self._inputs
                 result = await steps[self.stage]()
                 if result is not None and inputs == self._inputs:  # or it is outdated
+                    if advance(self.stage, result).replaces and self._edited and self._edited():
+                        result = Input.RECONFIGURED
                     self._refuse_losses(result)
                     self._feed(result)
         except Exception:
@@ -198,9 +201,9 @@ class GracefulRestart:
                 " interruption and restart the service, for example with 'systemctl restart flip'."
             )
 
-    async def _check(self, check: Callable[[], Awaitable[object]]) -> Input:
+    async def _check(self, check: StartupCheck) -> Input:
         began = self._clock.seconds()
-        await check()
+        self._edited = await check()
         self._began = self._clock.seconds()
         self._limit = self._began + PREPARE_LIMIT
         self._away = max(QUICKEST, self._began - began)  # the check loads what a start loads

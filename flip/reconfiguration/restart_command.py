@@ -23,6 +23,7 @@ from flip.log import Logger
 from flip.monitoring.parts import NodeParts
 from flip.process.output import print_error
 from flip.process.predecessor import DESCRIPTION, Predecessor
+from flip.reconciler.restart import StartupCheck
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.witness_change import witness_obstacle
 from flip.wire.claims import Phase
@@ -62,7 +63,7 @@ class ProcessRestart:
     def __init__(
         self,
         running: Callable[[], NodeParts],
-        prepare: Callable[[Callable[[], Awaitable[object]]], Awaitable[str | None]],
+        prepare: Callable[[StartupCheck], Awaitable[str | None]],
         replace: Callable[[], None],
         in_thread: Callable[..., Deferred[Any]],
         unsupported: str | None,
@@ -81,9 +82,10 @@ class ProcessRestart:
             raise CannotRestart(f"{self._unsupported}. Stop it and start it again instead.")
         version, control = "", Path()
 
-        async def check() -> None:
+        async def check() -> Callable[[], bool]:
             nonlocal version, control
             config = self._running().config
+            checked = _stamps(config)
             serves = served_systems(self._running().reconciler.claims())
             me = Predecessor(os.getpid(), str(config.state_dir), tuple(sys.orig_argv), True, serves)
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
@@ -91,6 +93,7 @@ class ProcessRestart:
             witness = await self._in_thread(_next_witness, config)
             if witness is not None and (reason := witness_obstacle(self._running(), witness)):
                 raise CannotRestart(f"Its file changes the witness, but {reason}.")
+            return lambda: _stamps(config) != checked
 
         handover = await self._prepare(check)
         how = f"keeping its resources for up to {RESTART_GRACE:.0f} s"
@@ -107,6 +110,16 @@ def served_systems(claims: Mapping[str, Mapping[str, Phase]]) -> tuple[str, ...]
     """Return the systems in which a node holds or is acquiring a data point."""
     serving = {Phase.HELD, Phase.TAKING}
     return tuple(name for name, own in claims.items() if not serving.isdisjoint(own.values()))
+
+
+def _stamps(config: Config) -> list[object]:
+    """Return what changes when the configuration file or the key file is written."""
+    found: list[object] = []
+    for path in filter(None, (config.path, config.key_file)):
+        with suppress(OSError):
+            status = path.stat()
+            found.append((status.st_ino, status.st_size, status.st_ctime_ns))
+    return found
 
 
 def _next_paths(config: Config) -> tuple[Path, Path]:

@@ -388,6 +388,19 @@ class RefusalTests(RestartTestCase):
         world["flip1"].failing.clear()
         self.await_holdings(world, ALL_ACTIVE)
 
+    def test_edited_file(self):
+        """A file that was written after the check is checked again."""
+        self.begin()
+        checks = []
+
+        async def check():
+            checks.append(self.world.now)
+            if checks[1:]:
+                raise CannotRestart("It cannot start.")
+            return lambda: True
+
+        self.refused(self.prepare("flip1", check), "cannot start")
+
     def test_changed_configuration(self):
         """The check is repeated, and the system that was vacated comes back."""
         world, checks = self.begin(exclusive=True), []

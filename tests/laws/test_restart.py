@@ -50,6 +50,8 @@ def generate(seed):
             system |= {"on_acquire": "acquired", "on_release": "released"}
     state = state._replace(faults=(*state.faults, *troubles(rng, state)))
     change = changes.generate(rng, state.file) if rng.random() < 0.2 else None
+    if change is not None and change.setting == "servers.ip":
+        change = None  # the host lacks that address, so the real startup check would refuse
     ids = sorted(state.file["servers"])
     return Case(state, change, rng.uniform(0, 2), rng.sample(ids, rng.choice([1, 1, 1, len(ids)])))
 
@@ -242,6 +244,8 @@ def differences(usual, twin, pending, late, end, exempt):
         # An alarm is recorded up to a few seconds after it begins.
         due = any(one.startswith(code) and one.endswith(id) for _, one in usual.facts[-1])
         follows = "address-conflict" in (kind, code) and exempt
+        # A node that exits right after a release does not learn that it was a move.
+        follows = follows or (kind == "released" and (system, f"taken  on {id}") in usual.events)
         if system not in exempt and not (kind == "alarm" and due) and not follows:
             yield f"an additional event: {system} {event}"
     for id, deadline, function in sorted(pending & usual.timers):

@@ -35,7 +35,7 @@ class TicketTests(SynchronousTestCase):
 
 class ReleasedSignatureTests(SynchronousTestCase):
     def test_check_comes_first(self):
-        config = SimpleNamespace(path="file", id="a", state_dir="state")
+        config = SimpleNamespace(path=Path("file"), key_file=None, id="a", state_dir="state")
         parts = SimpleNamespace(config=config, reconciler=SimpleNamespace(claims=dict))
         command = restart_command.RestartCommand(
             lambda: parts, self.fail, self.fail, lambda *call: fail(CannotRestart()), None
