@@ -255,8 +255,8 @@ def _grants_are_old(self: Voter, config: Config, store: Journal, **kw: Any) -> N
 _silence_begins = VoterHoldDown.__init__
 
 
-def _never_silent(self: VoterHoldDown, config: Config, clock: Any, journal: Journal) -> None:
-    _silence_begins(self, config, clock, journal)
+def _never_silent(self: VoterHoldDown, config: Config, clock: Any, *others: Any) -> None:
+    _silence_begins(self, config, clock, *others)
     self._seconds, self.until = 0.0, clock.seconds()
 
 

@@ -91,7 +91,7 @@ class FollowingTests(ClusterTestCase):
         assert_that(played.recovery < 5, str(played))
 
     def test_left_from_before(self) -> None:
-        """What was begun before a system became exclusive is no broken promise."""
+        """A holder that dies while its system becomes exclusive gets no second owner."""
         world = self.cluster(larger(3, 3))
         world.start()
         world.run(5)
@@ -99,7 +99,7 @@ class FollowingTests(ClusterTestCase):
         world["n0"].kill()
         world.run(20)
         assert_that(holdings(world)["n0"], equal_to({"d0"}))
-        assert_that("d0" in holdings(world)["n1"] | holdings(world)["n2"], equal_to(True))
+        assert_that("d0" in holdings(world)["n1"] | holdings(world)["n2"], equal_to(False))
 
     def test_left_by_an_earlier_life(self) -> None:
         """A node that starts with a file without a system lets go of what is left, unjudged."""
