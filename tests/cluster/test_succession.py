@@ -232,8 +232,11 @@ class NewlyExclusiveTests(VerdictCase):
     def test_holder_is_cut_off(self):
         """The wait survives a restart of the next owner, and ends with a confirmation."""
         world = self.releasing()
-        world.cut(["n0"], world.others("n0"))
+        previous = world["n1"].running_node
         self.inject(world, "upgrade n1")
+        world.run_until(lambda: world["n1"].node not in (None, previous), 20)
+        world.run(3)
+        world.cut(["n0"], world.others("n0"))
         self.assert_waits(world)
         world["n0"].reboot()
         world["n2"].running_node.parts.membership.confirm_down(["n0"])
