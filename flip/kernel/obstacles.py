@@ -41,7 +41,7 @@ def _of_interface(table: Table, name: str, macvlan: Macvlan | None, version: int
         return None
     if not supports_ipv6(parent):
         return f"{parent} has no IPv6; the kernel lacks it, or the MTU is below 1280"
-    # A macvlan that is absent or has lost IPv6 is created anew, with the default settings.
+    # A macvlan that is absent or has lost IPv6 is re-created with the default settings.
     conf = name if macvlan is None else "default"
     if disables_ipv6(conf) and (name not in table.links or disables_ipv6(name)):
         return f"IPv6 is disabled by the sysctl net.ipv6.conf.{conf}.disable_ipv6"

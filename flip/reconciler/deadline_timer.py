@@ -1,4 +1,4 @@
-"""A timer for a deadline that a state machine derives anew after each input."""
+"""A timer for a deadline that a state machine recomputes after each input."""
 
 from __future__ import annotations
 
