@@ -110,10 +110,10 @@ class Attempts:
         results = await running.addErrback(lambda failure: [_failed(failure)] * len(calls))
         seconds, ends = self._clock.seconds() - began, []
         for call, job, before, result in zip(calls, jobs, untouched, results, strict=True):
-            event, datum, holding = job
+            event, _, holding = job
             error = self._note(call, holding, result, seconds)
             if event == "alive":
-                ends.append(self._after_alive(datum, holding, error, before))
+                ends.append(self._after_alive(call, holding, error, before))
             else:
                 ends.append(self._after_down(holding, error))
         return ends
@@ -121,8 +121,8 @@ class Attempts:
     async def alive(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `alive`."""
         untouched = holding.started, holding.begun
-        error = await self._run(self._begin(datum, holding), holding)
-        return self._after_alive(datum, holding, error, untouched)
+        call = self._begin(datum, holding)
+        return self._after_alive(call, holding, await self._run(call, holding), untouched)
 
     def _begin(self, datum: str, holding: Holding) -> HookCall:
         """Prepare an `alive` call, and register the matching `down` call with the permit."""
@@ -140,7 +140,11 @@ class Attempts:
         return call
 
     def _after_alive(
-        self, datum: str, holding: Holding, error: HookFailed | None, untouched: tuple[bool, bool]
+        self,
+        call: HookCall,
+        holding: Holding,
+        error: HookFailed | None,
+        untouched: tuple[bool, bool],
     ) -> AttemptResult:
         if error is None:
             return AttemptResult.HELD
@@ -151,11 +155,22 @@ class Attempts:
         elif error.clean and holding.phase is Phase.TAKING:
             holding.started, holding.begun = untouched
         holding.again = holding.again or holding.phase is Phase.HELD
+        if self._is_obsolete(call):
+            holding.reset_backoff()
+            return AttemptResult.UNDECIDED
         tried_enough = holding.failures >= self._quarantine.attempts
         # A hook that was withheld, or killed because its lease expired, is not at fault.
-        if tried_enough and not (error.refused or self._permit.lapsed(datum)):
-            self._quarantine.gave_up(datum, f"alive: {error.details}")
+        if tried_enough and not (error.refused or self._permit.lapsed(call.datum)):
+            self._quarantine.gave_up(call.datum, f"alive: {error.details}")
         return AttemptResult.FAILED
+
+    def _is_obsolete(self, call: HookCall) -> bool:
+        """Return whether a change since an `alive` began may have removed a cause of failure."""
+        table = self._resource_table
+        if call.datum not in table.system.points:
+            return True
+        now = table.alive(call.datum)
+        return now != call._replace(timeout=min(call.timeout, now.timeout), undo=None)
 
     async def down(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `down`."""
