@@ -255,7 +255,8 @@ def _describe(answer: dict[str, Any]) -> None:
     for line in releases:
         print(escape_line(line))
     for name in answer.get("uncertain", ()):
-        print(f"{escape_line(name)}: the owners may differ; they depend on timing or a silent node")
+        causes = "timing, a silent node or a hook that has failed"
+        print(f"{escape_line(name)}: the owners may differ; they depend on {causes}")
     if not answer["moves"] and not releases:
         print("No data point moves.")
 

@@ -77,6 +77,21 @@ def replicates(id: str, state: EligibilityState, penalty: int, chosen: Candidate
     return id in chosen.servers and chosen.way is not PlacementMode.STAY
 
 
+def keeps_replica(
+    state: EligibilityState, chosen: Candidates, peers: Mapping[str, Phase | None], *, claimed: bool
+) -> bool:
+    """Return whether a node that `replicates` excludes should hold a data point nevertheless.
+
+    A demoted node keeps its copy until a candidate holds one.
+
+    :param peers: the other nodes' claims on the data point.
+    :param claimed: whether the node itself claims it.
+    """
+    if state is EligibilityState.FIT:
+        return claimed and not any(peers.get(id) is Phase.HELD for id in chosen.servers)
+    return chosen.way is PlacementMode.STAY and (claimed or not peers)
+
+
 def least_penalized(servers: Collection[str], penalties: Mapping[str, int]) -> frozenset[str]:
     """Return the servers that share the lowest penalty."""
     lowest = min((penalties.get(id, 0) for id in servers), default=0)

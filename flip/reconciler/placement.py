@@ -11,7 +11,14 @@ from flip.allocation.preferences import wishes
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config
 from flip.log import LISTED, Logger
-from flip.reconciler.candidates import Candidates, PlacementMode, deal, replicates, stay
+from flip.reconciler.candidates import (
+    Candidates,
+    PlacementMode,
+    deal,
+    keeps_replica,
+    replicates,
+    stay,
+)
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.resource_table import ResourceTable
@@ -171,35 +178,21 @@ class SystemPlacement:
             self._assign(owners)
 
     def _place_replicated(self) -> None:
-        """Place a replicated system: this node wants every data point unless it is excluded.
-
-        A demoted node keeps its copy until a candidate holds one.
-        """
-        name, data = self._system.name, frozenset(self._system.data)
-        state = self._cluster_view.standings(name).get(self._me, EligibilityState.FIT)
-        if replicates(self._me, state, self._cluster_view.penalty(self._me, name), self.candidates):
-            own = data
-        elif state is EligibilityState.FIT:
-            own = frozenset(
-                datum for datum in self._resource_table.claims() if not self._replaced(datum)
-            )
-        elif self.candidates.way is PlacementMode.STAY:
-            mine = self._resource_table.claims()
-            own = frozenset(
-                datum
-                for datum in data
-                if datum in mine or not self._cluster_view.claims(name, datum)
-            )
+        """Place a replicated system: this node wants every data point unless it is excluded."""
+        name, data, view = self._system.name, self._system.data, self._cluster_view
+        state = view.standings(name).get(self._me, EligibilityState.FIT)
+        if replicates(self._me, state, view.penalty(self._me, name), self.candidates):
+            own = frozenset(data)
         else:
-            own = frozenset()
+            mine, chosen = self._resource_table.claims(), self.candidates
+            own = frozenset(
+                one
+                for one in (data if chosen.way is PlacementMode.STAY else mine)
+                if one in self._system.points
+                and keeps_replica(state, chosen, view.claims(name, one), claimed=one in mine)
+            )
         if own != self.wanted:
             self.wanted = own
-
-    def _replaced(self, datum: str) -> bool:
-        """Return whether a candidate holds a data point, or it is no longer configured."""
-        claims = self._cluster_view.claims(self._system.name, datum)
-        held = any(claims.get(id) is Phase.HELD for id in self.candidates.servers)
-        return held or datum not in self._system.points
 
     def _assign(self, owners: dict[str, str]) -> None:
         before, self.owners = self.owners, owners

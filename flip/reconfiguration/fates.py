@@ -17,6 +17,7 @@ from flip.reconciler.candidates import (
     PlacementMode,
     candidates,
     deal,
+    keeps_replica,
     replicates,
     stay,
 )
@@ -42,7 +43,7 @@ class Fate(NamedTuple):
     """The placement of a system once the cluster is at rest after a change.
 
     :ivar detours: the data points, with their holders, that an intermediate placement may move.
-    :ivar certain: whether `owners` is independent of timing and of nodes that sent no forecast.
+    :ivar certain: whether `owners` is independent of timing, silent nodes and failed hooks.
     :ivar unserved: the data points that no node would serve, each with the reason.
     """
 
@@ -136,6 +137,7 @@ class _Rehearsal:
         owners = self._place(health)
         while (id := self._quarantined(owners, health)) is not None:
             detours.update(self._displaced(owners))
+            certain = certain and not any(one.presumed for one in self._outlooks[id].obstacles)
             health[id] = health[id]._replace(state=EligibilityState.FAILING)
             owners = self._place(health)
         acquired = {
@@ -145,7 +147,8 @@ class _Rehearsal:
         reasons = ((one, self._outage(one, owners.get(one, ()), health)) for one in self._kept)
         unserved = {datum: why for datum, why in reasons if why}
         if self._candidates(health).way is PlacementMode.STAY:
-            unserved = dict(self._stranded(interim)) | unserved
+            vacated = self._place(health, vacant={datum for datum, _ in detours})
+            unserved = dict(self._stranded([*interim, vacated])) | unserved
         # After a timeout, the node's quarantine races with the lease watchdog's longer attempts.
         certain = certain and not (self._system.exclusive and self._slow and unserved)
         return Fate(acquired, frozenset(detours), certain, unserved)
@@ -241,8 +244,11 @@ class _Rehearsal:
         demotions = {id: one.penalty for id, one in health.items()}
         return candidates(_standings(health), self._system.all_unfit, demotions)
 
-    def _place(self, health: Mapping[str, NodeHealth]) -> Owners:
-        """Return the nodes that hold or try to acquire each data point."""
+    def _place(self, health: Mapping[str, NodeHealth], vacant: Collection[str] = ()) -> Owners:
+        """Return the nodes that hold or try to acquire each data point.
+
+        :param vacant: data points of a single-owner system that have been released meanwhile.
+        """
         chosen, data = self._candidates(health), self._system.data
         if not chosen.servers and not chosen.releases:
             return self._kept
@@ -253,7 +259,7 @@ class _Rehearsal:
             return deal(self._topology, data, self._servers, eligible, self._wishes)
 
         def claims(datum: str) -> dict[str, Phase]:
-            return dict.fromkeys(self._kept[datum], Phase.HELD)
+            return {} if datum in vacant else dict.fromkeys(self._kept[datum], Phase.HELD)
 
         if chosen.way is PlacementMode.STAY:
             owners = stay(data, self._servers, _standings(health), claims, dealt)
@@ -263,12 +269,17 @@ class _Rehearsal:
 
     def _replicas(self, health: Mapping[str, NodeHealth], chosen: Candidates) -> Owners:
         wanting = tuple(id for id, one in health.items() if replicates(id, *one, chosen))
-        if chosen.way is not PlacementMode.STAY:
-            return dict.fromkeys(self._system.data, wanting)
-        return {
-            datum: tuple(id for id in health if id in wanting or id in ids or not ids)
-            for datum, ids in self._kept.items()
-        }
+
+        def owners(datum: str, kept: tuple[str, ...]) -> Iterator[str]:
+            # While no node is healthy, each acquires a vacant data point before it sees a claim.
+            acquiring = () if chosen.way is PlacementMode.STAY else wanting
+            holders = (*kept, *(id for id in acquiring if not self._fails(id, datum)))
+            for id, own in health.items():
+                peers = {one: Phase.HELD for one in holders if one != id}
+                if id in wanting or keeps_replica(own.state, chosen, peers, claimed=id in kept):
+                    yield id
+
+        return {datum: tuple(owners(datum, kept)) for datum, kept in self._kept.items()}
 
     def _quarantined(self, owners: Owners, health: Mapping[str, NodeHealth]) -> str | None:
         """Return a node that fails to acquire a data point, and leaves it to a peer (R3)."""

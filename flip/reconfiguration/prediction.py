@@ -45,7 +45,7 @@ class Prediction(NamedTuple):
 
     :ivar moves: from the present owners to those once the cluster is at rest again.
     :ivar outages: the reasons why resources that are served now would not be.
-    :ivar uncertain: the systems whose `moves` depend on timing, or on a node that did not answer.
+    :ivar uncertain: the systems whose `moves` depend on timing, a silent node or a failed hook.
     """
 
     moves: list[Move]

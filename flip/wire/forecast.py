@@ -12,11 +12,13 @@ class Impediment(NamedTuple):
 
     :ivar fails: true if acquiring them fails, which does not affect those that the host keeps.
         Otherwise the host holds them, but they do not work.
+    :ivar presumed: true if only an earlier failure suggests it, whose cause may have been repaired.
     """
 
     reason: str
     data: tuple[str, ...]
     fails: bool
+    presumed: bool = False
 
 
 class Outlook(msgspec.Struct, array_like=True, frozen=True):

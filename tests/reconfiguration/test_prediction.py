@@ -166,6 +166,52 @@ class PlacementTests(PredictionCase):
             machine.ailing.fails.add("ip")
         self.assert_refused(with_system(self.file, check=CHECK), "it may stay on n1")
 
+    def test_race_through_a_vacancy(self):
+        """What is released while nodes notice one after the other is placed among all of them."""
+        world = self.running(with_system(larger(3, 1), alive_attempts=1))
+        world["n1"].failing.add(("alive", "d0"))
+        self.apply(file := with_system(self.file, order=["n1"]))
+        world.run(3)
+        for machine in world.machines.values():
+            machine.ailing.fails.add("ip")
+        self.assert_refused(with_system(file, check=CHECK), "it may stay on n1")
+
+    def test_demoted_replica_without_a_replacement(self):
+        minor = CHECK | {"name": "minor", "penalty": 10}
+        world = self.running(with_system(larger(2, 1), type="replicate", check=[minor]))
+        world["n1"].failing.add(("alive", "d0"))
+        self.restart("n1")
+        world["n0"].ailing.fails.add("ip/minor")
+        world.run(3)
+        answer = self.preview(with_system(self.file, delay=0))
+        assert_that(answer, has_entries(refusals=[], moves=[], releases=[]))
+
+    def test_end_of_a_quarantine(self):
+        """Only an attempt shows whether the hook has been repaired."""
+        world = self.running(with_system(larger(3, 1), alive_attempts=1))
+        world["n1"].failing.add(("alive", "d0"))
+        self.apply(file := with_system(self.file, order=["n1"]))
+        world.run(3)
+        assert_that(self.preview(with_system(file, delay=0))["uncertain"], empty())
+        answer = self.preview(with_system(file, hook_timeout=20000))
+        assert_that(answer["uncertain"], equal_to(["ip"]))
+
+    def test_failure_of_a_replaced_hook(self):
+        """An `alive` that was already running says nothing about the new configuration."""
+        for change in ({"alive": "other"}, {"config": {"new": 1}}, {"hook_timeout": 20000}):
+            world = self.running(with_system(larger(3, 1), alive_attempts=1))
+            world["n1"].hook_time = Uniform(9, 9)
+            world["n1"].failing.add(("alive", "d0"))
+            self.apply(with_system(self.file, order=["n1"]))
+            self.apply(with_system(self.file, order=["n1"], **change))
+            holding = self.node("n1").parts.reconciler.systems["ip"].holdings["d0"]
+            world.run_until(lambda one=holding: one.running == "alive", 1)
+            world["n1"].hook_time = Uniform(1, 1)
+            world.run_until(lambda one=holding: one.error is not None or one.running != "alive", 9)
+            world["n1"].failing.clear()
+            world.run(4)
+            self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()}, 1)
+
     def test_only_a_quarantined_node_remains(self):
         world = self.running(with_system(larger(3, 1), alive_attempts=1))
         world["n1"].failing.add(("alive", "d0"))
