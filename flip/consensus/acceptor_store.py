@@ -31,6 +31,8 @@ class AcceptorState(msgspec.Struct, frozen=True):
     :ivar base: the cluster-wide settings of this node's file when it last accepted that file, as
         JSON; empty if they are unknown.
     :ivar base_revision: the latest revision whose change is reflected in `base`.
+    :ivar reloaded: if `base` has followed the file without a reload, the settings that the node had
+        loaded until then, as JSON; otherwise empty.
     :ivar promised: the highest ballot promised for the next revision.
     :ivar accepted: the ballot with which `proposal` was accepted as the next revision, if any.
     :ivar founders: before the first revision, the storage identity of each node that ran the file
@@ -51,6 +53,7 @@ class AcceptorState(msgspec.Struct, frozen=True):
     founders: dict[str, str] = {}
     founded: str = ""
     precedence: int = 0
+    reloaded: bytes = b""
 
 
 class AcceptorStore:

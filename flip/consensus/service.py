@@ -191,14 +191,16 @@ class ConsensusService:
         """A snapshot of the node's consensus state."""
         return self._acceptor_store.page
 
-    def accept(self, file: Values, precedence: int = 0) -> Deferred[None]:
+    def accept(self, file: Values, precedence: int = 0, reloaded: bytes = b"") -> Deferred[None]:
         """Make cluster-wide settings the base; fires when that is durable or has failed.
 
         :param precedence: raises `AcceptorState.precedence`.
+        :param reloaded: see `AcceptorState.reloaded`.
         """
         return self._acceptor_store.write(
             base=encode(file),
             base_revision=reflected(self.page, file),
+            reloaded=reloaded,
             own_file="",
             precedence=max(precedence, self.page.precedence),
         ).addErrback(unwritten)

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
+import msgspec
+
 from flip.config.canonical import equivalent
 from flip.config.change_rules import differences, own_obstacles
 from flip.config.locations import place
@@ -80,12 +82,12 @@ class FileEdits:
                 if report:
                     raise PartlyReloaded(str(error)) from error
                 raise
-        if not consensus.number:
+        if not consensus.number or consensus.page.reloaded:
             await consensus.accept(wanted)
         return [*report, *(change for change in local if change not in report)]
 
     async def _refuse_undone(self, loaded: Values, wanted: Values) -> None:
-        """Raise `EditConflict` if the cluster has undone an edit since the last start or reload.
+        """Raise `EditConflict` if the cluster has undone an edit since the last reload.
 
         The base follows a file whose edits a peer has committed, so it no longer shows them.
         """
@@ -233,6 +235,8 @@ def edited(
 def _undone(loaded: Values, wanted: Values, page: AcceptorState) -> tuple[MergeConflict, ...]:
     """Return the edits since `loaded` that the base has absorbed and the cluster has given up."""
     base, withdrawn = base_of(page), withdrawn_since_base(page)
+    if page.reloaded:  # a restart has perhaps loaded the file since
+        loaded = msgspec.json.decode(page.reloaded, type=dict)
     if base is None or not withdrawn or not all("cluster" in one for one in (loaded, base, wanted)):
         return ()
     if equivalent(loaded, base):

@@ -10,7 +10,7 @@ from twisted.internet.interfaces import IDelayedCall
 from flip.alarms import AlarmCode
 from flip.consensus import older_nodes
 from flip.consensus.base import legacy_base
-from flip.consensus.revision import Values, fingerprint, local, shared
+from flip.consensus.revision import Values, encode, fingerprint, local, shared
 from flip.consensus.service import ConsensusService
 from flip.errors import ConfigError, EditConflict, FlipError, NoFirstRevision, NoMajority
 from flip.exclusive.lease import majority
@@ -159,7 +159,8 @@ class FileWatch:
             if not (self._running().membership.settled and consensus.acceptor_set.is_latest()):
                 self._schedule(PAUSE)
                 return True
-            await consensus.accept(shared(file))
+            unloaded = b"" if started_with_it else encode(shared(loaded.file))
+            await consensus.accept(shared(file), reloaded=consensus.page.reloaded or unloaded)
         # Without a base, the file of an earlier revision is taken to be merely outdated.
         if not found.outstanding or (found.is_earlier and not self._reason):
             if self._requested and local(file) != local(loaded.file):

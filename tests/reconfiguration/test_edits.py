@@ -195,6 +195,17 @@ class UndoneTests(ReconfigurationCase):
         self.apply(edited)
         self.reload("n2")
 
+    def test_restart_before_the_late_reload(self):
+        """A restart does not count as the reload; a reload before the rollback does."""
+        world = self.running()
+        edited = world["n1"].file = world["n2"].file = with_data(self.file, *MORE)
+        self.reload("n0", edited)
+        self.reload("n2")
+        self.apply(self.file, force=True)
+        self.restart("n1")
+        assert_that(self.refused(self.reload, "n1"), contains_string("has undone"))
+        assert_that(self.reload("n2"), contains_string("is behind"))
+
     def test_long_ago_and_while_away(self):
         """The node has seen neither revision, and the history no longer has them."""
         world = self.running()
