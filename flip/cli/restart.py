@@ -57,6 +57,8 @@ def run(args: argparse.Namespace) -> int:
         return UNSUPPORTED
     if answer["handover"] is not None:
         print(f"Handing over the resources, because {answer['handover']}.", flush=True)
+    # The announcement shows whether the node has just been isolated.
+    was_ready = was_ready and answer.get("in_touch", True)
     sockets = list(dict.fromkeys((socket, Path(answer.get("control", socket)))))
     status = _await_next_run(sockets, answer["boot"], ready=was_ready)
     if status is None:
@@ -70,6 +72,8 @@ def run(args: argparse.Namespace) -> int:
         )
     else:
         print(f"{status['id']} was restarted, and runs flip {status['version']}.")
+        if answer.get("in_touch") is False:
+            print("It had no quorum before the restart; see 'flip status'.")
         return 0
     print(f"The node {problem}. Check its log and 'flip status'.", file=sys.stderr)
     return FAILED
