@@ -149,6 +149,8 @@ class Daemon(MultiService):
             self._replace,
             self._in_thread,
             no_restart,
+            disk,
+            acceptor_store,
         )
         config_commands = ConfigCommands(lambda: self.node.parts, reload, history.keys)
         self._file = FileWatch(lambda: self.node.parts, reload, config_commands)

@@ -9,11 +9,12 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from flip.consensus.revision import file_digest
+from flip.journal import disk
 from flip.journal.grant_store import Elsewhere, GroupCommit
 from flip.log import Logger
 from flip.wire.messages import Ballot
 
-AGREEMENT = "agreement.json"  # the file name in the state directory
+AGREEMENT = disk.AGREEMENT
 CHECKSUM = "checksum"
 NO_BALLOT = Ballot(0, 0, "")
 

@@ -13,7 +13,7 @@ from flip.errors import StateDirectoryInUse
 from flip.journal import wal
 
 BUSY_TIMEOUT = 0.1  # seconds for which another SQLite client may block the reactor
-REGISTER = "register.json"
+REGISTER, AGREEMENT = "register.json", "agreement.json"
 LONG_LOG = 10_000  # WAL size, in 4 KiB pages, that triggers a checkpoint
 
 
@@ -81,6 +81,7 @@ class StateDirectory:
         self._database = path / "journal.sqlite"
         self._stale = path / "journal.stale"
         self._lock = DirectoryLock(path)
+        self._files: set[Path] = set()  # the state that is known to have existed
 
     @property
     def name(self) -> str:
@@ -101,9 +102,18 @@ class StateDirectory:
     def stale(self) -> bool:
         return self._stale.exists()
 
+    @property
+    def deleted(self) -> bool:
+        """True if the directory or state in it was deleted while this process held the lock."""
+        return self.locked and not (self._lock.effective and all(map(os.path.exists, self._files)))
+
     def lock(self) -> None:
         self._path.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._lock.acquire()
+        self._know(*(self._path / name for name in (REGISTER, AGREEMENT)))
+
+    def _know(self, *paths: Path) -> None:
+        self._files = self._files | {*filter(os.path.exists, paths)}  # `save` runs in a thread
 
     def unlock(self) -> None:
         self._lock.release()
@@ -111,6 +121,7 @@ class StateDirectory:
     def connect(self) -> sqlite3.Connection:
         # Mode 0600, because hook configs may contain secrets.
         os.close(os.open(self._database, os.O_RDWR | os.O_CREAT, 0o600))
+        self._know(self._database)
         index = wal.index_of(self._database)
         database = sqlite3.connect(self._database, timeout=BUSY_TIMEOUT, isolation_level=None)
         # A checkpoint blocks on the disk; this makes it a tenth as frequent as the default.
@@ -137,6 +148,7 @@ class StateDirectory:
             file.flush()
             os.fsync(file.fileno())
         os.replace(fresh, self._path / name)
+        self._know(self._path / name)
         self._sync()
 
     def _sync(self) -> None:
@@ -149,6 +161,7 @@ class StateDirectory:
     def reject(self, mark: str, name: str = REGISTER) -> str:
         aside = self._path / f"{name}.unreadable-{mark}"
         os.replace(self._path / name, aside)
+        self._files = self._files - {self._path / name}
         return str(aside)
 
     def mark_stale(self) -> None:
@@ -179,13 +192,20 @@ class DirectoryLock:
     def held(self) -> bool:
         return self._fd is not None
 
+    @property
+    def effective(self) -> bool:
+        """True if the lock is held, and its file has not been deleted or replaced."""
+        with suppress(OSError):
+            return self._fd is not None and os.path.samestat(os.fstat(self._fd), self._path.stat())
+        return False
+
     def acquire(self) -> None:
         """Acquire the lock, unless this process already holds it.
 
         :raises StateDirectoryInUse: another running process holds the lock.
         :raises OSError: the lock file cannot be created.
         """
-        if self._fd is not None:
+        if self.effective:
             return
         fd = os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600)
         try:
@@ -202,6 +222,7 @@ class DirectoryLock:
         except OSError:
             os.close(fd)
             raise
+        self.release()
         self._fd = fd
 
     def release(self) -> None:

@@ -75,6 +75,11 @@ class Journal:
         if finished:
             self._disk.unlock()
 
+    def rewrite(self) -> Deferred[bool]:
+        """Write the state again after its files were deleted; the result is that of `durable`."""
+        self._writer.rewrite()
+        return self.durable()
+
     @property
     def _contents(self) -> Contents:
         return self._writer.contents

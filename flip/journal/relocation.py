@@ -2,25 +2,60 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import shutil
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from flip.journal.disk import REGISTER, StateDirectory
+import msgspec
+
+from flip.journal.disk import AGREEMENT, REGISTER, StateDirectory
 
 DATABASE = "journal.sqlite"
 # A `state_dir` may contain other files too, so these are named.
 STATE = (
-    DATABASE, f"{DATABASE}-wal", f"{DATABASE}-shm", "journal.stale", REGISTER, "agreement.json",
-    "revisions", "hooks",
+    DATABASE, f"{DATABASE}-wal", f"{DATABASE}-shm", "journal.stale", REGISTER, AGREEMENT, "hooks",
 )  # fmt: skip
+HISTORY = "revisions"  # a subdirectory with the files NUMBER.json
+
+
+def state_files(directory: Path) -> list[str]:
+    """Return the relative paths of the regular files in a directory that are a node's state."""
+    return [name for name in _entries(directory) if os.path.isfile(directory / name)]
+
+
+def _entries(directory: Path) -> list[str]:
+    history = sorted(glob.glob(f"{HISTORY}/*.json", root_dir=directory))
+    names = (*STATE, *(name for name in history if Path(name).stem.isdecimal()))
+    return [name for name in names if os.path.lexists(directory / name)]
+
+
+def occupants(source: Path, target: Path) -> list[str]:
+    """Return the entries of `target` that the state needs, except for a copy of `source`."""
+    identity = _identity(source)
+    is_copy = identity is not None and identity == _identity(target)
+    own = state_files(target) if is_copy else ()
+    return [name for name in _entries(target) if name not in own]
+
+
+def _identity(directory: Path) -> object:
+    """Return the identity of the storage, as the consensus state records it, or None."""
+    try:
+        return msgspec.json.decode((directory / AGREEMENT).read_bytes(), type=dict).get("disk")
+    except (OSError, ValueError):
+        return None
 
 
 def must_move(source: Path, target: Path) -> bool:
     """Return whether `source` has state, and is not the same directory as `target`."""
-    has_state = any(os.path.exists(source / name) for name in STATE)
-    return has_state and not (os.path.exists(target) and source.samefile(target))
+    return bool(state_files(source)) and not is_same(source, target)
+
+
+def is_same(source: Path, target: Path) -> bool:
+    """Return whether two paths name one directory, which need not exist."""
+    exist = os.path.exists(source) and os.path.exists(target)
+    return source.samefile(target) if exist else source == target
 
 
 def move(source: Path, target: Path, mark: str) -> None:
@@ -37,25 +72,30 @@ def move(source: Path, target: Path, mark: str) -> None:
         incoming, aside = target / f"incoming-{mark}", target / f"replaced-{mark}"
         incoming.mkdir(mode=0o700)
         stack.callback(shutil.rmtree, incoming, ignore_errors=True)
-        names = [name for name in STATE if (source / name).exists()]
+        names = state_files(source)
         for name in names:
-            copy = shutil.copytree if (source / name).is_dir() else shutil.copy2
-            copy(source / name, incoming / name)
-        for path in incoming.rglob("*"):
-            _sync(path)
-        for name in STATE:
-            if (target / name).exists():
-                aside.mkdir(mode=0o700, exist_ok=True)
-                (target / name).rename(aside / name)
+            shutil.copy2(source / name, _prepared(incoming, name))
+            _sync(incoming / name)
+            _prepared(target, name)
+        for name in state_files(target):
+            (target / name).rename(_prepared(aside, name))
         for name in names:
             (incoming / name).rename(target / name)
-        _sync(target)
+        for parent in {(target / name).parent for name in names}:
+            _sync(parent)
     # A later run must not take the copy that is left behind for current.
-    for path in (source / name for name in names):
-        try:
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
-        except OSError:
-            continue  # a read-only disk is a reason to move
+    for name in names:
+        with suppress(OSError):  # a read-only disk is a reason to move
+            (source / name).unlink()
+    with suppress(OSError):
+        (source / HISTORY).rmdir()
+
+
+def _prepared(directory: Path, name: str) -> Path:
+    """Create the directories for a state file, and return its path."""
+    for one in (directory, (directory / name).parent):
+        one.mkdir(mode=0o700, exist_ok=True)
+    return directory / name
 
 
 def _sync(path: Path) -> None:

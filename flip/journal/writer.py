@@ -90,6 +90,12 @@ class Writer:
             self._store.close()
             self._store = None
 
+    def rewrite(self) -> None:
+        """Open the database again, and write the entire state into it."""
+        self.close()
+        self._opened, self._tried = True, float("-inf")
+        self.write(partial(Store.replace, contents=self.contents))
+
     def write(self, *changes: Change) -> None:
         """Write changes immediately, or at the end of the current `batch`."""
         self._changes += changes

@@ -21,7 +21,8 @@ from flip.config.identity import is_local
 from flip.control.server import ControlService
 from flip.errors import CannotListen, CannotRestart, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
-from flip.journal.relocation import must_move
+from flip.journal.relocation import is_same, must_move, occupants
+from flip.log import few
 from flip.membership.listening import NodeSockets
 from flip.process.predecessor import Predecessor
 from flip.programs.hooks import search_hooks
@@ -35,6 +36,8 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
     """
     _find_programs(config, running)
     _lock(config.state_dir, running)
+    if running is not None:
+        _refuse_takeover(Path(running.state_dir), config.state_dir)
     _listen(config, reactor, running)
     control = config.control
     if running is not None and _listener(control) in (running.pid, 0):
@@ -72,6 +75,14 @@ def _lock(path: Path, running: Predecessor | None) -> None:
             raise CannotRestart(f"The state cannot be moved to {path}: {error}") from error
     else:
         directory.unlock()
+
+
+def _refuse_takeover(source: Path, target: Path) -> None:
+    if not is_same(source, target) and (found := occupants(source, target)):
+        raise CannotRestart(
+            f"The new state_dir {target} has files that are not this node's current state:"
+            f" {few(found)}. Choose a different directory, or move them away."
+        )
 
 
 def _listen(config: Config, reactor: Any, running: Predecessor | None) -> None:

@@ -17,7 +17,9 @@ from twisted.internet.defer import Deferred
 
 from flip.config import Config
 from flip.config.loading import locate, read_document
+from flip.consensus.acceptor_store import AcceptorStore
 from flip.errors import CannotRestart, ConfigError, StateDirectoryInUse
+from flip.journal.disk import StateDirectory
 from flip.journal.relocation import move, must_move
 from flip.log import Logger
 from flip.monitoring.parts import NodeParts
@@ -43,12 +45,14 @@ class RestartAnswer(TypedDict):
     :ivar version: the installed version.
     :ivar handover: why the node hands over all its resources; None if it keeps them.
     :ivar control: the control socket of the next run.
+    :ivar in_touch: whether the run that ends has quorum.
     """
 
     boot: str
     version: str
     handover: str | None
     control: NotRequired[str]
+    in_touch: NotRequired[bool]
 
 
 class ProcessRestart:
@@ -58,6 +62,7 @@ class ProcessRestart:
     :param replace: stops the node, and then replaces the process.
     :param in_thread: runs a blocking function.
     :param unsupported: why this process cannot replace itself, or None.
+    :param disk: the node's state directory; `acceptor_store` has the consensus state in it.
     """
 
     def __init__(
@@ -67,12 +72,16 @@ class ProcessRestart:
         replace: Callable[[], None],
         in_thread: Callable[..., Deferred[Any]],
         unsupported: str | None,
+        disk: StateDirectory | None = None,
+        acceptor_store: AcceptorStore | None = None,
     ) -> None:
         self._running = running
         self._prepare = prepare
         self._replace = replace
         self._in_thread = in_thread
         self._unsupported = unsupported
+        self._disk = disk
+        self._acceptor_store = acceptor_store
 
     def __call__(self, request: Mapping[str, Any]) -> Deferred[RestartAnswer]:
         return Deferred.fromCoroutine(self._restart())
@@ -84,6 +93,7 @@ class ProcessRestart:
 
         async def check() -> Callable[[], bool]:
             nonlocal version, control
+            await self._restore_state()
             config = self._running().config
             checked = _stamps(config)
             serves = served_systems(self._running().reconciler.claims())
@@ -93,7 +103,7 @@ class ProcessRestart:
             witness = await self._in_thread(_next_witness, config)
             if witness is not None and (reason := witness_obstacle(self._running(), witness)):
                 raise CannotRestart(f"Its file changes the witness, but {reason}.")
-            return lambda: _stamps(config) != checked
+            return lambda: _stamps(config) != checked or self._has_lost_state()
 
         handover = await self._prepare(check)
         how = f"keeping its resources for up to {RESTART_GRACE:.0f} s"
@@ -103,7 +113,30 @@ class ProcessRestart:
         parts.membership_log.note("restarting", f"this node restarts as flip {version}, {how}")
         self._replace()
         boot = f"{parts.membership.own.record.boot:016x}"
-        return RestartAnswer(boot=boot, version=version, handover=handover, control=str(control))
+        answer = RestartAnswer(boot=boot, version=version, handover=handover, control=str(control))
+        answer["in_touch"] = parts.membership.in_touch
+        return answer
+
+    def _has_lost_state(self) -> bool:
+        return self._disk is not None and self._disk.deleted
+
+    async def _restore_state(self) -> None:
+        """Write the state again if it was deleted, because the next run starts from it."""
+        if self._disk is None or not self._disk.deleted:
+            return
+        parts = self._running()
+        try:
+            self._disk.lock()
+            if self._acceptor_store is not None:
+                await self._acceptor_store.write()
+            if not await parts.journal.rewrite() or self._disk.deleted:
+                raise OSError(parts.journal.error or parts.journal.trouble)
+        except (OSError, StateDirectoryInUse) as error:
+            raise CannotRestart(
+                f"Its state in {parts.config.state_dir} was deleted, and cannot be written again"
+                f" ({error}). Make the directory writable, or the node would forget its drains."
+            ) from error
+        parts.membership_log.warn("journal", "the state was deleted, and has been written again")
 
 
 def served_systems(claims: Mapping[str, Mapping[str, Phase]]) -> tuple[str, ...]:
@@ -131,10 +164,12 @@ def _next_paths(config: Config) -> tuple[Path, Path]:
 
 
 def _next_witness(config: Config) -> list[str] | None:
-    """Return the witness addresses in the file; None if its servers differ too. Blocks."""
+    """Return the witness addresses in the file; None if it also removes a server. Blocks."""
     with suppress(ConfigError):
         file = read_document(config.path).value
-        if config.witness is not None and {*file.get("servers", ())} >= config.servers.keys():
+        # The servers of a revision stay, whatever the file lists.
+        stay = config.revision or {*file.get("servers", ())} >= config.servers.keys()
+        if config.witness is not None and stay:
             return [*file.get("witness", {}).get("ping", ())]
     return None
 

@@ -1,23 +1,36 @@
 """Tests for `flip.reconfiguration.restart_command`, and for the state that it moves."""
 
+import json
 import os
+import shutil
 import socket
 import sys
+import tempfile
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
-from hamcrest import assert_that, equal_to, has_length, less_than
-from twisted.internet.defer import fail
+from hamcrest import assert_that, contains_string, equal_to, has_length, less_than
+from twisted.internet.defer import fail, maybeDeferred
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
+from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
+from flip.consensus.active_config import start, stored
 from flip.errors import CannotRestart, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
+from flip.journal.journal import Held, Journal
 from flip.journal.relocation import move, must_move
 from flip.process.predecessor import Predecessor
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconfiguration import restart_command
-from flip.reconfiguration.restart_command import decode_ticket, encode_ticket
+from flip.reconfiguration import rehearsal, restart_command
+from flip.reconfiguration.restart_command import ProcessRestart, decode_ticket, encode_ticket
+from flip.wire.claims import Phase
+from tests.cluster.case import system
+from tests.reconciler.bed import open_journal
 
 
 class TicketTests(SynchronousTestCase):
@@ -43,11 +56,143 @@ class ReleasedSignatureTests(SynchronousTestCase):
         self.failureResultOf(command({}), CannotRestart)
 
 
+class FileTestCase(SynchronousTestCase):
+    """The node flip1, with a real file and state directory."""
+
+    def setUp(self):
+        self.root = Path(tempfile.mkdtemp())  # short enough for a socket
+        self.addCleanup(shutil.rmtree, self.root)
+        self.state = self.root / "state"
+        self.file = system(alive="/bin/true", down="/bin/true") | {"key": "a" * 43 + "="}
+        self.file |= {"state_dir": str(self.state), "control": str(self.root / "control")}
+
+    def write(self, **settings):
+        path = self.root / "flip.json"
+        path.write_text(json.dumps(self.file | settings))
+        return start(str(path), "flip1", str)[0].config
+
+
+class CommandTests(FileTestCase):
+    """The daemon's own part of the check."""
+
+    def setUp(self):
+        super().setUp()
+        self.patch(restart_command, "check_installed", lambda *arguments: "1.0")
+        self.disk = StateDirectory(self.state)
+        journal = Journal(self.disk, now=lambda: 1.0)
+        journal.open()
+        self.addCleanup(journal.close)
+        save = partial(self.disk.save, name=AGREEMENT)
+        self.store = AcceptorStore(AcceptorState("disk"), save, maybeDeferred, lambda: 1.0)
+        self.store.write()
+        self.parts = Mock(config=self.write(), journal=journal)
+        self.parts.reconciler.claims = lambda: {"ip": {"one": Phase.HELD}}
+        self.parts.membership.own.record.boot = 1
+
+    def restart(self):
+        async def prepare(check):
+            self.outdated = await check()
+
+        storage = self.disk, self.store
+        return ProcessRestart(lambda: self.parts, prepare, Mock(), maybeDeferred, None, *storage)(
+            {}
+        )
+
+    def refused(self, why):
+        error = self.failureResultOf(self.restart(), CannotRestart).value
+        assert_that(str(error), contains_string(why))
+
+    def test_deleted_state(self):
+        """Whatever was deleted is written again, also if that happens after the check."""
+        journal = self.parts.journal
+        held = Held("ip", "one", Phase.HELD, ("down",), "{}", ("one",))
+        journal.hold(held)
+        journal.drain("ip")
+        journal.keep_grants_of("flip1")
+        for name in ("", "lock", "register.json", "journal.sqlite", AGREEMENT):
+            self.successResultOf(self.restart())
+            assert not self.outdated()
+            (self.state / name).unlink() if name else shutil.rmtree(self.state)
+            assert self.outdated()
+            self.successResultOf(self.restart())
+            self.assertRaises(StateDirectoryInUse, StateDirectory(self.state).lock)
+            copy = open_journal(shutil.copytree(self.state, Path(self.mktemp())), Clock())
+            self.addCleanup(copy.close)
+            found = copy.clean, copy.held(), copy.drained, copy.has_grants_of("flip1")
+            assert_that(found, equal_to((True, [held], {"ip"}, True)), name)
+            assert_that(stored("", self.state, str), equal_to(self.store.page))
+
+    def test_state_cannot_be_written_again(self):
+        self.parts.journal.durable()
+        (self.state / "register.json").unlink()
+        (self.state / "register.new").mkdir()
+        self.refused("cannot be written again")
+
+    def test_written_file(self):
+        self.successResultOf(self.restart())
+        self.write(log_level="debug")
+        assert self.outdated()
+
+    def test_needed_witness(self):
+        """The file may keep one address; with a revision, its list of servers does not count."""
+        self.parts.config = self.write(witness={"ping": ["10.0.0.254"]})
+        self.write(witness={"ping": ["10.0.0.253", "10.0.0.254"]})
+        self.successResultOf(self.restart())
+        self.write()
+        self.refused("only through its witness")
+        self.write(servers={"flip1": self.file["servers"]["flip1"]}, quorum=1)
+        self.successResultOf(self.restart())
+        self.parts.config = replace(self.parts.config, revision=1)
+        self.refused("only through its witness")
+
+    def test_quorum_is_reported(self):
+        self.parts.membership.in_touch = False
+        assert self.successResultOf(self.restart())["in_touch"] is False
+
+
+class RehearsalTests(FileTestCase):
+    """The next version's part of the check."""
+
+    def setUp(self):
+        super().setUp()
+        self.patch(rehearsal, "NodeSockets", Mock())
+        self.patch(rehearsal, "ControlService", lambda reactor, path, _: path.touch() or Mock())
+        self.state.mkdir()
+        (self.state / AGREEMENT).write_text('{"disk": "own"}')
+
+    def rehearse(self, **settings):
+        running = Predecessor(os.getpid(), str(self.state), ())
+        rehearsal.rehearse(self.write(**settings), None, running)
+
+    def refused(self, why, **settings):
+        error = self.assertRaises(CannotRestart, self.rehearse, **settings)
+        assert_that(str(error), contains_string(why))
+
+    def test_unreachable_bind(self):
+        self.patch(rehearsal, "is_local", lambda address: True)
+        self.rehearse(bind="0.0.0.0")
+        self.refused("could not reach this node", bind="127.0.0.78")
+
+    def test_occupied_directory(self):
+        """The state moves beside a user's files, and replaces nothing but a copy of itself."""
+        target = self.root / "new"
+        (target / "revisions").mkdir(parents=True)
+        (target / "revisions" / "mine.json").touch()
+        self.rehearse(state_dir=str(target))
+        (target / AGREEMENT).write_text('{"disk": "other"}')
+        self.refused(AGREEMENT, state_dir=str(target))
+        shutil.copy(self.state / AGREEMENT, target)
+        self.rehearse(state_dir=str(target))
+        (target / "hooks").mkdir()
+        self.refused("hooks", state_dir=str(target))
+
+
 class RelocationTests(SynchronousTestCase):
     def setUp(self):
         self.source, self.target = Path(self.mktemp()), Path(self.mktemp())
         (self.source / "revisions").mkdir(parents=True)
-        for name in ("register.json", "revisions/1", "unrelated"):
+        (self.source / "hooks").mkdir()
+        for name in ("register.json", "revisions/1.json", "revisions/mine", "hooks/mine"):
             (self.source / name).write_text("current")
 
     def files(self, directory):
@@ -58,9 +203,10 @@ class RelocationTests(SynchronousTestCase):
         self.target.mkdir()
         (self.target / "agreement.json").write_text("old")
         move(self.source, self.target, "1")
-        moved = {"register.json": "current", "revisions/1": "current"}
+        moved = {"register.json": "current", "revisions/1.json": "current"}
         assert_that(self.files(self.target), equal_to(moved | {"replaced-1/agreement.json": "old"}))
-        assert_that(self.files(self.source), equal_to({"unrelated": "current"}))
+        users = {"revisions/mine": "current", "hooks/mine": "current"}
+        assert_that(self.files(self.source), equal_to(users))
 
     def test_directory_of_a_running_node(self):
         directory = StateDirectory(self.target)
