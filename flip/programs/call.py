@@ -231,6 +231,14 @@ def no_executable(call: Call) -> str:
     return f"{call.hook.name}: no executable is known for this hook"
 
 
+def is_absent(call: Call, message: str) -> bool:
+    """Return whether an error message, such as the guard's, says that there was nothing to run."""
+    if not call.hook.argv:
+        return not call.hook.provided
+    errors = (OSError(number, "") for number in (errno.ENOENT, errno.ENOEXEC, errno.EACCES))
+    return any(not_started(call, error) in message for error in errors)
+
+
 def why_not(call: Call, error: Exception) -> str:
     """Explain a spawn error in terms that an operator can act on."""
     path = call.hook.argv[0]

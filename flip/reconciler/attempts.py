@@ -13,12 +13,13 @@ from flip.errors import HookFailed
 from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
-from flip.programs.call import HookCall, HookResult
+from flip.programs.call import HookCall, HookResult, is_absent
 from flip.programs.hooks import is_own
 from flip.programs.runner import Provider, Runner
 from flip.reconciler.hook_log import HookLog
 from flip.reconciler.hook_queue import HookQueue
 from flip.reconciler.quarantine import Quarantine
+from flip.reconciler.replacements import Replacements
 from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.reconciler.run_times import RunTimes
 from flip.wire.claims import Phase
@@ -37,6 +38,16 @@ def attempt(runner: Runner, call: HookCall) -> Deferred[HookResult | HookFailed]
     Any exception other than `HookFailed` is logged as a bug, and the hook's effect is unknown.
     """
     return maybeDeferred(runner.run, call).addErrback(_failed)
+
+
+async def release(
+    runner: Runner, call: HookCall, replacements: Replacements
+) -> HookResult | HookFailed:
+    """Run `down` like `attempt`; if its program is gone, run the configured replacement."""
+    ended = await attempt(runner, call)
+    absent = isinstance(ended, HookFailed) and is_absent(call, ended.details)
+    hook = replacements.find(call) if absent else None
+    return ended if hook is None else await attempt(runner, call._replace(hook=hook))
 
 
 def _failed(failure: Failure) -> HookFailed:
@@ -195,14 +206,17 @@ class Attempts:
             return AttemptResult.UNDECIDED
         if holding.phase is None:
             cleans = holding.cleaning and holding.failures < CLEANING_ATTEMPTS
-            return AttemptResult.FAILED if cleans else AttemptResult.GONE
+            return AttemptResult.FAILED if cleans or holding.superseded else AttemptResult.GONE
         return AttemptResult.FAILED
 
     async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
         """Run a hook; return its failure, or None on success."""
         holding.running, holding.overtaken, began = call.event, False, self._clock.seconds()
         holding.began = began
-        ended = await attempt(self._runner, call)
+        if call.event == "down":
+            ended = await release(self._runner, call, self._resource_table.replacements)
+        else:
+            ended = await attempt(self._runner, call)
         return self._note(call, holding, ended, self._clock.seconds() - began)
 
     def _note(

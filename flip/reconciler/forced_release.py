@@ -29,9 +29,11 @@ def force_release(
     name = f"{system}: {datum}"
     reconciler = systems.get(system)
     phase = reconciler.claims().get(datum) if reconciler is not None else None
+    holding = reconciler.holdings.get(datum) if reconciler is not None else None
+    superseded = holding is not None and holding.superseded
     if (system, datum) in orphaned:
         orphaned.forsake((system, datum))
-    elif reconciler is None or phase is None:
+    elif reconciler is None or (phase is None and not superseded):
         raise CannotRelease(f"{name} is not claimed by {me}.")
     elif phase in SERVING:
         raise CannotRelease(

@@ -7,10 +7,12 @@ leave most of them waiting for their next owner while it could still serve them.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+from flip.config import System
+from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.hook_queue import PassScheduler
 
 FEWEST, MOST = 50, 100  # bounds on the number of data points in flight
@@ -19,6 +21,15 @@ PATIENCE = 0.1  # seconds to wait for the next owner to acquire a released data 
 SLOW = 1.0  # seconds to wait instead, while next owners are acquiring late
 # seconds after which a stopping node no longer waits for slow next owners
 LINGER = 3.0
+
+
+def awaited(
+    cluster_view: ClusterView, system: System, data: Collection[str], owners: Mapping[str, str]
+) -> list[str]:
+    """Return those of the released data points whose next owner is ready to acquire them."""
+    samples = {owners[datum]: datum for datum in data if datum in owners}
+    ready = {id for id, datum in samples.items() if cluster_view.ready(id, system.name, datum)}
+    return [datum for datum in data if owners.get(datum) in ready]
 
 
 class Handover:

@@ -32,11 +32,13 @@ from flip.reconciler.former_holders import FormerHolders
 from flip.reconciler.forwarding import uninformed_heirs
 from flip.reconciler.hook_queue import PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
-from flip.reconciler.orphaned import OrphanedResources, Overlap
+from flip.reconciler.orphaned import OrphanedResources
+from flip.reconciler.overlap import Overlap
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine, QuarantineHistory, inheritances
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.reannouncer import Reannouncer
+from flip.reconciler.replacements import Replacements
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.succession import Succession
@@ -79,6 +81,7 @@ class Reconciler:
         self._emptied: list[Deferred[None]] = []
         listed = [config.systems[name] for name in hooks]
         self.ownership = LocalOwnership()
+        self.replacements = replacements = Replacements(config.systems, hooks)
         self.cluster_view = ClusterView(
             config, membership.roster, membership.quorum_tracker.reachable
         )
@@ -100,7 +103,9 @@ class Reconciler:
         self.systems = {
             system.name: self._create_system(system, hooks[system.name]) for system in listed
         }
-        self.orphaned = OrphanedResources(config.id, clock, self._turn, journal, runner)
+        self.orphaned = OrphanedResources(
+            config.id, clock, self._turn, journal, runner, replacements
+        )
         self._overlap = Overlap(self.systems, self.orphaned, hooks)
         self.cluster_view.hinder(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.cluster_view.hinder(self._fence, lambda name: bool(self._fenced(name)), always=True)
@@ -119,10 +124,9 @@ class Reconciler:
 
     def _create_system(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
         """Create the reconciler for one system."""
-        clock, turn, cluster_view, journal = (
-            self._clock, self._turn, self.cluster_view, self._journal
-        )  # fmt: skip
-        resource_table = ResourceTable(self._config.id, system, hooks, journal, self.ownership)
+        clock, turn, cluster_view = self._clock, self._turn, self.cluster_view
+        id, journal, ownership = self._config.id, self._journal, self.ownership
+        resource_table = ResourceTable(id, system, hooks, journal, ownership, self.replacements)
         permit = self._grants.rights.get(system.name)
         return SystemReconciler(
             resource_table,
@@ -144,6 +148,7 @@ class Reconciler:
         Outgoing systems that are already empty are removed here. `switch` must be called next.
         """
         self.former_holders.switch(config)
+        self.replacements.switch(config.systems, hooks)
         quarantines = {name: one.quarantine for name, one in self.systems.items()}
         self._histories = inheritances(quarantines, config)
         ending = [one for one in self.systems.values() if not outlives(one, config)]

@@ -13,6 +13,7 @@ from flip.journal.journal import Held, Journal
 from flip.programs.call import Hook, HookCall
 from flip.reconciler.acquisitions import Acquisition, as_json, carries_over
 from flip.reconciler.local_ownership import LocalOwnership
+from flip.reconciler.replacements import Replacements
 from flip.wire.claims import Phase, Phases
 
 CREDIBLE = 3  # consecutive `down` failures that are not considered transient
@@ -32,7 +33,9 @@ class ResourceTable:
         hooks: Mapping[str, Hook],
         journal: Journal,
         ownership: LocalOwnership | None = None,
+        replacements: Replacements | None = None,
     ) -> None:
+        self.replacements = replacements or Replacements()
         self._ownership = ownership or LocalOwnership()
         self.system = system
         self.hooks = hooks
@@ -40,7 +43,7 @@ class ResourceTable:
         self._me = me
         self._config = as_json(system.config)  # the default for data points without their own
         self._journal = journal
-        self._down = hooks["down"].recorded
+        self._down = hooks["down"].recorded  # while that program is missing, the last known one
         self._claims = Phases(system.data)
         self._changed: dict[str, Phase | None] = {}  # since the last call of `claims`
 
@@ -82,6 +85,8 @@ class ResourceTable:
             # different place.
             as_now = self._is_alike(held.datum, held.down, held.members, held.config)
             outdated = None if as_now else held
+            if as_now and not self._down:
+                self._down = held.down
             self.holdings[held.datum] = Holding(
                 Phase.UNSURE,
                 # An unsure record was inherited by the previous run and never confirmed.
@@ -90,7 +95,8 @@ class ResourceTable:
                 vague=held.phase is Phase.TAKING,
             )
             named[held.datum] = held.phase
-            if adopt and as_now and held.phase is Phase.HELD and held.down == self._down:
+            same = held.down == self.hooks["down"].recorded
+            if adopt and as_now and held.phase is Phase.HELD and same:
                 self._adopt(held)
         if not adopt:
             self._suspect(self.system.data, complete=complete)
@@ -146,19 +152,26 @@ class ResourceTable:
         """
         made = {datum: self.present(datum) for datum in self.holdings}
         before, down = self.system, self._down
-        replaced = self.hooks["alive"] != hooks["alive"]
-        alike = self.hooks == hooks and _lease(before) == _lease(system)
+        replaced = self.hooks["alive"].recorded != hooks["alive"].recorded
+        alike = _commands(self.hooks) == _commands(hooks) and _lease(before) == _lease(system)
         self.system, self.hooks, self._config = system, hooks, as_json(system.config)
-        self._down, self._claims = hooks["down"].recorded, Phases(system.data).amended(self._claims)
+        self._down = hooks["down"].recorded or down
+        self._claims = Phases(system.data).amended(self._claims)
         known, configured = frozenset(before.data), frozenset(system.data)
         for datum, holding in list(self.holdings.items()):
             stays = datum in configured
-            holding.cleaning = holding.cleaning and stays
+            holding.cleaning = holding.cleaning and (stays or holding.superseded)
             if replaced and holding.phase is Phase.TAKING:
                 holding.reset_backoff()  # the failures were those of a different program
             elif not alike or before.type != system.type:
                 holding.stop_waiting()  # a new hook may work, and peers may now be waiting for it
-            if holding.phase is None:
+            if holding.superseded:
+                members, config = made[datum]
+                if holding.outdated is None and not (
+                    stays and self._is_alike(datum, down, members, config)
+                ):
+                    holding.outdated = Held(system.name, datum, Phase.UNSURE, down, config, members)
+            elif holding.phase is None:
                 if not stays and holding.running is None:
                     holding.stop_waiting()
                     del self.holdings[datum]
@@ -318,6 +331,11 @@ class ResourceTable:
         elif phase is Phase.TAKING and holding.started:
             phase = Phase.UNSURE  # the resource may predate this claim
         self._journal.hold(Held(self.system.name, datum, phase, down, config, members))
+
+
+def _commands(hooks: Mapping[str, Hook]) -> dict[str, tuple[str, ...]]:
+    """Return what the hooks that act on resources run, however the configuration spells it."""
+    return {event: hooks[event].recorded for event in ("alive", "down", "verify") if event in hooks}
 
 
 def _lease(system: System) -> int:

@@ -24,7 +24,7 @@ from flip.reconciler.attempts import AttemptResult, Attempts, Job
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.decision import Step
-from flip.reconciler.handover import Handover
+from flip.reconciler.handover import Handover, awaited
 from flip.reconciler.hook_queue import (
     HookPriority,
     HookQueue,
@@ -310,7 +310,7 @@ class SystemReconciler:
             self._verifier.end(datum)  # this marks the data point again
 
     def _consider(self, datum: str, holding: Holding, now: Situations) -> None:
-        step = now.step(datum, holding)
+        step, runnable = now.step(datum, holding), now.equipped or holding.outdated is not None
         if step in (Step.CLAIM, Step.ASK, Step.TAKE):
             if holding.phase is not Phase.TAKING:
                 self._resource_table.claim(datum, holding, Phase.TAKING)
@@ -329,7 +329,7 @@ class SystemReconciler:
             self.mark((datum,))
         elif self._announcing(datum, holding) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.ALIVE)
-        elif now.equipped and self._cleanable(datum, holding) and holding.retry is None:
+        elif runnable and self._cleanable(datum, holding) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.CLEANING)
 
     def _situations(self) -> Situations:
@@ -431,16 +431,9 @@ class SystemReconciler:
             if end is not AttemptResult.HELD or holding.overtaken or holding.again:
                 due.append(datum)
         if self.system.provider is not None:
-            self._handover.begin(self._awaited(gone))
+            unserved = [datum for datum in gone if not self._is_served(datum)]
+            self._handover.begin(awaited(self._cluster_view, self.system, unserved, self.owners))
         self._mark_own(due)
-
-    def _awaited(self, data: Sequence[str]) -> list[str]:
-        """Return the released data points whose next owner is ready but does not hold them yet."""
-        owners, name = self.owners, self.system.name
-        data = [datum for datum in data if datum in owners and not self._is_served(datum)]
-        samples = {owners[datum]: datum for datum in data}
-        ready = {id for id, datum in samples.items() if self._cluster_view.ready(id, name, datum)}
-        return [datum for datum in data if owners[datum] in ready]
 
     def _is_served(self, datum: str) -> bool:
         return Phase.HELD in self._cluster_view.claimants(self.system.name, datum).values()

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 
 from flip.checks.prober import Prober
 from flip.config import Config
-from flip.config.build import ABOVE_FILES
+from flip.config.build import ABOVE_FILES, layout
 from flip.config.canonical import equivalent
 from flip.config.change_rules import (
     changes,
@@ -34,7 +34,7 @@ from flip.consensus.active_config import (
     with_programs,
 )
 from flip.consensus.host import HostAccess, LocalHost
-from flip.consensus.revision import Revision, Values, fingerprint, local
+from flip.consensus.revision import Revision, Values, decode, fingerprint, local
 from flip.consensus.voters import blockers, follows
 from flip.errors import ConfigError
 from flip.exclusive.lease import kept
@@ -90,6 +90,13 @@ class Reload:
         """Report the programs that the started node lacks, and look for them from now on."""
         self._missing = MissingPrograms(self._running(), self._search)
         self._missing.update(self.loaded.missing)
+        reconciler, consensus = self._running().reconciler, self._running().consensus
+        if consensus is not None and reconciler.holds_outdated:
+            # This run has not seen the configuration under which those resources were acquired.
+            former = consensus.page.former
+            file = decode(former).file if former else consensus.base
+            if file is not None and "cluster" in file:
+                reconciler.replacements.recall(layout(file).systems)
 
     def stop(self) -> None:
         """Stop looking for programs, after the node has stopped: its shutdown may need one."""

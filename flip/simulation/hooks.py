@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import random
 from collections.abc import Callable, Container
@@ -10,7 +11,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 
 from flip.errors import HookFailed
 from flip.log import few
-from flip.programs.call import EventCall, no_executable
+from flip.programs.call import EventCall, no_executable, not_started
 from flip.programs.runner import HookCall, HookResult, run_group
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
@@ -44,6 +45,8 @@ class SimulatedHooks:
         if not call.hook.argv:
             return fail(HookFailed(no_executable(call), clean=True))
         machine = self._machine
+        if call.hook.argv[0] in machine.lacks:
+            return fail(HookFailed(not_started(call, OSError(errno.ENOENT, "")), clean=True))
         begin(machine, call)
         return self._spawn(*self._outcome(call), lambda good: finish(machine, call, good))
 

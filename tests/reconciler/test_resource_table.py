@@ -86,6 +86,22 @@ class BookTests(SynchronousTestCase):
         before, after = system(config=PLACE), system(config=PLACE | {"announce": {}})
         assert_that(self.switched(before, after, HOOKS), equal_to(MOVES))
 
+    def test_same_program(self) -> None:
+        """Only a different command runs `alive` again; its spelling and other hooks do not."""
+        spelled = {event: hook._replace(name="./other") for event, hook in HOOKS.items()}
+        other = Hook("other", ("/other",))
+        for hooks, expected in (
+            (spelled, STAYS),
+            (HOOKS | {"on_acquire": other}, STAYS),
+            (HOOKS | {"alive": other}, AGAIN),
+            (HOOKS | {"down": other}, AGAIN),
+        ):
+            resource_table = self.resource_table(system(), HOOKS)
+            resource_table.claim("a", holding := Holding(), Phase.TAKING)
+            resource_table.hold("a")
+            resource_table.switch(system(), hooks)
+            assert_that(AGAIN if holding.again else STAYS, equal_to(expected))
+
     def test_restarted(self) -> None:
         """A restart takes another description in the same way."""
         for other, expected in (({"kernel_lease": 3000}, False), ({"label": "mail"}, True)):

@@ -1,12 +1,15 @@
 """A node whose host lacks a program that the committed revision names."""
 
+import json
+
 from hamcrest import assert_that, contains_string, empty, equal_to, has_key, is_, is_not
 from twisted.internet.defer import Deferred
 
 from flip.monitoring.status import status
 from flip.reconfiguration.restart_command import served_systems
+from flip.simulation.machine import Machine
 from tests.cluster.case import holdings, larger
-from tests.reconfiguration.case import ReconfigurationCase, with_system
+from tests.reconfiguration.case import ReconfigurationCase, renamed, with_data, with_system
 
 IDS = ("n0", "n1", "n2")
 DATA = ["d0", "d1", "d2"]
@@ -131,3 +134,86 @@ class MissingProgramTests(ReconfigurationCase):
         self.apply(changed, force=True)
         world.run(5)
         assert_that((holdings(world)["n2"], self.served()), equal_to((set(), DATA)))
+
+
+class ReplacedProgramTests(ReconfigurationCase):
+    """The `down` program with which n2 has acquired d2 is deleted before it has run there."""
+
+    def changes(self, **settings):
+        """Yield a file, and each successor of it that requires a release and has a new program."""
+        file = with_system(larger(3, 3), down="old", **settings)
+        new = with_system(file, down="new")
+        yield file, renamed(new)
+        yield file, with_system(new, config={"port": 2})
+        yield file, with_data(new, "d0", ["d1", "d2"])
+
+    def crash(self, how=Machine.kill):
+        """Stop n2 without running `down`, and delete that program."""
+        how(self.world["n2"])
+        self.world["n2"].lacks.add("old")
+        self.world.run(4)
+
+    def assert_recovered(self):
+        self.world.run(8)
+        assert_that([self.alarms(id) for id in IDS], equal_to([{}] * 3))
+        assert_that(len(self.served()), equal_to(len({*self.served()})))
+        assert_that(self.node("n2").parts.reconciler.holds_outdated, is_(False))
+
+    def test_stopped_during_the_change(self):
+        for file, changed in (*self.changes(), next(self.changes(exclusive=True))):
+            self.running(file)
+            self.crash()
+            self.apply(changed, force=True)
+            self.restart("n2")
+            self.assert_recovered()
+
+    def test_running_during_the_change(self):
+        for file, changed in self.changes():
+            self.running(file)["n2"].lacks.add("old")
+            self.apply(changed, force=True)
+            self.assert_recovered()
+
+    def test_starts_with_the_changed_file(self):
+        file, changed = next(self.changes())
+        self.running(file, founded=False)
+        self.crash()
+        self.apply(changed)
+        self.restart("n2", changed)
+        self.assert_recovered()
+
+    def test_pending_cleanup(self):
+        """The claim had given way to a peer's before the change."""
+        for file, changed in self.changes():
+            self.running(file)
+            self.crash(Machine.reboot)
+            self.restart("n2")
+            self.apply(changed, force=True)
+            self.assert_recovered()
+
+    def test_pending_cleanup_is_forced(self):
+        file, changed = next(self.changes())
+        self.running(file)
+        self.crash(Machine.reboot)
+        self.restart("n2")
+        self.world["n2"].lacks.add("new")
+        self.apply(changed, force=True)
+        self.node("n2").parts.reconciler.forsake("ip", "d2")
+        self.world.run(1)
+        assert_that(self.node("n2").journal.held(), empty())
+
+    def test_without_successor(self):
+        """The record stays, also for a pending cleanup, until the old program is back."""
+        file, changed = next(self.changes())
+        for restarted in (False, True):
+            world = self.running(file)
+            self.crash(Machine.reboot if restarted else Machine.kill)
+            if restarted:
+                self.restart("n2")
+            self.apply(json.loads(json.dumps(changed).replace('"d2"', '"d3"')), force=True)
+            if not restarted:
+                self.restart("n2")
+            world.run(5)
+            assert_that(self.node("n2").parts.reconciler.holds_outdated, is_(True))
+            world["n2"].lacks.clear()
+            self.assert_recovered()
+            assert_that(self.served(), equal_to(["d0", "d1", "d3"]))

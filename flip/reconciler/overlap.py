@@ -1,0 +1,133 @@
+"""Keeps this node from acquiring a resource that it has yet to release under a different name.
+
+A change can move a resource into or out of a group, or to a different system. The recorded data
+point is released with its recorded members. Until then, no data point that has one of those
+resources may be acquired, because that `down` would remove it again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from flip.config.resources import resource_of, slots
+from flip.journal.journal import Held
+from flip.membership.roster import Claims
+from flip.programs.call import Hook
+from flip.reconciler.orphaned import OrphanedResources, Point
+from flip.reconciler.system import SystemReconciler
+from flip.wire.claims import Phase
+
+
+class Overlap:
+    """Blocks data points that overlap unreleased ones from an earlier configuration.
+
+    :param systems: the reconcilers, by system.
+    :param hooks: the hooks, by system and event.
+    """
+
+    def __init__(
+        self,
+        systems: Mapping[str, SystemReconciler],
+        orphaned: OrphanedResources,
+        hooks: Mapping[str, Mapping[str, Hook]],
+    ) -> None:
+        self._systems = systems
+        self._orphaned = orphaned
+        self._hooks = hooks
+        self._waiting: dict[Point, list[Point]] = {}
+        self._groups: list[Held] = []  # as recorded, possibly under an earlier configuration
+
+    def remember(self, held: Iterable[Held]) -> dict[str, list[Held]]:
+        """Register the journal's records; those that are no longer configured become orphans.
+
+        :returns: the records that are still configured, by system.
+        """
+        known: dict[str, list[Held]] = {name: [] for name in self._systems}
+        left = []
+        for one in held:
+            reconciler = self._systems.get(one.system)
+            if reconciler is not None and one.datum in reconciler.points:
+                known[one.system].append(one)
+            else:
+                left.append(one)
+        self._orphaned.remember(left)
+        self._remember([*left, *(one for recorded in known.values() for one in recorded)])
+        return known
+
+    def _remember(self, recorded: Sequence[Held]) -> None:
+        """Make each data point wait for the departed records that have one of its resources."""
+        self._groups = [held for held in recorded if held.members != (held.datum,)]
+        formers: dict[str, list[Held]] = {}
+        for held in filter(self._has_departed, recorded):
+            for member in held.members:
+                formers.setdefault(resource_of(member), []).append(held)
+        for name, reconciler in self._systems.items() if formers else ():
+            for slot in slots(reconciler.system):
+                for held in formers.get(slot.resource, ()):
+                    if self._would_undo(held, name, slot.datum):
+                        former = held.system, held.datum
+                        self._waiting.setdefault((name, slot.datum), []).append(former)
+
+    def _has_departed(self, held: Held) -> bool:
+        """Return whether a record no longer stands for a configured data point and its members."""
+        if (held.system, held.datum) in self._orphaned:
+            return True
+        reconciler = self._systems[held.system]
+        return (
+            held.datum not in reconciler.points
+            or reconciler.configured(held.datum)[0] != held.members
+        )
+
+    def _would_undo(self, held: Held, system: str, datum: str) -> bool:
+        """Return whether a record's release could follow, and undo, a data point's acquisition."""
+        if held.system == system:  # the hooks of a configured data point run in order anyway
+            return held.datum != datum or (system, datum) in self._orphaned
+        # The built-in provider knows which system has an address.
+        return not (self._hooks[system]["down"].provided and Hook.of_record(held.down).provided)
+
+    def switch(self, hooks: Mapping[str, Mapping[str, Hook]]) -> None:
+        """Recompute the overlaps after the reconcilers have applied a new configuration."""
+        self._hooks = hooks
+        self._waiting.clear()
+        outdated = (
+            holding.outdated
+            for reconciler in self._systems.values()
+            for holding in reconciler.holdings.values()
+        )
+        self._remember([*self._orphaned.left(), *(one for one in outdated if one is not None)])
+
+    def with_members(self, claims: dict[str, Mapping[str, Phase]]) -> Claims:
+        """Add unsure claims on the members of former groups, which a peer may never have known."""
+        self._groups = [one for one in self._groups if self._is_left((one.system, one.datum))]
+        members: dict[str, dict[str, Phase]] = {}
+        for held in self._groups:
+            if held.datum in claims.get(held.system, ()):
+                members.setdefault(held.system, {}).update(
+                    dict.fromkeys(held.members, Phase.UNSURE)
+                )
+        return claims | {name: {**some, **claims[name]} for name, some in members.items()}
+
+    def concerns(self, system: str) -> bool:
+        """Return whether any data point of a system may be blocked."""
+        return any(name == system for name, _ in self._waiting)
+
+    def obstacle(self, system: str, datum: str) -> str | None:
+        """Return why a data point is blocked, or None if it is not."""
+        for former in self._waiting.get((system, datum), ()):
+            if self._is_left(former):
+                return f"this node must first release {former[1]} from an earlier configuration"
+        return None
+
+    def mark(self) -> None:
+        """Queue the data points that are no longer blocked for a decision."""
+        for system, datum in list(self._waiting):
+            if self.obstacle(system, datum) is None:
+                del self._waiting[system, datum]
+                self._systems[system].mark((datum,))
+
+    def _is_left(self, former: Point) -> bool:
+        system, datum = former
+        reconciler = self._systems.get(system)
+        holding = None if reconciler is None else reconciler.holdings.get(datum)
+        outdated = holding is not None and holding.outdated is not None
+        return outdated or former in self._orphaned

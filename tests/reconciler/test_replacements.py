@@ -1,0 +1,82 @@
+"""Tests for `flip.reconciler.replacements`."""
+
+from errno import EAGAIN, ENOENT
+
+from hamcrest import assert_that, equal_to, is_
+from twisted.internet.defer import Deferred, fail, succeed
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.errors import HookFailed
+from flip.programs.call import Hook, HookCall, HookResult, not_started
+from flip.reconciler.attempts import release
+from flip.reconciler.replacements import Replacements
+from tests.configuration import system
+
+OLD = Hook("old", ("/old",))
+
+
+def configured(listed):
+    """Return systems with one data point per letter, and a `down` hook named after each."""
+    systems = {name: system(name=name, data=data) for name, data in listed.items()}
+    return systems, {name: {"down": Hook(name, (f"/{name}",))} for name in listed}
+
+
+def call(members="p"):
+    return HookCall(OLD, "down", "s", "p", "{}", "me", 1.0, tuple(members))
+
+
+def after(first, *later):
+    replacements = Replacements(*configured(first))
+    for one in later:
+        replacements.switch(*configured(one))
+    return replacements
+
+
+class FindTests(SynchronousTestCase):
+    """The system s had the resource p."""
+
+    def assert_found(self, name, *history, members="p"):
+        hook = after(*history).find(call(members))
+        assert_that(hook and hook.name, equal_to(name))
+
+    def test_own_system(self):
+        self.assert_found("s", {"s": "p"}, {"s": "q"})
+        self.assert_found("s", {"s": "p"}, {"s": "p", "t": "p"})
+
+    def test_successor(self):
+        self.assert_found("t", {"s": "pq"}, {"s": "q", "t": "p"})
+        self.assert_found("u", {"s": "p"}, {"t": "p"}, {}, {"u": "p"})
+
+    def test_namesake(self):
+        """A system that had the same name for its own resource is no successor."""
+        self.assert_found(None, {"s": "p", "t": "p"}, {"t": "p"})
+        self.assert_found(None, {"s": "p"}, {"s": "p", "t": "p"}, {"t": "p"})
+        self.assert_found("u", {"s": "p", "t": "p"}, {"t": "p", "u": "p"})
+
+    def test_unknown_history(self):
+        self.assert_found(None, {"t": "p"})
+
+    def test_ambiguous(self):
+        self.assert_found(None, {"s": "p"}, {"t": "p", "u": "p"})
+
+    def test_group(self):
+        """One hook must release all members."""
+        self.assert_found("t", {"s": "pq"}, {"t": "pq"}, members="pq")
+        self.assert_found(None, {"s": "pq"}, {"t": "p"}, members="pq")
+        self.assert_found(None, {"s": "pq"}, {"t": "p", "u": "q"}, members="pq")
+
+
+class ReleaseTests(SynchronousTestCase):
+    def released(self, error):
+        class Runner:
+            def run(self, call):
+                return fail(HookFailed(error)) if call.hook == OLD else succeed(HookResult(0))
+
+        running = release(Runner(), call(), after({"s": "p"}, {"t": "p"}))
+        return isinstance(self.successResultOf(Deferred.fromCoroutine(running)), HookResult)
+
+    def test_only_if_the_program_is_gone(self):
+        """A program that has failed, or that the host was too busy to start, is tried again."""
+        assert_that(self.released(not_started(call(), OSError(ENOENT, ""))), is_(True))
+        assert_that(self.released(not_started(call(), OSError(EAGAIN, ""))), is_(False))
+        assert_that(self.released("old: exit status 1"), is_(False))
