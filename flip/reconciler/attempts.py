@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
@@ -26,6 +26,7 @@ from flip.wire.claims import Phase
 
 VAIN = 5  # `down` failures (7.5 s) after which a resource that was never live counts as absent
 CLEANING_ATTEMPTS = 3  # for unclaimed resources only; retries under a claim are unlimited
+RETURN_TIME = 2.0  # seconds for peers to learn that this node is eligible again, and to withdraw
 
 Job = tuple[str, str, Holding]  # a hook event, a data point and its local state
 
@@ -101,6 +102,17 @@ class Attempts:
         """Stop acting on hook failures; running hooks are allowed to finish."""
         self._stopped = True
         self.hook_log.idle()
+
+    def postpone_releases(self, resume: Callable[[str, Holding], None]) -> None:
+        """Delay the releases that a missing `down` program has caused, now that it is back.
+
+        The placement is about to return these resources to this node, where they may be active.
+        """
+        for datum, holding in self._resource_table.holdings.items():
+            waiting = holding.phase is Phase.RELEASING and holding.running is None
+            if waiting and holding.outdated is None:
+                holding.stop_waiting()
+                holding.retry = self._clock.callLater(RETURN_TIME, resume, datum, holding)
 
     @property
     def provided(self) -> bool:

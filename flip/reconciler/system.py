@@ -104,8 +104,11 @@ class SystemReconciler:
         """Apply a new configuration; running hooks continue."""
         system, shared = config.systems[self.system.name], not self.single_owner
         if (system, hooks) != (self.system, self._resource_table.hooks):
+            repaired = hooks["down"].runnable and not self.hooks["down"].runnable
             self._configure(system)
             self._resource_table.switch(system, hooks, leaving=leaving)
+            if repaired and not (leaving or self.ending or system.exclusive):
+                self._attempts.postpone_releases(self._resume)
             self._hook_queue.switch(limit(system), patience(system))
             self._verifier.switch()
             self.quarantine.switch()

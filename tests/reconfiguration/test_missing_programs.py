@@ -1,6 +1,7 @@
 """A node whose host lacks a program that the committed revision names."""
 
 import json
+from functools import partial
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_key, is_, is_not
 from twisted.internet.defer import Deferred
@@ -55,6 +56,30 @@ class MissingProgramTests(ReconfigurationCase):
             world.run(10)
             assert_that([len(held) for held in holdings(world).values()], equal_to([1] * 3))
             assert_that([self.alarms(id) for id in IDS], equal_to([{}] * 3))
+
+    def test_repair_releases_nothing(self):
+        """What has stayed active since a crash is kept, whether the path or the host is fixed."""
+        for ids, moved in ((IDS, True), (["n2"], True), (["n2"], False)):
+            world = self.running(with_system(larger(3, 3), down="old"))
+            for id in ids:
+                world[id].kill()
+                world[id].lacks.add("old")
+                world[id].start()
+            world.run(5)
+            changes = []
+            for machine in world.machines.values():
+                self.patch(machine, "cease", partial(self.ceased, machine, changes))
+            if moved:
+                self.apply(with_system(self.file, down="new"))
+            else:
+                world["n2"].lacks.clear()
+            world.run(5)
+            assert_that((changes, [self.alarms(id) for id in IDS]), equal_to(([], [{}] * 3)))
+
+    def ceased(self, machine, changes, point, *members):
+        if point in machine.served:
+            changes.append((machine.id, point))
+        Machine.cease(machine, point, *members)
 
     def test_one_host_is_repaired(self):
         """The attempts of the others leave no claim in its way."""
