@@ -255,7 +255,8 @@ class _Forecaster:
             yield Impediment(ExclusionCause.PROGRAM.message, (), fails=True)
         for name, reconciler in self._reconciler.systems.items():
             explained = any(one.system == name for one in self._found.faults_before)
-            if explained or reconciler.hooks["alive"] != self._hooks[system.name]["alive"]:
+            alive = self._hooks[system.name]["alive"]
+            if explained or reconciler.hooks["alive"].recorded != alive.recorded:
                 continue
             failing = _recurring_failures(reconciler, system)
             if failing and (name == system.name or not system.points.keys().isdisjoint(failing)):
@@ -269,8 +270,10 @@ class _Forecaster:
         found = {}
         for event in ("alive", "down"):
             known: dict[str, float] = {}
+            hook = self._hooks.get(system.name, {}).get(event)
             for one in self._reconciler.systems.values():
-                if getattr(one.system, event) == getattr(system, event):
+                same = hook is not None and hook.recorded == one.hooks[event].recorded
+                if same or getattr(one.system, event) == getattr(system, event):
                     known |= one.durations.known(one.hooks[event], event)
             if known:
                 least = min(known.values())  # for resources that the hook has not seen here
