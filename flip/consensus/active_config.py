@@ -210,7 +210,7 @@ def starting(host: HostAccess, document: Document, id: str, page: AcceptorState)
     """
     file = document.value
     if not page.number:
-        loaded = resolve(host, host.configure(document, id), file, file)
+        loaded = _first_start(host, host.configure(document, id), file, page)
         return with_precedence(_holding_back(host, loaded, page.base), page.precedence)
     revision = decode(page.document)
     try:
@@ -222,6 +222,21 @@ def starting(host: HostAccess, document: Document, id: str, page: AcceptorState)
             raise
         return build(host, id, local(file), revision)._replace(invalid=error)
     return build(host, id, file, revision)
+
+
+def _first_start(
+    host: HostAccess, config: Config, file: Values, page: AcceptorState
+) -> ActiveConfig:
+    """Resolve the file of a node without a revision, which cannot tell a typo from an old path."""
+    try:
+        return resolve(host, config, file, file)
+    except ConfigError as error:
+        *others, last = error.problems
+        if page.base or len(config.servers) == 1 or not last.place.startswith("cluster."):
+            raise
+        advice = "If the cluster has changed this, update the file from 'flip config' on a peer."
+        advised = Problem(last.place, f"{last.message} {advice}")
+        raise ConfigError(error.path, (*others, advised)) from None
 
 
 def with_precedence(loaded: ActiveConfig, precedence: int) -> ActiveConfig:

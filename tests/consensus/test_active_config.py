@@ -50,6 +50,12 @@ class LoadedTests(SynchronousTestCase):
         loaded, _ = start(str(self.path), "flip1", str)
         assert_that(loaded.config.ping_timeout, equal_to(0.9))
 
+    def test_missing_program_without_state(self):
+        """It may be a typo, so the start fails; the message also covers an outdated file."""
+        self.write(cluster=system(alive="./gone", down="/bin/true")["cluster"])
+        starting = calling(start).with_args(str(self.path), "flip1", str)
+        assert_that(starting, raises(ConfigError, "gone does not exist.*from 'flip config'"))
+
     def test_missing_programs(self):
         """No program of a revision prevents a start, whichever setting names it."""
         self.write()
