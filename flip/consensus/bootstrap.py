@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from types import MappingProxyType
 
 from twisted.internet.interfaces import IReactorTime
@@ -12,6 +12,7 @@ from twisted.internet.task import deferLater
 from flip.config.build import layout
 from flip.consensus.acceptor_store import NO_BALLOT
 from flip.consensus.paxos import Paxos
+from flip.consensus.proposer import Members
 from flip.consensus.revision import Revision, Values, encode, first
 from flip.errors import NoFirstRevision, NoMajority
 from flip.exclusive.lease import majority
@@ -30,7 +31,8 @@ async def first_revision(
 ) -> Revision | None:
     """Return a first revision that its acceptors would commit; None if a peer already has one.
 
-    These are a majority of the `founders`, or else all nodes.
+    If the operator has confirmed so many nodes down that no majority is left, these stay members,
+    so that the next change is a forced reconfiguration like any other. See also `first_acceptors`.
 
     :param clock: without it, no firewall is suspected.
     :raises NoFirstRevision: with the nodes that prevent it, and the reason.
@@ -54,7 +56,10 @@ async def first_revision(
         reached = sum(answer.founded for answer in answers.values())
         founded = bool(founders) or 0 < reached < majority(len(servers))
         await _require_all(membership, file, disks, clock, founded=founded)
-        revision, asked = first(file, disks), [*disks]
+        asked, members = [*disks], disks
+        if len(asked) < majority(len(servers)):
+            members = {id: founders.get(id, "") for id in servers} | disks
+        revision = first(file, members)
     question = ConsensusRequest(0, 0, RequestType.EXAMINE, 1, NO_BALLOT, encode(revision))
     answers = await paxos.ask_each(asked, question)
     if paxos.in_force:
@@ -63,6 +68,17 @@ async def first_revision(
     if complaints:
         raise NoFirstRevision("; ".join(complaints))
     return revision
+
+
+def first_acceptors(
+    revision: Revision, founders: Mapping[str, str], confirmed: Container[str]
+) -> Members:
+    """Return who commits a first revision: a majority of the founders, or else all nodes."""
+    members, needed = revision.members, majority(len(revision.members))
+    left = {id: disk for id, disk in members.items() if id not in confirmed}
+    if len(left) < needed:
+        return Members(left, len(left), b"")
+    return Members(members, needed if members == founders else len(members), b"")
 
 
 async def _require_all(

@@ -25,7 +25,7 @@ from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
 from flip.consensus.applier import Configurable, RevisionApplier
 from flip.consensus.base import base_of, carried_over, reflected
-from flip.consensus.bootstrap import diagnose, first_revision
+from flip.consensus.bootstrap import diagnose, first_acceptors, first_revision
 from flip.consensus.catch_up import RevisionCatchUp
 from flip.consensus.founders import Founders
 from flip.consensus.paxos import Paxos
@@ -42,7 +42,6 @@ from flip.consensus.revision import (
 from flip.consensus.steps import FenceWatch, Step, next_step
 from flip.consensus.successors import without_fences
 from flip.errors import CannotAgree, NoFirstRevision
-from flip.exclusive.lease import majority
 from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change
@@ -296,10 +295,9 @@ class ConsensusService:
         revision = None if self.number else await self._first_revision()
         if revision is None:
             return
-        count, founded = len(revision.members), revision.members == self.founders.disks
-        self._initial_members = Members(
-            revision.members, majority(count) if founded else count, b""
-        )
+        founders, confirmed = self.founders.disks, self._membership.roster.confirmed
+        self._initial_members = first_acceptors(revision, founders, confirmed)
+        founded = self._initial_members.disks == founders
         decision = await self._paxos.decide(lambda page: None if page else encode(revision))
         if not self.number:
             reasons = (

@@ -4,9 +4,11 @@ import copy
 
 from hamcrest import all_of, assert_that, contains_string, equal_to, has_key, is_not, none
 
+from flip.config.values import ERA
 from flip.errors import ConfigError
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import holdings, larger
+from tests.cluster.test_confirm_down import confirm
 from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
 
 IDS = ("n0", "n1", "n2")
@@ -223,3 +225,37 @@ class SurvivorTests(FoundersCase):
         for id in ("n0", "n1"):
             self.upgrade(id, with_system(self.file, exclusive=True))
         assert_that([one.exclusive("ip") for one in world.machines.values()], equal_to([False] * 3))
+
+
+class ForcedTests(FoundersCase):
+    """An operator has confirmed that most nodes are down."""
+
+    def forced(self, file, *dead):
+        """Commit a change on n0, and return the number of its revision."""
+        confirm(self.world, "n0", *dead)
+        return self.apply(with_data(file, "d0", "d1", "forced"))["revision"]
+
+    def test_outranks_the_others(self):
+        """Their own first change does not replace it, although its author was away."""
+        world = self.bereaved(None, "n1", "n2")
+        assert_that(self.forced(self.file, "n1", "n2"), equal_to(ERA))
+        world["n0"].reboot()
+        for id in ("n1", "n2"):
+            self.restart(id)
+        for name in "xy":
+            self.apply(with_data(self.file, "d0", "d1", name), "n1")
+        self.restart("n0")
+        world.run(30)
+        assert_that(self.served(), equal_to(["d0", "d1", "forced"]))
+        assert_that(self.node("n1").committed.members.keys(), equal_to({*IDS}))
+
+    def test_without_founders(self):
+        """A node that has never run can join afterwards."""
+        self.file = larger(2, 2)
+        self.world = world = self.cluster(self.file)
+        world.agree(self.file)
+        world["n0"].start()
+        world.run(10)
+        assert_that(self.forced(self.file, "n1"), equal_to(ERA))
+        self.restart("n1")
+        world.run_until(lambda: len(self.node().committed.members) == 2, 20)
