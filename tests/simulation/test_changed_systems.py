@@ -5,10 +5,14 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 import flip.reconciler.situations
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.lifetimes import Lifetimes
+from flip.config.resources import ResourceSlot
 from flip.kernel.interface import AddAddress
 from flip.membership.roster import Roster
 from flip.programs.call import Hook, HookCall
 from flip.reconciler.decision import Step
+from flip.reconciler.former_holders import FormerHolders
+from flip.reconciler.succession import Succession
+from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants.owners import Exclusive
 from flip.simulation.invariants.state_hooks import state_hook_mismatches
@@ -195,6 +199,19 @@ class ServedTests(PlantedFaultCase):
 
         self.assert_violated(f"Served: {TWO} of ip has been unserved", keep_changing)
 
+    def test_wait_for_a_node_that_held_nothing(self):
+        """Only a failed holder excuses a resource that has become exclusive."""
+        former = {"flip2": ResourceSlot(ONE, "ip", ONE)}
+        world = self.begin(system())
+        self.change(system(exclusive=True))
+        world.run(15)
+        self.patch(FormerHolders, "awaited", lambda *_: former)
+        self.stop_deciding()
+        world["flip2"].reboot()
+        world["flip"].running_node.parts.reconciler.systems["ip"].forsake(ONE)
+        world["flip"].cease(("ip", ONE))
+        self.assert_violated(f"Served: {ONE} of ip has been unserved", world.run, 30)
+
 
 class OwnerTests(PlantedFaultCase):
     def alone(self, description):
@@ -218,6 +235,13 @@ class OwnerTests(PlantedFaultCase):
         )
         world["flip"].running_node.parts.reconciler.systems["ip"].mark([TWO])
         self.assert_violated(f"BreakBeforeMake: flip acquires {TWO}", world.run, 1)
+
+    def test_acquired_under_a_new_name(self):
+        self.patch(Succession, "_obstacle", nothing)
+        world = self.begin(system(data=[ONE]))
+        world["flip1"].hook_time = Uniform(2, 2)
+        self.change(system(data=[{"id": "new", "members": [ONE, TWO]}], order=["flip"]))
+        self.assert_violated("BreakBeforeMake: flip acquires new while flip1", world.run, 2)
 
     def test_exclusive_beside_an_old_file(self):
         world = self.alone(system())

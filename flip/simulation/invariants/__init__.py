@@ -41,6 +41,7 @@ class Invariants:
         for observer in (
             truth,  # first, because the invariants query it
             truth.leases,
+            truth.unleased,
             Minority(world, truth),
             BreakBeforeMake(world, truth),
             ClaimsPersisted(world, truth),

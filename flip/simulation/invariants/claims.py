@@ -84,7 +84,7 @@ class BreakBeforeMake(Invariant):
     systems ask the lease voters instead). For a single-owner data point, no other running node may
     serve it if the two nodes have been connected for `CALM` seconds without interruption
     (`GroundTruth.together`). This holds even if other nodes failed, were drained, became unhealthy,
-    left, or started to acquire it at the same moment.
+    left, or started to acquire it at the same moment, and if they serve it under a former name.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -120,11 +120,12 @@ class BreakBeforeMake(Invariant):
                 raise self.violated(f"{taker.id} acquires {point[1]}, which {id} claims ({name})")
 
     def _check(self, taker: Machine, point: Point) -> None:
+        formers = self.truth.configs.former_names(taker, point)
         for machine in self.truth.running():
+            same = point in machine.served and self.truth.single(point, machine)
             if (
                 machine is not taker
-                and point in machine.served
-                and self.truth.single(point, machine)
+                and (same or not formers.isdisjoint(machine.served))
                 and self.truth.together(taker.id, machine.id) > CALM
             ):
                 raise self.violated(f"{taker.id} acquires {point[1]} while {machine.id} serves it")

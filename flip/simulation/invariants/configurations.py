@@ -10,6 +10,7 @@ from flip.config.resources import resource_of
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
 from flip.simulation.machine import Machine
+from flip.simulation.placement import Point
 from flip.simulation.world import World
 
 
@@ -106,6 +107,18 @@ class Configurations:
             return machine.config.systems[name]
         configs = (one.config for one in reversed(self.periods(machine)))
         return next((one.systems[name] for one in configs if name in one.systems), None)
+
+    def former_names(self, machine: Machine, point: Point) -> set[Point]:
+        """Return the data points that had a part of this one, and that a machine has removed."""
+        systems = machine.config.systems
+        wanted = resources(systems.get(point[0]), point[1])
+        return {
+            (name, datum)
+            for period in self.periods(machine)[:-1]
+            for name, system in period.config.systems.items()
+            for datum in system.points.keys() - (systems[name].points if name in systems else ())
+            if not wanted.isdisjoint(resources(system, datum))
+        }
 
 
 def resources(system: System | None, datum: str) -> frozenset[str]:

@@ -9,6 +9,7 @@ from flip.exclusive.lease import kept
 from flip.programs.runner import HookCall
 from flip.simulation.blind_view import BlindView
 from flip.simulation.health import advertised_penalty
+from flip.simulation.invariants.claims import CALM
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.queues import queueing
@@ -46,7 +47,8 @@ class Served(Invariant):
     - a running node changes the system's settings or the placement;
     - the nodes' configurations differ in who grants the system's leases, or they differ at all
       while TCP, which a node needs to read the other's claims, is blocked;
-    - a fence blocks the system, or a node that failed while the data point became exclusive.
+    - a fence blocks the system, or a node that failed before it was known to have released a data
+      point that has become exclusive.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -55,6 +57,7 @@ class Served(Invariant):
         self._points = _points(world.base)
         self._since: dict[tuple[Point, str], float] = {}  # start time of each of `_problems`
         self._hooks: dict[tuple[str, Point], float] = {}  # start time of each running hook
+        self._heard: dict[str, float] = {}  # when each machine was last part of the quorum
         self._next = 0.0
 
     def reconfigured(self, machine: Machine) -> None:
@@ -94,6 +97,8 @@ class Served(Invariant):
         before, self._since = self._since, {}
         if not side:
             return
+        if not self.world.network.udp_only:
+            self._heard |= dict.fromkeys((machine.id for machine in side), now)
         config = max((one.config for one in side), key=lambda one: (one.config_version, one.digest))
         if config.digest != self._prevailing.digest:
             self._points, before = _points(config), {}
@@ -113,7 +118,7 @@ class Served(Invariant):
         """Yield each unserved, doubly served or misplaced data point, with a description."""
         outdated = [one for one in side if not self._is_current(one)]
         for point in self._points[name].difference(*(machine.served for machine in side)):
-            excused = self._answered(point, side) or _awaits_absent_holder(point, side)
+            excused = self._answered(point, side) or self._awaits_absent_holder(point, side)
             if not excused and not self._has_former_name(point, outdated):
                 yield point, "unserved"
         if not self.truth.single((name, ""), *side):
@@ -138,6 +143,19 @@ class Served(Invariant):
                 if datum in owners:
                     yield (name, datum), f"on both {owners[datum]} and {machine.id}"
                 owners[datum] = machine.id
+
+    def _awaits_absent_holder(self, point: Point, side: Collection[Machine]) -> bool:
+        """Return whether a node waits for an absent peer, and is right to do so.
+
+        The peer must have had the resource without a lease shortly before it was last heard.
+        """
+        wanted = resources(self._prevailing.systems[point[0]], point[1])
+        return any(
+            self.truth.unleased.any_since(self.world[id], wanted, self._heard.get(id, 0.0) - CALM)
+            for machine in side
+            for id in machine.running_node.parts.reconciler.former_holders.awaited(*point)
+            if not machine.state(id).present
+        )
 
     def _is_current(self, machine: Machine) -> bool:
         return machine.config.digest == self._prevailing.digest
@@ -227,15 +245,6 @@ def _points(config: Config) -> dict[str, frozenset[Point]]:
         name: frozenset((name, datum) for datum in system.points)
         for name, system in config.systems.items()
     }
-
-
-def _awaits_absent_holder(point: Point, side: Collection[Machine]) -> bool:
-    """Return whether a node outside the quorum last claimed a data point without a lease."""
-    return any(
-        not machine.state(id).present
-        for machine in side
-        for id in machine.running_node.parts.reconciler.former_holders.awaited(*point)
-    )
 
 
 def _granting(system: System) -> object:

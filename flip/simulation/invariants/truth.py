@@ -11,6 +11,7 @@ from flip.simulation.invariants.configurations import Configurations
 from flip.simulation.invariants.kernel_leases import PromisedLeases
 from flip.simulation.invariants.restarts import DRIFT as DRIFT
 from flip.simulation.invariants.restarts import GracePeriods
+from flip.simulation.invariants.unleased import UnleasedHolds
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point
@@ -29,6 +30,7 @@ class GroundTruth(WorldObserver):
 
     :ivar configs: the machines' active configurations.
     :ivar leases: the lease of each address; it must observe the world after this object.
+    :ivar unleased: the holds without a lease; it must observe the world too.
     :ivar restarts: the grace periods of announced restarts.
     :ivar changed: the time of the last change to a fault, process, partition or configuration.
     :ivar arrived: the time by which all packets sent before the last fault change have arrived.
@@ -40,6 +42,7 @@ class GroundTruth(WorldObserver):
         self.configs = Configurations(world)
         self.leases = PromisedLeases(world, self.configs)
         self.restarts = GracePeriods(world)
+        self.unleased = UnleasedHolds(world, self.configs)
         self.changed = 0.0
         self.arrived = 0.0
         self.epoch = 0
