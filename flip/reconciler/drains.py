@@ -93,7 +93,14 @@ class Drains:
         before, self._systems = self._systems, systems
         drain = self._stored()
         if skipped and drain.systems:
+            known = drain.systems
             drain = drain.skipped(resources_by_system(before), resources_by_system(systems))
+            for name in sorted(drain.systems - known):
+                text = (
+                    f"{name}: {self._me} is drained, because this system may continue a drained one"
+                    f" from revisions that it missed; 'flip undrain {name}' ends that"
+                )
+                self._note("drained", text, EventDetails(name))
         if self._store(drain):
             self._journal.durable()  # until then, a start derives the same from the old record
 

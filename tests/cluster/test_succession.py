@@ -317,6 +317,8 @@ class HistoryTests(VerdictCase):
             world.start("n0")
             world.run(12)
             assert_that(hosts(world), equal_to([expected]))
+            events = world["n0"].running_node.journal.events(100)
+            assert_that(any("may continue" in one.text for one in events), equal_to(missed))
 
     def test_failback_wait_resumes(self):
         """The system or the membership is taken from a returned node, and given back."""
