@@ -45,6 +45,10 @@ class Subnets:
             for one in self.addresses
         }
 
+    def around(self, ip: str) -> list[str]:
+        """Return the subnets that contain an address."""
+        return sorted({str(network) for _, network in self._networks if ip_address(ip) in network})
+
     def interface(self, members: Iterable[str]) -> str:
         """Return the one interface whose subnets contain all members of a data point.
 

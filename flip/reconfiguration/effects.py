@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
-from ipaddress import ip_address, ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -108,25 +108,38 @@ def partitions(change: Proposal) -> Iterator[str]:
             f"{system}: {datum} has the address of the server {id}, which its owner could no longer"
             " reach; use a different address"
         )
-    rejected = _rejected_servers(change.final) - _rejected_servers(change.before)
+    forecasts = filter(None, (one.forecast for one in change.answers.values()))
+    subnets = {ip_network(subnet) for one in forecasts for subnet in one.subnets}
+    rejected = {*_rejected_servers(change.final, subnets)}
+    rejected.difference_update(_rejected_servers(change.before, subnets))
     for system, to, id in sorted(rejected)[:LISTED]:
         yield f"{system}: the route to {to} could keep its owner from reaching the server {id}"
     if loses_quorum(change):
         yield f"quorum: {change.settled.quorum} cannot be reached with the nodes that are running"
 
 
-def _rejected_servers(config: Config) -> set[tuple[str, str, str]]:
-    """Return the system, destination and server of each route that discards a server's traffic."""
-    return {
-        (name, route.words["to"], id)
-        for name, system in config.systems.items()
-        for route in (system.addressing.companions if system.addressing else ())
-        if route.setting == "routes" and route.words.get("kind") in REJECTS
-        # A default route does not override the one to the servers' subnet.
-        if route.words["table"] == MAIN and (network := ip_network(route.words["to"])).prefixlen
-        for id, server in config.servers.items()
-        if ip_address(server.ip) in network
-    }
+def _rejected_servers(
+    config: Config, subnets: Collection[IPv4Network | IPv6Network]
+) -> Iterator[tuple[str, str, str]]:
+    """Yield the system, destination and server of each route that discards a server's traffic.
+
+    :param subnets: those to which the servers are attached. A more specific one takes precedence.
+    """
+    ips = {id: ip_address(server.ip) for id, server in config.servers.items()}
+    for name, system in config.systems.items():
+        for route in system.addressing.companions if system.addressing else ():
+            words = route.words
+            if route.setting != "routes" or words.get("kind") not in REJECTS:
+                continue
+            # A default route never overrides the one to the servers' subnet.
+            if words["table"] != MAIN or not (network := ip_network(words["to"])).prefixlen:
+                continue
+            closer = [one for one in subnets if one.prefixlen > network.prefixlen]
+            for id in (id for id, ip in ips.items() if ip in network):
+                direct = [one for one in closer if ips[id] in one]
+                owners = (ips[owner] for owner in config.servers_of(name) if owner != id)
+                if not all(any(ip in one for one in direct) for ip in owners):
+                    yield name, words["to"], id
 
 
 def _server_addresses(config: Config) -> set[tuple[str, str, str]]:

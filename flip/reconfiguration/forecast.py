@@ -43,7 +43,7 @@ FailedChecks = Mapping[tuple[str, Check], str]  # the reason, by system and chec
 class Findings(NamedTuple):
     """The state of the host, compared with the active and the new configuration.
 
-    :ivar outdated: see `Forecast`.
+    :ivar outdated: see `Forecast`, as for `subnets`.
     :ivar address_error: see `HostAccess`.
     """
 
@@ -52,6 +52,7 @@ class Findings(NamedTuple):
     outdated: dict[str, tuple[str, ...]]
     links: Mapping[str, str | None] | None
     address_error: str | None
+    subnets: tuple[str, ...]
 
 
 async def foresee(
@@ -89,12 +90,15 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         released[name] = tuple(sorted(data))
     systems = [system for system, _ in new.values()]
     checks_links = any(check.kind == "link" for one in systems for check in one.checks)
+    routed = any(one.addressing and one.addressing.companions for one in after.systems.values())
+    subnets = host.subnets(()) if routed else None
     return Findings(
         interface_faults(host, before, before),
         interface_faults(host, before, after),
         {name: data for name, data in released.items() if data},
         host.interfaces() if checks_links else None,
         host.address_error() if any(one.provider for one in systems) else None,
+        () if subnets is None else tuple(subnets.around(after.me.ip)),
     )
 
 
@@ -196,7 +200,7 @@ class _Forecaster:
                 outlooks[name] = Outlook(run_times=times)  # for the nodes that take over
         dormant = {name: tuple(self._dormant(name)) for name in self._reconciler.systems}
         stuck = tuple(filter(self._is_stuck, self._reconciler.systems))
-        return Forecast(outlooks, self._found.outdated, dormant, stuck)
+        return Forecast(outlooks, self._found.outdated, dormant, stuck, self._found.subnets)
 
     def _health(self, system: System) -> tuple[EligibilityState, int, str]:
         """Return the state and the penalty for a system apart from drains and failback, and why."""

@@ -48,9 +48,11 @@ class Forecast(msgspec.Struct, array_like=True, frozen=True):
         placement left them there.
     :ivar dormant: by active system, the data points that the host claims but does not serve now.
     :ivar stuck: the active systems whose `down` hook is failing on the host.
+    :ivar subnets: the attached subnets that contain the host's server address, if a route needs it.
     """
 
     outlooks: dict[str, Outlook] = {}
     outdated: dict[str, tuple[str, ...]] = {}
     dormant: dict[str, tuple[str, ...]] = {}
     stuck: tuple[str, ...] = ()
+    subnets: tuple[str, ...] = ()

@@ -16,7 +16,8 @@ from hamcrest import (
 )
 from msgspec.structs import replace
 
-from flip.kernel.interface import AddAddress
+from flip.kernel.interface import AddAddress, Address
+from flip.kernel.subnets import Subnets
 from flip.reconfiguration import effects
 from flip.reconfiguration.summary import release_lines
 from flip.simulation.distributions import Uniform
@@ -271,7 +272,13 @@ class PlacementTests(PredictionCase):
             return with_system(self.file, config={"interface": "eth0", "routes": [route]})
 
         self.assert_refused(routed("blackhole 10.0.0.0/25"), "from reaching the server n1")
+        self.assert_refused(routed("blackhole 10.0.0.0/8"), "from reaching the server n1")
+        for id, machine in self.world.machines.items():
+            subnets = Subnets([Address("eth0", machine.address, 24)])
+            self.patch(self.node(id)._reload.host, "subnets", lambda vips, one=subnets: one)
+        self.assert_refused(routed("blackhole 10.0.0.0/24"), "from reaching the server n1")
         for route in (
+            "blackhole 10.0.0.0/8",
             "blackhole 10.0.1.0/24",
             "blackhole default",
             "blackhole 10.0.0.0/25 table 7",
