@@ -19,6 +19,7 @@ from flip.simulation.invariants.state_hooks import state_hook_mismatches
 from flip.simulation.world import Violation
 from flip.wire.eligibility import ExclusionCause
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, system
+from tests.reconfiguration.case import renamed
 from tests.simulation.rule import nothing
 from tests.simulation.test_address_invariants import address, story
 
@@ -240,8 +241,8 @@ class OwnerTests(PlantedFaultCase):
         self.patch(Succession, "_obstacle", nothing)
         world = self.begin(system(data=[ONE]))
         world["flip1"].hook_time = Uniform(2, 2)
-        self.change(system(data=[{"id": "new", "members": [ONE, TWO]}], order=["flip"]))
-        self.assert_violated("BreakBeforeMake: flip acquires new while flip1", world.run, 2)
+        self.change(renamed(system(data=[ONE], order=["flip"])))
+        self.assert_violated(f"BreakBeforeMake: flip acquires {ONE} while flip1", world.run, 2)
 
     def test_exclusive_beside_an_old_file(self):
         world = self.alone(system())
