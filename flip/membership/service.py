@@ -279,9 +279,12 @@ class Membership(Service):
         self.judge()
 
     def _replace_witnesses(self, config: Config, echo: Echo | None) -> None:
-        if self.witness is not None:
-            self.witness.stop()
+        former = self.witness
         self.witness = Witnesses.of(config, self._reactor, self._rng, echo, self.judge)
+        if former is not None:
+            former.stop()
+            if self.witness is not None:
+                self.witness.inherit(former)
         if self.witness is not None and self.running:
             self.witness.start()
 

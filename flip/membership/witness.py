@@ -77,6 +77,16 @@ class Witnesses:
             return None
         return cls(clock, rng, echo, named.addresses, named.interval, named.timeout, changed)
 
+    def inherit(self, former: Witnesses) -> None:
+        """Keep the replies of the addresses that an earlier configuration had too."""
+        self.last = {one: former.last[one] for one in self.addresses if one in former.last}
+        self._newest = max(self.last.values(), default=NEVER)
+
+    def answering(self) -> list[str]:
+        """Return the addresses that answered a ping sent within the timeout."""
+        oldest = self._clock.seconds() - self._timeout
+        return [address for address, sent in self.last.items() if sent >= oldest]
+
     def start(self) -> None:
         """Start pinging the witnesses."""
         self._started = self._clock.seconds()

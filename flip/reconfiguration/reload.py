@@ -42,7 +42,7 @@ from flip.log import Logger
 from flip.monitoring.parts import NodeParts
 from flip.observers import call_each
 from flip.reconfiguration.forecast import foresee
-from flip.reconfiguration.inspection import connectivity, unusable_routes
+from flip.reconfiguration.inspection import connectivity, unreachable_bind, unusable_routes
 from flip.reconfiguration.missing_programs import MissingPrograms
 from flip.reconfiguration.witness_change import witness_obstacle
 from flip.wire.forecast import Forecast
@@ -309,9 +309,13 @@ class Reload:
             problems += older_nodes.refusals(roster, self.shared, loaded.shared)
         witness = after.witness.addresses if after.witness else ()
         if after.servers.keys() == before.servers.keys() and (
-            reason := witness_obstacle(self._running(), witness)
+            reason := witness_obstacle(self._running(), witness, after.quorum)
         ):
             problems.append(ValidationIssue(("witness",), reason))
+        if after.bind != before.bind and (
+            reason := await self.elsewhere(unreachable_bind, after, self.host.has_address)
+        ):
+            problems.append(ValidationIssue(("bind",), reason))
         if problems:
             raise ConfigError(str(after.path), tuple({one.problem: None for one in problems}))
         return await self._activate(loaded)

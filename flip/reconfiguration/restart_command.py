@@ -101,7 +101,7 @@ class ProcessRestart:
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
             _, control = await self._in_thread(_next_paths, config)
             witness = await self._in_thread(_next_witness, config)
-            if witness is not None and (reason := witness_obstacle(self._running(), witness)):
+            if witness is not None and (reason := witness_obstacle(self._running(), *witness)):
                 raise CannotRestart(f"Its file changes the witness, but {reason}.")
             return lambda: _stamps(config) != checked or self._has_lost_state()
 
@@ -163,14 +163,15 @@ def _next_paths(config: Config) -> tuple[Path, Path]:
     return config.state_dir, config.control
 
 
-def _next_witness(config: Config) -> list[str] | None:
-    """Return the witness addresses in the file; None if it also removes a server. Blocks."""
+def _next_witness(config: Config) -> tuple[list[str], int] | None:
+    """Return the next run's witness addresses and quorum; None if it loses a server. Blocks."""
     with suppress(ConfigError):
         file = read_document(config.path).value
         # The servers of a revision stay, whatever the file lists.
         stay = config.revision or {*file.get("servers", ())} >= config.servers.keys()
         if config.witness is not None and stay:
-            return [*file.get("witness", {}).get("ping", ())]
+            quorum = config.quorum if config.revision else file.get("quorum", config.quorum)
+            return [*file.get("witness", {}).get("ping", ())], quorum
     return None
 
 

@@ -6,6 +6,7 @@ from hamcrest import all_of, assert_that, contains_string, equal_to, has_key, is
 
 from flip.config.values import ERA
 from flip.errors import ConfigError
+from flip.simulation.echo import SimulatedEcho
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_confirm_down import confirm
@@ -216,7 +217,26 @@ class SurvivorTests(FoundersCase):
         without = {name: value for name, value in file.items() if name != "witness"}
         error = self.assertRaises(ConfigError, self.reload, "n0", without)
         assert_that(str(error), contains_string("only through its witness"))
-        self.reload("n0", file | {"witness": {"ping": ["10.0.0.254", "10.0.0.253"]}})
+        self.reload("n0", without | {"quorum": 1})
+
+    def test_witness_is_replaced(self):
+        """An address counts once it answers, and adding one does not interrupt the quorum."""
+        file, good, typo = self.survivor(), "10.0.0.254", "10.0.0.253"
+        membership = self.node("n0").parts.membership
+        since = membership.quorum_tracker.in_touch_since
+        ask = SimulatedEcho.ask
+        self.patch(SimulatedEcho, "ask", lambda echo, to, nonce: to == typo or ask(echo, to, nonce))
+        self.reload("n0", file | {"witness": {"ping": [good, typo]}})
+        assert_that(membership.quorum_tracker.in_touch_since, equal_to(since))
+        error = self.assertRaises(
+            ConfigError, self.reload, "n0", file | {"witness": {"ping": [typo]}}
+        )
+        assert_that(str(error), contains_string(f"keep an address that answers ({good})"))
+
+    def test_unreachable_bind(self):
+        self.running()
+        error = self.assertRaises(ConfigError, self.reload, "n0", self.file | {"bind": "10.9.0.1"})
+        assert_that(str(error), contains_string("could not reach this node on 10.9.0.1"))
 
     def test_exclusive_beside_a_holder(self):
         world = self.running(founded=False)

@@ -136,7 +136,13 @@ class CommandTests(FileTestCase):
     def test_needed_witness(self):
         """The file may keep one address; with a revision, its list of servers does not count."""
         self.parts.config = self.write(witness={"ping": ["10.0.0.254"]})
+        membership = self.parts.membership
+        membership.roster = [*self.parts.config.servers]
+        membership.quorum_tracker.unreachable.return_value = membership.roster[1:]
+        membership.witness.answering.return_value = ["10.0.0.254"]
         self.write(witness={"ping": ["10.0.0.253", "10.0.0.254"]})
+        self.successResultOf(self.restart())
+        self.write(quorum=1)
         self.successResultOf(self.restart())
         self.write()
         self.refused("only through its witness")
