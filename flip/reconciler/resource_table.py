@@ -85,6 +85,11 @@ class ResourceTable:
             # different place.
             as_now = self._is_alike(held.datum, held.down, held.members, held.config)
             outdated = None if as_now else held
+            if held.phase is Phase.UNSURE and not self.hooks["down"].runnable:
+                self.holdings[held.datum] = Holding(
+                    cleaning=True, superseded=True, outdated=outdated
+                )
+                continue
             if as_now and not self._down:
                 self._down = held.down
             self.holdings[held.datum] = Holding(
@@ -271,12 +276,12 @@ class ResourceTable:
         """Replace the claim on a data point that a peer has acquired by a pending cleanup (R4).
 
         The claim could no longer prevent a second owner, but would block every later handover. The
-        journal keeps its record until `down` has run.
+        journal keeps an unsure record until `down` has run, which later runs do not claim either.
         """
         holding = self.holdings[datum]
         holding.stop_waiting()
         self.holdings[datum] = Holding(cleaning=True, superseded=True, outdated=holding.outdated)
-        self._changed[datum] = None
+        self._record(datum, Phase.UNSURE)
 
     def forget(self, datum: str) -> None:
         """Drop the claim on a data point, and delete its journal record."""

@@ -140,6 +140,17 @@ class MissingProgramTests(ReconfigurationCase):
             world.run(5)
             assert_that(journal.held(), empty())
 
+    def test_leftover_is_not_claimed_again(self):
+        """Not even by a run that starts while no peer holds it."""
+        world = self.leftover()
+        owner = next(id for id, held in holdings(world).items() if "d2" in held)
+        world["n2"].kill()
+        world[owner].reboot()
+        world.start("n2")
+        world.run(10)
+        assert_that(self.served(), equal_to(DATA))
+        assert_that([one.datum for one in self.node("n2").journal.held()], equal_to(["d2"]))
+
     def test_notify_script(self):
         """If no node has it, they serve all the same, and it is told their roles once it exists."""
         scripts = [{"name": "VI", "notify": "old"}]
