@@ -317,6 +317,7 @@ class Node(OrderedService):
             now=reactor.seconds(),
             silent_until=hold_down.until,
             barred=(lambda: False) if consensus is None else consensus.acceptor_set.has_lost_vote,
+            unleased=lambda point: reconciler.former_holders.awaited(*point),
         )
         given = reactor, self._kernel, rng, journal, log.warn, log.note, self._alarms.set
         self._addresses = partial(address_service, *given)

@@ -98,6 +98,7 @@ class Voter:
     :param barred: returns whether this node is barred from voting, regardless of configuration.
     :param silent_until: the end of the hold-down, by which any unknown grants of an earlier run
         have expired.
+    :param unleased: returns the peers that may be serving a data point without a lease.
     """
 
     def __init__(
@@ -109,8 +110,10 @@ class Voter:
         now: float,
         silent_until: float,
         barred: Callable[[], bool] = lambda: False,
+        unleased: Callable[[Point], Collection[str]] = lambda point: (),
     ) -> None:
         self.barred = barred
+        self._unleased = unleased
         self._store = store
         self._digests: dict[tuple[str, str, int], _GrantDigest] = {}  # by holder, system and lease
         self.switch(config, patience, silent_until)
@@ -191,6 +194,8 @@ class Voter:
                 else:
                     self._answered[point] = now
                     reply.granted.append((datum, number))
+            elif any(id != sender for id in self._unleased(point)):
+                reply.refused.append((datum, history.seen))
             elif grant is None or self._is_over(point, grant, now):
                 reply.awards.append(award)
             else:

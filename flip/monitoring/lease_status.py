@@ -9,6 +9,7 @@ from flip.exclusive.lease import kept
 from flip.exclusive.lease_permit import LeasePermit
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status_types import Granted, GrantsStatus, PointStatus, Voting
+from flip.wire.claims import Phase
 
 
 def claimed(node: NodeParts, system: str) -> GrantsStatus | None:
@@ -56,6 +57,15 @@ def why_waiting(node: NodeParts, system: str, datum: str) -> str:
         f"waiting for a lease: {len(granted)} of {terms.quorum} required grants received;"
         f" requested from {', '.join(missing)}"
     )
+
+
+def why_withheld(node: NodeParts, system: str, datum: str) -> str | None:
+    """Return why this voter refuses a peer the lease on a data point that has become exclusive."""
+    obstacle = node.reconciler.former_holders.obstacle(system, datum)
+    if obstacle is None or system not in node.lease_server.voter.systems:
+        return None
+    claims = node.reconciler.cluster_view.present_claimants(system, datum)
+    return f"this node grants no lease: {obstacle}" if Phase.TAKING in claims.values() else None
 
 
 def voting(node: NodeParts) -> Voting:

@@ -231,7 +231,7 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
     holding = reconciler.holdings.get(datum, Holding())
     wanted, held = datum in reconciler.wanted, holding.phase is Phase.HELD
     if wanted == held and holding.phase in (None, Phase.HELD):
-        return None
+        return lease_status.why_withheld(node, name, datum)
     if holding.running is not None:
         return f"its {holding.running} hook is running"
     if holding.retry is not None:

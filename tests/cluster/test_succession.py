@@ -229,6 +229,20 @@ class NewlyExclusiveTests(VerdictCase):
         world.start("n0")
         world.run_until(lambda: hosts(world) == ["n1"], 20)
 
+    def test_next_owner_knows_nothing(self):
+        """The voters wait too, so a node that has forgotten the holder gets no lease."""
+        world = self.releasing()
+        world["n0"].kill()
+        world["n1"].kill()  # before the verdict, at which it would have stored the wait
+        world.start("n1")
+        world.run(60)
+        assert_that(hosts(world), equal_to(["n0"]))
+        waiting = status(world["n2"].running_node.parts)["systems"]["ip"]["waiting"]
+        assert_that(waiting["x"], contains_string("flip confirm-down n0"))
+        world["n0"].failing.clear()
+        world.start("n0")
+        world.run_until(lambda: hosts(world) == ["n1"], 20)
+
     def test_holder_is_cut_off(self):
         """The wait survives a restart of the next owner, and ends with a confirmation."""
         world = self.releasing()

@@ -57,7 +57,7 @@ class Served(Invariant):
         self._points = _points(world.base)
         self._since: dict[tuple[Point, str], float] = {}  # start time of each of `_problems`
         self._hooks: dict[tuple[str, Point], float] = {}  # start time of each running hook
-        self._heard: dict[str, float] = {}  # when each machine was last part of the quorum
+        self._sides: dict[frozenset[str], float] = {}  # when each was last the quorum
         self._next = 0.0
 
     def reconfigured(self, machine: Machine) -> None:
@@ -98,7 +98,7 @@ class Served(Invariant):
         if not side:
             return
         if not self.world.network.udp_only:
-            self._heard |= dict.fromkeys((machine.id for machine in side), now)
+            self._sides[frozenset(machine.id for machine in side)] = now
         config = max((one.config for one in side), key=lambda one: (one.config_version, one.digest))
         if config.digest != self._prevailing.digest:
             self._points, before = _points(config), {}
@@ -151,11 +151,17 @@ class Served(Invariant):
         """
         wanted = resources(self._prevailing.systems[point[0]], point[1])
         return any(
-            self.truth.unleased.any_since(self.world[id], wanted, self._heard.get(id, 0.0) - CALM)
+            self.truth.unleased.any_since(
+                self.world[id], wanted, self._heard(machine.id, id) - CALM
+            )
             for machine in side
             for id in machine.running_node.parts.reconciler.former_holders.awaited(*point)
             if not machine.state(id).present
         )
+
+    def _heard(self, *ids: str) -> float:
+        """Return when some machines were last part of the same quorum."""
+        return max((at for side, at in self._sides.items() if side.issuperset(ids)), default=0.0)
 
     def _is_current(self, machine: Machine) -> bool:
         return machine.config.digest == self._prevailing.digest
