@@ -1,0 +1,69 @@
+"""Tests for `flip.reconciler.overlap`."""
+
+from types import SimpleNamespace
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.journal.journal import Held
+from flip.reconciler.overlap import Overlap
+from flip.reconciler.resource_table import Holding
+from flip.wire.claims import Phase
+from tests.addresses.case import ADDRESS
+from tests.configuration import system
+from tests.reconciler.bed import HOOKS
+
+HOOK = HOOKS["down"]
+
+
+class Orphans(dict):
+    def left(self):
+        return self.values()
+
+
+def blocked(listed, members="p", *, orphan=False, recorded=HOOK, configured=HOOK):
+    """Return the data points that wait after a change has outdated the record of p in s.
+
+    :param listed: the data points of each system after the change.
+    """
+    held = Held("s", "p", Phase.HELD, recorded.recorded, "{}", tuple(members))
+    systems = {
+        name: SimpleNamespace(
+            system=system(name=name, data=data),
+            points={*data},
+            configured=lambda datum: ((datum,), "{}"),
+            holdings={"p": Holding(outdated=held)} if name == "s" and not orphan else {},
+        )
+        for name, data in listed.items()
+    }
+    overlap = Overlap(systems, Orphans({("s", "p"): held} if orphan else {}), {})
+    overlap.switch({name: {"down": configured} for name in listed})
+    return [
+        f"{name} {one}" for name in listed for one in listed[name] if overlap.obstacle(name, one)
+    ]
+
+
+class OverlapTests(SynchronousTestCase):
+    def test_moved(self):
+        assert_that(blocked({"s": "q", "t": "pr"}), equal_to(["t p"]))
+
+    def test_reconfigured(self):
+        """A resource that stays in its data point does not hold up one of the same name."""
+        assert_that(blocked({"s": "p", "t": "p"}), empty())
+
+    def test_ungrouped(self):
+        """The group's own data point releases before it acquires, so it need not wait."""
+        assert_that(blocked({"s": "pq"}, "pq"), equal_to(["s q"]))
+
+    def test_orphan_is_configured_again(self):
+        assert_that(blocked({"s": "p"}, orphan=True), equal_to(["s p"]))
+
+    def test_provider(self):
+        """Only between two systems of the provider can the order be left to it."""
+        for recorded, configured, expected in (
+            (ADDRESS, ADDRESS, []),
+            (ADDRESS, HOOK, ["t p"]),
+            (HOOK, ADDRESS, ["t p"]),
+        ):
+            found = blocked({"t": "p"}, orphan=True, recorded=recorded, configured=configured)
+            assert_that(found, equal_to(expected))
