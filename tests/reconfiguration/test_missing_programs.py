@@ -245,6 +245,7 @@ class ReplacedProgramTests(ReconfigurationCase):
             self.crash(Machine.reboot if restarted else Machine.kill)
             if restarted:
                 self.restart("n2")
+                self.apply(with_system(file, delay=60))  # the missing program's path outlasts this
             self.apply(json.loads(json.dumps(changed).replace('"d2"', '"d3"')), force=True)
             if not restarted:
                 self.restart("n2")
