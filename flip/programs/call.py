@@ -236,7 +236,7 @@ def is_absent(call: Call, message: str) -> bool:
     if not call.hook.argv:
         return not call.hook.provided
     errors = (OSError(number, "") for number in (errno.ENOENT, errno.ENOEXEC, errno.EACCES))
-    return any(not_started(call, error) in message for error in errors)
+    return any(why_not(call, error) in message for error in errors)
 
 
 def why_not(call: Call, error: Exception) -> str:

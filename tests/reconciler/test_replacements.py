@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import HookFailed
-from flip.programs.call import Hook, HookCall, HookResult, not_started
+from flip.programs.call import Hook, HookCall, HookResult, failed, not_started, why_not
 from flip.reconciler.attempts import release
 from flip.reconciler.replacements import Replacements
 from tests.configuration import system
@@ -74,6 +74,11 @@ class ReleaseTests(SynchronousTestCase):
 
         running = release(Runner(), call(), after({"s": "p"}, {"t": "p"}))
         return isinstance(self.successResultOf(Deferred.fromCoroutine(running)), HookResult)
+
+    def test_reported_by_the_guard(self):
+        """It forks first, so the error takes the place of an exit status."""
+        verdict = f"cannot be started: {why_not(call(), OSError(ENOENT, ''))}"
+        assert_that(self.released(failed(call(), verdict, "")), is_(True))
 
     def test_only_if_the_program_is_gone(self):
         """A program that has failed, or that the host was too busy to start, is tried again."""
