@@ -46,9 +46,15 @@ async def release(
 ) -> HookResult | HookFailed:
     """Run `down` like `attempt`; if its program is gone, run the configured replacement."""
     ended = await attempt(runner, call)
-    absent = isinstance(ended, HookFailed) and is_absent(call, ended.details)
-    hook = replacements.find(call) if absent else None
-    return ended if hook is None else await attempt(runner, call._replace(hook=hook))
+    if isinstance(ended, HookResult) or not is_absent(call, ended.details):
+        return ended
+    if (hook := replacements.find(call)) is None:
+        return ended
+    again = await attempt(runner, call._replace(hook=hook))
+    if isinstance(again, HookResult):
+        return again
+    message = f"{ended.details}; its replacement failed too: {again.details}"
+    return HookFailed(message, clean=again.clean, killed=again.killed, refused=again.refused)
 
 
 def _failed(failure: Failure) -> HookFailed:

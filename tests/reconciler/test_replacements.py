@@ -2,7 +2,7 @@
 
 from errno import EAGAIN, ENOENT
 
-from hamcrest import assert_that, equal_to, is_
+from hamcrest import assert_that, equal_to, is_, string_contains_in_order
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -74,6 +74,17 @@ class ReleaseTests(SynchronousTestCase):
 
         running = release(Runner(), call(), after({"s": "p"}, {"t": "p"}))
         return isinstance(self.successResultOf(Deferred.fromCoroutine(running)), HookResult)
+
+    def test_both_fail(self):
+        """The error names the old program, because restoring it is one remedy."""
+
+        class Runner:
+            def run(self, call):
+                return fail(HookFailed(not_started(call, OSError(ENOENT, ""))))
+
+        running = release(Runner(), call(), after({"s": "p"}, {"t": "p"}))
+        error = self.successResultOf(Deferred.fromCoroutine(running))
+        assert_that(error.details, string_contains_in_order("/old", "replacement", "/t"))
 
     def test_reported_by_the_guard(self):
         """It forks first, so the error takes the place of an exit status."""
