@@ -7,17 +7,23 @@ Nothing happens while a node is away, so the restarted twin may be late by that 
 import math
 import random
 from collections import defaultdict
+from functools import partial
 from typing import Any, NamedTuple
 
 from twisted.internet.task import LoopingCall
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.monitoring.status import status
+from flip.reconciler.deadline_timer import DeadlineTimer
+from flip.reconciler.eligibility import Exclusion
+from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.restart import GracefulRestart
 from flip.reconciler.restart_conditions import must_hand_over
+from flip.reconciler.system import SystemReconciler
 from flip.reconfiguration.restart_command import decode_ticket, encode_ticket
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.observer import WorldObserver
+from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from tests.laws import changes, states
 from tests.laws.campaign import check, forked, main
@@ -30,6 +36,8 @@ HANDOVER = 0.5  # seconds for which a handover may interrupt a resource
 # What a restart reports about itself, and what any start reports again. Standings are compared
 # directly.
 OWN_EVENTS = {"restarting", "restarted", "started", "seen", "in-touch", "settled", "standing"}
+# The facts of a system that do not depend on its owners.
+LASTING = "checks on", "exclusion CHECK", "exclusion DRAINED", "exclusion LINK"
 
 
 class Case(NamedTuple):
@@ -50,8 +58,6 @@ def generate(seed):
             system |= {"on_acquire": "acquired", "on_release": "released"}
     state = state._replace(faults=(*state.faults, *troubles(rng, state)))
     change = changes.generate(rng, state.file) if rng.random() < 0.2 else None
-    if change is not None and change.setting == "servers.ip":
-        change = None  # the host lacks that address, so the real startup check would refuse
     ids = sorted(state.file["servers"])
     return Case(state, change, rng.uniform(0, 2), rng.sample(ids, rng.choice([1, 1, 1, len(ids)])))
 
@@ -81,6 +87,7 @@ class History(WorldObserver):
     def __init__(self, world):
         self.changes = defaultdict(list)
         self.unserved = defaultdict(float)  # the longest interruption of each data point
+        self.failed = set()  # the systems in which a hook has failed
         self._world, self._since = world, {}
         self._standings = {
             (id, name): machine.standing(name)
@@ -98,6 +105,10 @@ class History(WorldObserver):
         # The address provider runs `alive` to resume the renewal of an adopted address.
         if system is None or system.provider is None:
             self._note(call.system, f"hooks of {call.datum} on {machine.id}", call.event)
+
+    def hook_ended(self, machine, call, good):
+        if not good:
+            self.failed.add(call.system)
 
     def served_changed(self, machine, point, serves):
         self._note(point[0], f"{point[1]} on {machine.id}", serves)
@@ -154,26 +165,41 @@ def facts(world):
         for name, system in shown["systems"].items():
             results = [one["fit"] for one in system["checks"]]
             found[name, f"checks on {id}"] = results, system["penalty"]
-            found[name, f"exclusions of {id}"] = sorted(
-                (one.cause.name, one.subject)
-                for one in parts.reconciler.eligibility.exclusions
-                if one.system == name
-            )
-            # A node withdraws its mere intentions when it announces a restart.
-            claims = shown["members"][id]["systems"][name]["claims"].items()
-            found[name, f"claims of {id}"] = {one for one in claims if one[1] != "taking"}
+            for one in parts.reconciler.eligibility.exclusions:
+                if one.system == name:
+                    found[name, f"exclusion {one.cause.name} {one.subject} of {id}"] = True
+            # A restart withdraws the intention to acquire what a peer has yet to release.
+            claimants = partial(parts.reconciler.cluster_view.claimants, name)
+            found[name, f"claims of {id}"] = {
+                (datum, phase)
+                for datum, phase in shown["members"][id]["systems"][name]["claims"].items()
+                if phase != "taking" or Phase.RELEASING not in claimants(datum).values()
+            }
             found[name, f"failures on {id}"] = sorted(system["failed"])
     return found
 
 
 def timers(world):
-    """Return the node, deadline and function of each pending timer that is not periodic."""
+    """Return the node, deadline, function and system of each timer that is not periodic."""
     return {
-        (id, call.getTime(), getattr(call.func, "__qualname__", repr(call.func)))
+        (id, call.getTime(), getattr(call.func, "__qualname__", repr(call.func)), system_of(call))
         for id, machine in running(world).items()
         for call in machine.reactor.getDelayedCalls()
         if not isinstance(call.func, LoopingCall)
     }
+
+
+def system_of(call):
+    """Return the name of the system that a timer belongs to, or None."""
+    owner = getattr(call.func, "__self__", None)
+    match owner._due.__self__ if isinstance(owner, DeadlineTimer) else owner, call.args:
+        case Quarantine(_name=name), _:
+            return name
+        case SystemReconciler(system=system), _:
+            return system.name
+        case _, (Exclusion(system=name),):
+            return name
+    return None
 
 
 class Outcome(NamedTuple):
@@ -183,11 +209,12 @@ class Outcome(NamedTuple):
     timers: set
     events: set
     restarted: set
+    failed: set
 
-    @property
-    def stuck(self):
-        """The systems in which a release keeps failing."""
-        return {system for system, one in self.facts[-1] if one.startswith("release-failed")}
+    def reports(self, code, id):
+        """Return the systems for which a node has an alarm in the end; None stands for the node."""
+        subjects = ((system, one.split()) for system, one in self.facts[-1])
+        return {system for system, words in subjects if (words[0], words[-1]) == (code, id)}
 
 
 def watch(world, restarting, late, *, forced=False):
@@ -212,7 +239,8 @@ def watch(world, restarting, late, *, forced=False):
     }
     restarted = {id for id, node in nodes.items() if world[id].node is not node}
     seen.append(facts(world))
-    return Outcome(history.changes, history.unserved, seen, timers(world), events, restarted)
+    changed, unserved = history.changes, history.unserved
+    return Outcome(changed, unserved, seen, timers(world), events, restarted, history.failed)
 
 
 def is_delayed(expected, found, late, end):
@@ -225,41 +253,76 @@ def is_delayed(expected, found, late, end):
     return all(timely) and missing and all(at > end - 0.5 for at, _ in found[len(expected) :])
 
 
+class Exemptions(NamedTuple):
+    """What may differ between the twins.
+
+    :ivar moved: the systems that are handed over.
+    :ivar following: the codes of node-wide alarms that follow their resources to the next owner.
+    :ivar racing: the systems in which a quarantine begins. Which hooks run until then depends on
+        their random durations.
+    :ivar removed: the nodes that were removed, and so start as nodes that ask to join.
+    """
+
+    moved: set
+    following: set
+    racing: set
+    removed: set
+
+    def cover(self, system, subject):
+        """Return whether a fact or an event may differ."""
+        words = subject.split()
+        if system is None:
+            return words[-1] in self.removed or not self.following.isdisjoint(words[:2])
+        if system in self.racing and subject.startswith("failures on"):
+            return True
+        return system in self.moved and not subject.startswith(LASTING)
+
+
 def differences(usual, twin, pending, late, end, exempt):
-    """Yield how the restarted twin differs, except in the systems that it has to hand over."""
+    """Yield how the restarted twin differs."""
     for key in sorted(usual.changes.keys() | twin.changes.keys()):
         expected, found = usual.changes.get(key, []), twin.changes.get(key, [])
-        if key[0] not in exempt and not is_delayed(expected, found, late, end):
+        compared = key[0] not in exempt.moved | exempt.racing
+        if compared and not is_delayed(expected, found, late, end):
             yield f"{key}: {found} instead of {expected}"
     for key in sorted(usual.facts[-1].keys() | twin.facts[-1].keys(), key=str):
         found = twin.facts[-1].get(key)
-        if key[1].startswith("address-conflict") and exempt:
-            continue  # it follows the address to its next owner
-        if key[1].startswith("release-failed") and found and key[0] in usual.stuck:
-            continue  # a new run also notices a peer's release whose beginning nobody saw
-        if key[0] not in exempt and all(found != one.get(key) for one in usual.facts):
+        if found and is_noticed(usual, twin, *key):
+            continue
+        if not exempt.cover(*key) and all(found != one.get(key) for one in usual.facts):
             yield f"{key}: {found} instead of {usual.facts[-1].get(key)}"
     for system, event in sorted(twin.events - usual.events, key=str):
         kind, code, *_, id = event.split()
         # An alarm is recorded up to a few seconds after it begins.
-        due = any(one.startswith(code) and one.endswith(id) for _, one in usual.facts[-1])
-        follows = "address-conflict" in (kind, code) and exempt
+        due = kind == "alarm" and usual.reports(code, id)
         # A node that exits right after a release does not learn that it was a move.
-        follows = follows or (kind == "released" and (system, f"taken  on {id}") in usual.events)
-        if system not in exempt and not (kind == "alarm" and due) and not follows:
+        early = kind == "released" and (system, f"taken  on {id}") in usual.events
+        if not (exempt.cover(system, event) or due or (early and id in twin.restarted)):
             yield f"an additional event: {system} {event}"
-    for id, deadline, function in sorted(pending & usual.timers):
-        kept = any(id == one and abs(at - deadline) < 0.1 for one, at, _ in twin.timers)
-        if not (kept or exempt):
+    for id, deadline, function, system in sorted(pending & usual.timers, key=str):
+        kept = any(id == one and abs(at - deadline) < 0.1 for one, at, *_ in twin.timers)
+        if not (kept or system in exempt.moved or id in exempt.removed):
             yield f"{id} has lost its timer at {deadline:.1f} s: {function}"
 
 
-def interruptions(usual, twin, config):
-    """Return the data points that only the restarted twin leaves unserved for long."""
+def is_noticed(usual, twin, system, subject):
+    """Return whether a fact is a peer's failing release, which a restarted node has noticed.
+
+    A running node does not watch the release that follows a failed `alive` hook.
+    """
+    match subject.replace("/", " ").split():
+        case "release-failed", _, peer, "on", id if id in twin.restarted:
+            return system in usual.reports("release-failed", peer)
+    return False
+
+
+def interruptions(usual, twin, config, late, failed):
+    """Return the data points that the restarted twin leaves unserved for much longer."""
     return [
         f"{point} was unserved for {seconds:.1f} s"
         for point, seconds in twin.unserved.items()
-        if seconds > HANDOVER and not usual.unserved.get(point)
+        if point[0] not in failed
+        if seconds > (usual.unserved[point] + late if usual.unserved.get(point) else HANDOVER)
         if len(config.servers_of(point[0])) > 1  # a sole server has nobody to hand over to
     ]
 
@@ -273,17 +336,22 @@ def play(seed):
             changes.apply(world, min(running(world)), case.change.file, force=True)
             world.run(WATCHED)
         world.run(case.wait)
-        # A node that was removed starts as one that asks to join.
-        listed = case.change.file["servers"] if case.change else case.restarting
-        restarting = [id for id in case.restarting if id in running(world) and id in listed]
-        faults = compare(world, restarting) if restarting else []
+        servers = (case.change or case.state).file["servers"]
+        # The real startup check refuses on a host that lacks its address.
+        restarting = [
+            id
+            for id in case.restarting
+            if id in running(world)
+            if id not in servers or servers[id]["ip"] == case.state.file["servers"][id]["ip"]
+        ]
+        faults = compare(world, restarting, {*restarting} - servers.keys()) if restarting else []
     finally:
         world.close()
     changed = f" and a change of {case.change.setting}" if case.change else ""
     return faults and [*faults, f"restarting {restarting} after {case.state.faults}{changed}"]
 
 
-def compare(world, restarting):
+def compare(world, restarting, removed):
     late, pending = AWAY * len(restarting), timers(world)
     config, end = world[restarting[0]].config, world.now + WATCHED + late
     leaving = {
@@ -296,17 +364,20 @@ def compare(world, restarting):
     }
     usual, twin = forked(watch, world, (), late), forked(watch, world, restarting, late)
     # Nobody can foresee that the hooks of a handover fail; `RefusalTests` has an example.
-    fails = leaving and any(one.failing for one in running(world).values())
-    exempt = {*leaving, None} if fails else leaving if twin.restarted else set()
-    # Which hooks run before a quarantine begins depends on their random durations.
-    exempt |= {system for system, event in usual.events if event.startswith("gave-up")}
+    stuck = (usual.reports("release-failed", id) for id in restarting)
+    failed = leaving & twin.failed.union(*stuck)
+    moved = leaving if twin.restarted else failed
+    addresses = any(name not in config.systems or config.systems[name].provider for name in moved)
+    following = {"address-conflict"} if addresses else set()
+    following |= {"hook-failed"} if failed else set()
+    racing = {system for system, event in usual.events if event.startswith("gave-up")}
+    exempt = Exemptions(moved, following, racing, removed)
     faults = [*differences(usual, twin, pending, late, end, exempt)]
-    if fails:
-        return faults
-    faults += interruptions(usual, twin, config)
+    faults += interruptions(usual, twin, config, late, failed)
     if refused := {*restarting} - twin.restarted:
         forced = forked(lambda: watch(world, restarting, late, forced=True))
-        if all(seconds <= HANDOVER for seconds in forced.unserved.values()):
+        harmless = all(seconds <= HANDOVER for seconds in forced.unserved.values())
+        if harmless and refused & forced.restarted and not leaving & forced.failed:
             faults.append(f"the restart of {sorted(refused)} was refused, but loses nothing")
     return faults
 
