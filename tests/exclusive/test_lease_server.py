@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length
+from hamcrest import assert_that, close_to, contains_string, empty, equal_to, has_length
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
@@ -251,3 +252,95 @@ class SilenceTests(GrantingTestCase):
         silence = self.silence()
         assert_that([silence.alarm, self.clock.getDelayedCalls()], equal_to(["", []]))
         assert_that(self.journal.has_grants_of("me"), equal_to(False))
+
+
+class HoldDownTestCase(GrantingTestCase):
+    def leasing(self, lease, **settings):
+        systems = {"ip": replace(self.config.systems["ip"], lease=lease)}
+        return replace(self.config, systems=systems, **settings)
+
+    def hold_down(self, config, known=lambda revision: False, memory=None):
+        hold_down = VoterHoldDown(config, self.clock, self.journal, known)
+        if memory is not None:
+            hold_down.resume(memory)
+        hold_down.begin()
+        self.addCleanup(hold_down.stop)
+        return hold_down
+
+
+class RestartedHoldDownTests(HoldDownTestCase):
+    """`flip restart` continues a hold-down, but never shortens one."""
+
+    def memory(self, after=1, away=1):
+        hold_down = self.hold_down(self.config)
+        self.clock.advance(after)
+        memory = hold_down.memory()
+        hold_down.stop()
+        self.clock.advance(away)
+        return memory
+
+    def test_longer_of_both_leases(self):
+        memory = self.memory()
+        for lease in (LEASE / 2, LEASE, LEASE * 2):
+            until = self.hold_down(self.leasing(lease), memory=memory).until
+            assert_that(until, close_to(kept(max(lease, LEASE)), 0.001))
+
+    def test_ends_between_the_runs(self):
+        self.hold_down(self.config, memory=self.memory(away=10))
+        assert self.journal.has_grants_of("me")
+
+    def test_grants_may_have_followed(self):
+        """A hold-down that has ended does not count if the grant store is lost afterwards."""
+        memory = self.memory(after=10)
+        self.journal.keep_grants_of("lost")
+        until = self.hold_down(self.config, memory=memory).until
+        assert_that(until, equal_to(self.clock.seconds() + kept(LEASE)))
+
+    def test_forced_reconfiguration_meanwhile(self):
+        until = self.hold_down(self.leasing(LEASE, revision=1_000_000), memory=self.memory()).until
+        assert_that(until, equal_to(self.clock.seconds() + kept(LEASE)))
+
+    def test_no_longer_a_voter(self):
+        """Its grant store does not become complete by a hold-down that it does not need."""
+        self.hold_down(config(servers=("me", "flip1")), memory=self.memory(away=10))
+        assert not self.journal.has_grants_of("me")
+
+
+class LongerLeaseTests(HoldDownTestCase):
+    """A longer lease extends the hold-down if lost storage may have granted it."""
+
+    def ends(self, known, *changes, wait=1):
+        """Return the end after each change: a revision and a lease."""
+        hold_down, found = self.hold_down(self.leasing(LEASE, revision=2), known), []
+        for revision, lease in changes:
+            self.clock.advance(wait)
+            hold_down.switch(self.leasing(lease, revision=revision))
+            found.append(hold_down.until)
+        return found
+
+    def test_unknown_storage(self):
+        assert_that(self.ends(lambda revision: revision > 2, (3, 20)), equal_to([kept(20)]))
+
+    def test_known_since_the_start(self):
+        found = self.ends(lambda revision: self.clock.seconds() > 0, (3, 20))
+        assert_that(found, equal_to([kept(LEASE)]))
+
+    def test_known_at_the_start(self):
+        found = self.ends(lambda revision: self.clock.seconds() == 0, (3, 20))
+        assert_that(found, equal_to([kept(LEASE)]))
+
+    def test_same_revision(self):
+        assert_that(self.ends(lambda revision: True, (2, 20)), equal_to([kept(20)]))
+
+    def test_reload_after_the_end(self):
+        found = self.ends(lambda revision: True, (3, 20), (3, 20), wait=6)
+        assert_that(found, equal_to([kept(LEASE)] * 2))
+
+    def test_reload_before_the_end(self):
+        """The grant store is not complete before the end, whatever changes."""
+        self.ends(lambda revision: True, (3, LEASE), (3, LEASE))
+        assert not self.journal.has_grants_of("me")
+
+    def test_forced_reconfiguration(self):
+        found = self.ends(lambda revision: True, (1_000_000, 20))
+        assert_that(found, equal_to([1 + kept(20)]))

@@ -239,7 +239,10 @@ class SurvivorTests(FoundersCase):
         assert_that(str(error), contains_string("could not reach this node on 10.9.0.1"))
 
     def test_exclusive_beside_a_holder(self):
-        world = self.running(founded=False)
+        """That includes n1, which holds nothing."""
+        file = larger(3, 3)
+        file["servers"]["n1"]["systems"] = []
+        world = self.running(file, founded=False)
         world.cut(["n2"], ["n0", "n1"])
         world.run(6)
         for id in ("n0", "n1"):

@@ -133,6 +133,13 @@ class CommandTests(FileTestCase):
         self.write(log_level="debug")
         assert self.outdated()
 
+    def test_written_key_file(self):
+        key_file = self.root / "key"
+        self.parts.config = replace(self.parts.config, key_file=key_file)
+        self.successResultOf(self.restart())
+        key_file.touch()
+        assert self.outdated()
+
     def test_needed_witness(self):
         """The file may keep one address; with a revision, its list of servers does not count."""
         self.parts.config = self.write(witness={"ping": ["10.0.0.254"]})
@@ -178,6 +185,8 @@ class RehearsalTests(FileTestCase):
         self.patch(rehearsal, "is_local", lambda address: True)
         self.rehearse(bind="0.0.0.0")
         self.refused("could not reach this node", bind="127.0.0.78")
+        self.patch(Predecessor, "listens_on", lambda *arguments: True)
+        self.rehearse(bind="127.0.0.78")  # it is not an edit
 
     def test_occupied_directory(self):
         """The state moves beside a user's files, and replaces nothing but a copy of itself."""
