@@ -271,6 +271,23 @@ class NewlyExclusiveTests(VerdictCase):
         world["n0"].kill()
         world.run_until(lambda: hosts(world) == ["n1"], 30)
 
+    def test_stored_wait_is_outdated(self):
+        """The holder returns, gets a lease and fails again, all while the next owner is stopped."""
+        world = self.releasing()
+        world["n0"].reboot()
+        world.run(5)
+        world["n1"].leave()
+        world.run_until(lambda: not world["n1"].running, 10)
+        world["n0"].failing.clear()
+        world.start("n0")
+        for id in ("n2", "n3"):
+            world[id].running_node.parts.reconciler.failback.drain()
+        world.run_until(lambda: hosts(world) == ["n0"], 40)
+        world.run(3)
+        world["n0"].reboot()
+        world.start("n1")
+        world.run_until(lambda: hosts(world) == ["n1"], 40)
+
     def test_holder_is_stopping(self):
         """Its successful `down` is its last, so the lower `hook_timeout` never applies to it."""
         changed = cluster([["x"]], exclusive=True)
