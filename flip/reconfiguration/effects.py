@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
-from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from ipaddress import ip_address, ip_network
+from itertools import product
 from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.config import Config, System
 from flip.config.resources import exclusive_slots, resource_of, slots
-from flip.config.route_syntax import MAIN, REJECTS
+from flip.config.route_syntax import REJECTS, Network
 from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
 from flip.log import few
 from flip.membership.quorum import has_quorum
 from flip.reconfiguration.inspection import sets_addresses
+from flip.reconfiguration.routing import discarding, representatives
 from flip.wire.claims import Phase
 from flip.wire.messages import ConsensusResponse, Record, Status
 
@@ -112,34 +114,27 @@ def partitions(change: Proposal) -> Iterator[str]:
     subnets = {ip_network(subnet) for one in forecasts for subnet in one.subnets}
     rejected = {*_rejected_servers(change.final, subnets)}
     rejected.difference_update(_rejected_servers(change.before, subnets))
-    for system, to, id in sorted(rejected)[:LISTED]:
-        yield f"{system}: the route to {to} could keep its owner from reaching the server {id}"
+    for system, entry, id in sorted(rejected)[:LISTED]:
+        yield f"{system}: {entry} could keep its owner from reaching the server {id}"
     if loses_quorum(change):
         yield f"quorum: {change.settled.quorum} cannot be reached with the nodes that are running"
 
 
 def _rejected_servers(
-    config: Config, subnets: Collection[IPv4Network | IPv6Network]
+    config: Config, subnets: Collection[Network]
 ) -> Iterator[tuple[str, str, str]]:
-    """Yield the system, destination and server of each route that discards a server's traffic.
+    """Yield the system, the route or rule, and the server whose traffic an owner would discard.
 
-    :param subnets: those to which the servers are attached. A more specific one takes precedence.
+    :param subnets: those to which the servers are attached.
     """
     ips = {id: ip_address(server.ip) for id, server in config.servers.items()}
     for name, system in config.systems.items():
-        for route in system.addressing.companions if system.addressing else ():
-            words = route.words
-            if route.setting != "routes" or words.get("kind") not in REJECTS:
-                continue
-            # A default route never overrides the one to the servers' subnet.
-            if words["table"] != MAIN or not (network := ip_network(words["to"])).prefixlen:
-                continue
-            closer = [one for one in subnets if one.prefixlen > network.prefixlen]
-            for id in (id for id, ip in ips.items() if ip in network):
-                direct = [one for one in closer if ips[id] in one]
-                owners = (ips[owner] for owner in config.servers_of(name) if owner != id)
-                if not all(any(ip in one for one in direct) for ip in owners):
-                    yield name, words["to"], id
+        entries = system.addressing.companions if system.addressing else ()
+        if any(one.words.get("kind") in REJECTS for one in entries):
+            owners = representatives((ips[id] for id in config.servers_of(name)), entries, subnets)
+            for source, (id, target) in product(owners, ips.items()):
+                if source != target and (entry := discarding(entries, source, target, subnets)):
+                    yield name, entry, id
 
 
 def _server_addresses(config: Config) -> set[tuple[str, str, str]]:

@@ -285,6 +285,25 @@ class PlacementTests(PredictionCase):
         ):
             assert_that(self.apply(routed(route), dry=True)["refusals"], empty(), route)
 
+    def test_rule_that_discards_a_server(self):
+        self.running(addresses())
+        table, out = "to 10.0.0.0/24 table 7", "10.0.0.0/24 via 10.0.0.254 table 7"
+        for discards, rules, routes in (
+            (True, ["to 10.0.0.0/24 prohibit"], []),
+            (True, ["from 10.0.0.1 blackhole"], []),
+            (True, [table], ["blackhole default table 7"]),
+            (True, ["to 10.0.0.0/24 table 8", table], ["blackhole default table 7"]),
+            (False, [table], ["blackhole default table 7", out]),
+            (False, ["to 10.0.0.0/24 table main priority 5", "to 10.0.0.0/8 prohibit"], []),
+            (False, ["to 10.0.0.0/24 prohibit priority 40000"], []),
+            (False, [f"from {ONE} prohibit", "fwmark 1 prohibit", "iif eth1 prohibit"], []),
+            (False, ["oif eth1 prohibit", "to fd00::/8 prohibit"], []),
+        ):
+            config = {"interface": "eth0", "rules": rules, "routes": routes}
+            refusals = self.preview(with_system(self.file, config=config))["refusals"]
+            found = any("from reaching the server n1" in one for one in refusals)
+            assert_that((found, bool(refusals)), equal_to((discards, discards)), str(rules))
+
     def test_server_address_as_a_vip(self):
         """Other hooks may do anything with it, and an existing one blocks no change."""
         self.running(addresses())

@@ -1,0 +1,71 @@
+"""Follows a packet between two servers through a system's routes and rules, as Linux does; pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from ipaddress import IPv4Address, IPv6Address, ip_network
+
+from flip.config.route_syntax import MAIN, REJECTS, Network, Words
+from flip.config.values import RouteOrRule
+
+MAIN_PRIORITY = 32766  # of the kernel's own rule for the main table
+
+IP = IPv4Address | IPv6Address
+
+
+def discarding(
+    entries: Sequence[RouteOrRule], source: IP, target: IP, subnets: Collection[Network]
+) -> str | None:
+    """Describe the route or rule that would discard a packet which this host sends; else None.
+
+    :param subnets: the attached subnets, of any server. The host's other routes are unknown, except
+        that a rejecting default route is taken not to be its only way to a peer.
+    """
+    rules = [dict(one.words) for one in entries if one.setting == "rules"]
+    routes = [dict(one.words) for one in entries if one.setting == "routes"]
+    rules.append({"table": MAIN, "priority": MAIN_PRIORITY})
+    for rule in sorted(rules, key=lambda one: one["priority"]):
+        if not _selects(rule, source, target):
+            continue
+        if rule.get("kind") in REJECTS:
+            return f"the {rule['kind']} rule"
+        route = _best((one for one in routes if one["table"] == rule["table"]), target)
+        if rule["table"] == MAIN:
+            attached = (one.prefixlen for one in subnets if source in one and target in one)
+            own = max((length - 1 for length in attached), default=0)  # it loses a tie
+            if route is None or ip_network(route["to"]).prefixlen <= own:
+                return None
+        if route is not None:
+            return f"the route to {route['to']}" if route.get("kind") in REJECTS else None
+    return None
+
+
+def representatives(
+    sources: Iterable[IP], entries: Sequence[RouteOrRule], subnets: Collection[Network]
+) -> list[IP]:
+    """Return two of each kind of source that `discarding` can tell apart; one may be the target."""
+    networks = [
+        *subnets,
+        *(ip_network(one.words["from"]) for one in entries if "from" in one.words),
+    ]
+    alike: dict[tuple[bool, ...], list[IP]] = {}
+    for ip in sources:
+        alike.setdefault(tuple(ip in one for one in networks), []).append(ip)
+    return [ip for some in alike.values() for ip in some[:2]]
+
+
+def _selects(rule: Words, source: IP, target: IP) -> bool:
+    """Return whether a rule applies to a local packet without a mark or a bound interface."""
+    ends = ("from", source), ("to", target)
+    local = rule.get("iif") in (None, "lo") and rule.get("oif") is None
+    unmarked = not rule.get("fwmark", 0) & rule.get("fwmask", 0)
+    return (
+        local and unmarked and all(ip in ip_network(rule[end]) for end, ip in ends if end in rule)
+    )
+
+
+def _best(routes: Iterable[Words], target: IP) -> Words | None:
+    matching = (one for one in routes if target in ip_network(one["to"]))
+    return min(
+        matching, key=lambda one: (-ip_network(one["to"]).prefixlen, one["metric"]), default=None
+    )
