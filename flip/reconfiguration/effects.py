@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from flip.config import Config, System
 from flip.config.resources import exclusive_slots, resource_of, slots
-from flip.config.route_syntax import REJECTS, Network
+from flip.config.route_syntax import Network
 from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
 from flip.log import few
@@ -130,7 +130,7 @@ def _rejected_servers(
     ips = {id: ip_address(server.ip) for id, server in config.servers.items()}
     for name, system in config.systems.items():
         entries = system.addressing.companions if system.addressing else ()
-        if any(one.words.get("kind") in REJECTS for one in entries):
+        if entries:
             owners = representatives((ips[id] for id in config.servers_of(name)), entries, subnets)
             for source, (id, target) in product(owners, ips.items()):
                 if source != target and (entry := discarding(entries, source, target, subnets)):

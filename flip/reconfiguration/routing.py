@@ -16,7 +16,7 @@ IP = IPv4Address | IPv6Address
 def discarding(
     entries: Sequence[RouteOrRule], source: IP, target: IP, subnets: Collection[Network]
 ) -> str | None:
-    """Describe the route or rule that would discard a packet which this host sends; else None.
+    """Describe the route or rule that would discard or divert a local packet; else None.
 
     :param subnets: the attached subnets, of any server. The host's other routes are unknown, except
         that a rejecting default route is taken not to be its only way to a peer.
@@ -31,10 +31,12 @@ def discarding(
             return f"the {rule['kind']} rule"
         route = _best((one for one in routes if one["table"] == rule["table"]), target)
         if rule["table"] == MAIN:
-            attached = (one.prefixlen for one in subnets if source in one and target in one)
-            own = max((length - 1 for length in attached), default=0)  # it loses a tie
-            if route is None or ip_network(route["to"]).prefixlen <= own:
+            attached = [one.prefixlen for one in subnets if source in one and target in one]
+            length = 0 if route is None else ip_network(route["to"]).prefixlen
+            if route is None or length < max(attached, default=1):
                 return None
+            if attached and length > max(attached) and "via" in route:
+                return f"the route to {route['to']}"  # a gateway would replace the direct path
         if route is not None:
             return f"the route to {route['to']}" if route.get("kind") in REJECTS else None
     return None

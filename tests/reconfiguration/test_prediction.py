@@ -277,7 +277,10 @@ class PlacementTests(PredictionCase):
             subnets = Subnets([Address("eth0", machine.address, 24)])
             self.patch(self.node(id)._reload.host, "subnets", lambda vips, one=subnets: one)
         self.assert_refused(routed("blackhole 10.0.0.0/24"), "from reaching the server n1")
+        self.assert_refused(routed("10.0.0.0/25 via 10.0.0.254"), "from reaching the server n1")
         for route in (
+            "10.0.0.0/24",
+            "10.0.0.0/8 via 10.0.0.254",
             "blackhole 10.0.0.0/8",
             "blackhole 10.0.1.0/24",
             "blackhole default",
