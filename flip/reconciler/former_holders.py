@@ -119,20 +119,37 @@ class FormerHolders:
     def heed(self, change: Change) -> list[Point]:
         """Handle a change of a member; return the data points that may no longer be blocked."""
         id = change.member
-        if (holder := self._holders.get(id)) is None:
+        if not self._holders:
             return []
-        before = holder.claimed
-        self._update(id)
-        dropped, waits = before - holder.claimed, self._waits.items()
+        before = {id: holder.claimed for id, holder in self._holders.items()}
+        if id in before:
+            self._update(id)
+        self._follow_leases()
+        dropped = set[ResourceSlot]().union(*(before[one] - self._claimed(one) for one in before))
         if change.state_before.present and not change.state.present:
-            for system in sorted({one[0] for one, some in waits if some & holder.claimed}):
+            waits, claimed = self._waits.items(), self._claimed(id)
+            for system in sorted({one[0] for one, some in waits if some & claimed}):
                 _log.warn("{system}: {text}", system=system, text=self._describe(id, "resources"))
-        freed = [point for point, some in waits if some & dropped] if dropped else []
+        freed = [point for point, some in self._waits.items() if some & dropped] if dropped else []
         if not self._holders:
             self._waits = {}
         if self._journal.unleased or not change.state.present:
             self._store()
         return freed
+
+    def _claimed(self, id: str) -> set[ResourceSlot]:
+        return self._holders[id].claimed if id in self._holders else set()
+
+    def _follow_leases(self) -> None:
+        """End the wait for failed peers where the voters have let a present one acquire."""
+        failed = self._holders.keys() & self._roster.absent
+        peers = (id for id in self._roster.others if id not in self._holders) if failed else ()
+        for id in filter(self._roster.present, filter(self._follows, peers)):
+            claims = self._roster[id].claims or {}
+            for (system, datum), formers in self._waits.items():
+                if claims.get(system, {}).get(datum) is Phase.HELD:
+                    for one in failed:
+                        self._holders[one].claimed = self._holders[one].claimed - formers
 
     def _store(self) -> None:
         """Record the blocking claims of peers that have failed, until they are dropped."""

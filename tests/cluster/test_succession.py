@@ -16,9 +16,9 @@ HOOK = 2.0  # seconds; within `hook_timeout` also for a group of two
 STEP = 0.1
 
 
-def cluster(data, systems=("ip",), **settings):
-    """Return four servers, of which n0 owns everything; `data` is that of each system."""
-    description = larger(4, 0)
+def cluster(data, systems=("ip",), servers=4, **settings):
+    """Return some servers, of which n0 owns everything; `data` is that of each system."""
+    description = larger(servers, 0)
     template = description["cluster"]["system"].pop("ip") | {"type": "failover", **settings}
     for name, points in zip(systems, data, strict=True):
         description["cluster"]["system"][name] = template | {"data": points, "hook_timeout": 6000}
@@ -203,9 +203,9 @@ class SuccessionTests(VerdictCase):
 class NewlyExclusiveTests(VerdictCase):
     """n0 holds x without a lease when a change makes it exclusive."""
 
-    def releasing(self, systems=("ip",), seed=1):
-        changed = demoted(cluster([["x"]], systems, exclusive=True))
-        world = self.healthy(cluster([["x"]]), seed, changed=changed)
+    def releasing(self, systems=("ip",), seed=1, servers=4):
+        changed = demoted(cluster([["x"]], systems, servers, exclusive=True))
+        world = self.healthy(cluster([["x"]], servers=servers), seed, changed=changed)
         world["n0"].failing.add(("down", "x"))
         world.change(Method.APPLY, "changed")
         world.run(3)
@@ -287,6 +287,38 @@ class NewlyExclusiveTests(VerdictCase):
         world["n0"].reboot()
         world.start("n1")
         world.run_until(lambda: hosts(world) == ["n1"], 40)
+
+    def test_peer_has_acquired_a_lease(self):
+        """That ends a wait which has become outdated while the next owner was stopped."""
+        world = self.releasing(servers=5)
+        world.cut(["n0"], world.others("n0"))
+        world.run(5)
+        world["n1"].leave()
+        world.run_until(lambda: not world["n1"].running, 10)
+        for id in ("n2", "n3", "n4"):
+            world[id].running_node.parts.reconciler.failback.drain()
+        world["n0"].failing.clear()
+        world.heal()
+        world.run(45)
+        assert_that(hosts(world), equal_to(["n0"]))
+        world["n0"].reboot()
+        world.run_until(lambda: hosts(world) == ["n2"], 40)
+        world.start("n1")
+        world.run_until(lambda: hosts(world) == ["n1"], 40)
+
+    def test_holder_fails_before_it_reacts(self):
+        """Its last record has the new configuration, but still the hold from before."""
+        changed = demoted(cluster([["x"]], exclusive=True))
+        world = self.healthy(cluster([["x"]]), changed=changed)
+        membership = world["n0"].running_node.parts.membership
+        self.patch(world["n0"].running_node.parts.reconciler, "_publish", lambda *_: None)
+        world["n0"].failing.add(("down", "x"))
+        world.change(Method.APPLY, "changed")
+        world.run_until(lambda: world["n0"].exclusive("ip"), 10)
+        world.run(0.8)
+        assert_that(membership.own.claims["ip"]["x"].name, equal_to("HELD"))
+        world["n0"].kill()
+        self.assert_waits(world)
 
     def test_holder_is_stopping(self):
         """Its successful `down` is its last, so the lower `hook_timeout` never applies to it."""
