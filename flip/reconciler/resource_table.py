@@ -98,6 +98,7 @@ class ResourceTable:
                 recorded=held.phase is not Phase.UNSURE,
                 outdated=outdated,
                 vague=held.phase is Phase.TAKING,
+                unadopted=self._unadopted(held) if as_now else None,
             )
             named[held.datum] = held.phase
             same = held.down == self.hooks["down"].recorded
@@ -198,6 +199,9 @@ class ResourceTable:
                 holding.timeout = before.hook_timeout
                 self._changed[datum] = holding.published
             elif not alike:
+                members, config = made[datum]
+                old = Held(system.name, datum, holding.phase, down, config, members)
+                holding.unadopted = self._unadopted(holding.unadopted or old)
                 holding.again = holding.again or holding.begun or holding.phase is Phase.HELD
                 self._record(datum, holding.phase)
             elif made[datum] != self.present(datum):
@@ -208,6 +212,11 @@ class ResourceTable:
         for datum in added:
             if self.holdings.get(datum, Holding()).phase is Phase.UNSURE:
                 self._record(datum, Phase.UNSURE)
+
+    def _unadopted(self, held: Held) -> Held | None:
+        """Return a hook's record if the provider has replaced that hook, and cannot undo it."""
+        replaced = held.down and not Hook.of_record(held.down).provided
+        return held if replaced and self.hooks["down"].provided else None
 
     def _is_present(self, held: Held) -> bool:
         """Return whether a record matches the active configuration, including the hook."""
@@ -233,6 +242,8 @@ class ResourceTable:
         holding.kept = unsure and phase is Phase.TAKING
         holding.phase, holding.failures, holding.error, holding.adopted = phase, 0, None, False
         holding.inherited = holding.superseded = False
+        if phase is Phase.RELEASING and not self.system.exclusive:
+            holding.outdated = holding.outdated or holding.unadopted
         if phase is Phase.TAKING:
             holding.recorded = True
         else:
@@ -252,6 +263,7 @@ class ResourceTable:
     def announced(self, datum: str) -> None:
         """Record that `alive` succeeded for a data point that is held."""
         holding = self.holdings[datum]
+        holding.unadopted = None
         if holding.adopted:
             holding.adopted = False
         else:
@@ -360,6 +372,7 @@ class Holding:
     :ivar recorded: the journal has or had a claim on it that was more than unsure.
     :ivar outdated: the journal record, if the resource was acquired with a different hook
         configuration than the active one.
+    :ivar unadopted: the record of the hook that acquired it, until the provider has taken it over.
     :ivar timeout: the `hook_timeout` of that configuration, which its release may still need.
     :ivar kept: a previous run held the resource, and this run is keeping it.
     :ivar fresh: as far as this node knows, the resource was never live here.
@@ -403,6 +416,7 @@ class Holding:
     timeout: float = 0.0
     inherited: bool = False
     superseded: bool = False
+    unadopted: Held | None = None
 
     @property
     def published(self) -> Phase | None:

@@ -387,6 +387,21 @@ class PlacementTests(PredictionCase):
 
 
 class ReleaseTests(PredictionCase):
+    def test_hook_releases_what_the_provider_never_had(self):
+        """The provider leaves an address in place unless it has added or adopted it."""
+        hooked = with_system(with_data(larger(3, 0), ONE), config={"interface": "eth0"})
+        provided = with_system(with_data(addresses(), ONE), order=["n1"])
+        for crashed in (False, True):
+            world = self.running(hooked)
+            if crashed:
+                world["n0"].kill()
+                world.run(5)
+            self.apply(provided, "n1")
+            if crashed:
+                world["n0"].file = provided
+                world.start("n0")
+            self.await_holdings(world, {"n0": set(), "n1": {ONE}, "n2": set()}, 10)
+
     def test_brief_releases(self):
         """They are listed although no owner changes, also for older nodes."""
         self.running(addresses())
