@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from heapq import heappop, heappush
+from heapq import heapify, heappop, heappush
 from random import Random
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -35,11 +35,16 @@ class _Series:
 
     :ivar times: the start times of the remaining rounds.
     :ivar round: the packets still to send in the current round.
+    :ivar system: the system whose schedule it follows, if any.
     """
 
-    def __init__(self, addresses: Sequence[Address], times: Iterable[float]) -> None:
+    def __init__(
+        self, addresses: Sequence[Address], began: float, times: Iterable[float], system: str | None
+    ) -> None:
         self.addresses = addresses
-        self.times = deque(times)
+        self.began = began
+        self.times = deque(began + after for after in times)
+        self.system = system
         self.round: Iterator[tuple[AnnouncementKind, Address]] = iter(())
 
 
@@ -63,7 +68,7 @@ class Announcer:
     ) -> None:
         self._clock = clock
         self._kernel = kernel
-        self.switch(systems)
+        self._times = _schedules(systems)
         self._kept = kept
         self._disputed = disputed
         self._latest: dict[Address, _Series] = {}
@@ -77,12 +82,23 @@ class Announcer:
         self._reported = -QUIET
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration; running series keep their schedule."""
-        self._times = {
-            name: _with_late_repeats(system.addressing.announcements)
-            for name, system in systems.items()
-            if system.addressing is not None
-        }
+        """Apply a new configuration; the remaining rounds of a series follow its new schedule."""
+        before, self._times, now = self._times, _schedules(systems), self._clock.seconds()
+        changed = {name for name, times in self._times.items() if before.get(name, times) != times}
+        waiting = [series for _, _, series in self._waiting if series.system in changed]
+        for series in (*waiting, *self._active):
+            if series.system in changed:
+                times = (series.began + after for after in self._times[series.system])
+                series.times = deque(time for time in times if time > now)
+        if waiting:
+            self._waiting = [one for one in self._waiting if one[2].system not in changed]
+            heapify(self._waiting)
+            if self._call is not None:
+                self._call.cancel()
+                self._call = None
+            for series in waiting:
+                self._wait(series)
+            self._rearm()
 
     def tell(self, kept: Iterable[ManagedPoint]) -> None:
         """Start announcing these data points, with one series per system on its schedule."""
@@ -90,9 +106,11 @@ class Announcer:
         for one in kept:
             addresses.setdefault(one.point[0], []).extend(one.assignment.addresses)
         for system, some in addresses.items():
-            self.begin(some, self._times[system])
+            self.begin(some, self._times[system], system)
 
-    def begin(self, addresses: Iterable[Address], times: Sequence[float]) -> None:
+    def begin(
+        self, addresses: Iterable[Address], times: Sequence[float], system: str | None = None
+    ) -> None:
         """Announce addresses at `times`, in seconds from now, replacing their previous schedule.
 
         An announcement at time 0 is sent immediately, without pacing. A large batch is probably
@@ -108,7 +126,7 @@ class Announcer:
                 self._completion.reset(NEXT_BATCH)
         elif 0.0 in times:
             self._announce(announced)
-        self._plan(announced, [after for after in times if after])
+        self._plan(announced, [after for after in times if after], system)
 
     def _complete(self) -> None:
         self._completion = None
@@ -132,9 +150,10 @@ class Announcer:
         self._active.clear()
         self._latest.clear()
 
-    def _plan(self, addresses: Sequence[Address], times: Iterable[float]) -> None:
-        now = self._clock.seconds()
-        series = _Series(addresses, [now + after for after in times])
+    def _plan(
+        self, addresses: Sequence[Address], times: Iterable[float], system: str | None = None
+    ) -> None:
+        series = _Series(addresses, self._clock.seconds(), times, system)
         if series.times:
             self._latest.update(dict.fromkeys(addresses, series))
             self._wait(series)
@@ -228,6 +247,14 @@ def _round(addresses: Sequence[Address], rng: Random) -> Iterator[tuple[Announce
         rng.shuffle(order)
         for address in order:
             yield notice, address
+
+
+def _schedules(systems: Mapping[str, System]) -> dict[str, tuple[float, ...]]:
+    return {
+        name: _with_late_repeats(system.addressing.announcements)
+        for name, system in systems.items()
+        if system.addressing is not None
+    }
 
 
 def _with_late_repeats(times: Sequence[float]) -> tuple[float, ...]:

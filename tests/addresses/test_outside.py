@@ -510,6 +510,20 @@ class AnnouncerTests(SynchronousTestCase):
         assert_that(self.kernel.notices, equal_to([None, *AnnouncementKind, *AnnouncementKind]))
         assert_that(self.clock.getDelayedCalls(), empty())
 
+    def test_new_schedule(self) -> None:
+        """The remaining rounds count from the acquisition, earlier or later than before."""
+        for old, new in ((70, 90), (3600, 80)):
+            self.setUp()
+            schedules = (addresses(announcements=(0.0, second)) for second in (old, new))
+            self.announcer.switch({"ip": next(schedules)})
+            assignment = Assignment((on("10.0.0.1"),), None)
+            self.announcer.tell([ManagedPoint(("ip", "10.0.0.1"), assignment)])
+            self.clock.advance(5)
+            self.announcer.switch({"ip": next(schedules)})
+            self.clock.pump([0.5] * 200)
+            assert_that(self.times(), equal_to([0.0, new]))
+            assert_that(self.clock.getDelayedCalls(), empty())
+
     def test_a_minute(self) -> None:
         """Whatever begins to forward within a minute hears of it a few seconds later."""
         assignment = Assignment((on("10.0.0.1"),), None)
