@@ -165,7 +165,7 @@ class Journal:
 
     @property
     def unleased(self) -> tuple[tuple[str, ...], ...]:
-        """The last unleased claims of failed peers: ID, resource, system, datum and run."""
+        """The last claims of failed peers that had no lease: ID, resource, system and datum."""
         return self._contents.unleased
 
     def remember_unleased(self, claims: Iterable[tuple[str, ...]]) -> None:

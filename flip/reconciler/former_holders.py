@@ -36,13 +36,13 @@ class FormerHolder(msgspec.Struct):
     :ivar possible: the slots that it could hold without a lease before the change.
     :ivar claimed: those that it claimed when its claims were last known.
     :ivar since: since when it is known to be active with this node's configuration.
-    :ivar birth: identifies the last run that was seen without a lease; 0 if it is unknown.
+    :ivar witnessed: the stamp of its last record with this configuration while it was reachable.
     """
 
     possible: set[ResourceSlot] = set()
     claimed: set[ResourceSlot] = set()
     since: float | None = None
-    birth: int = 0
+    witnessed: tuple[int, int] | None = None
 
 
 class FormerHoldersMemory(Memory, frozen=True):
@@ -65,11 +65,11 @@ class FormerHolders:
         self._journal = journal
         self._holders: dict[str, FormerHolder] = {}
         self._waits: dict[Point, set[ResourceSlot]] = {}  # the former slots of exclusive points
-        for id, resource, system, datum, *birth in journal.unleased:
+        for id, *slot in journal.unleased:
             if id in self._roster.others:
-                holder = self._holders.setdefault(id, FormerHolder(birth=int(*birth)))
-                holder.possible.add(ResourceSlot(resource, system, datum))
-                holder.claimed.add(ResourceSlot(resource, system, datum))
+                holder = self._holders.setdefault(id, FormerHolder())
+                holder.possible.add(ResourceSlot(*slot))
+                holder.claimed.add(ResourceSlot(*slot))
         self._index()
 
     def memory(self) -> FormerHoldersMemory:
@@ -156,7 +156,7 @@ class FormerHolders:
         failed = self._roster.absent.union(id for id, *_ in self._journal.unleased)
         blocking = set[ResourceSlot]().union(*self._waits.values())
         self._journal.remember_unleased(
-            (id, *one, str(self._holders[id].birth))
+            (id, *one)
             for id in failed & self._holders.keys()
             for one in self._holders[id].claimed & blocking
         )
@@ -204,24 +204,23 @@ class FormerHolders:
             holder.claimed = {one for one in holder.claimed if _phase(claims, one) not in renewed}
             if not holder.claimed:
                 del self._holders[id]
-        if claims is not None and (record := self._roster[id].record) is not None:
-            held = any(_phase(claims, one) is Phase.HELD for one in holder.claimed)
-            if not (holder.birth and held and self._follows(id)):  # that may be under a lease
-                holder.birth = record.birth
 
     def _settled_phases(self, id: str, holder: FormerHolder) -> tuple[Phase, ...]:
         """Return `HELD` if the peer has had time to begin its releases, so that its holds are new.
 
         Gossip may skip the records between the release of a data point and its next acquisition.
-        This node may also have missed a whole run of the peer, which began with those releases.
+        The record from before those releases is current only for a moment, so it is not one that
+        reaches this node after it has lost contact with the peer.
         """
         record = self._roster[id].record
         systems = {one.system for one in holder.claimed}
         unknown = any(standing(record, name) is EligibilityState.UNKNOWN for name in systems)
         answered = self._tracker.last_ack.get(id, -math.inf)
         settled = holder.since is not None and answered > holder.since + REACTION
-        if record is not None and not self._roster.present(id):
-            settled = settled or 0 < holder.birth < record.birth
+        if record is not None and self._tracker.reachable.get(id):
+            holder.witnessed = record.stamp
+        elif record is not None:
+            settled = settled or record.stamp != holder.witnessed
         if record is None or record.status != Status.ACTIVE or unknown:
             holder.since = None
         elif holder.since is None:

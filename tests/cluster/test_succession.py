@@ -288,21 +288,33 @@ class NewlyExclusiveTests(VerdictCase):
         world.start("n1")
         world.run_until(lambda: hosts(world) == ["n1"], 40)
 
+    def test_voter_has_missed_everything(self):
+        """It is cut off while the holder gets a lease, and returns after that node has failed."""
+        changed = cluster([["x"]], servers=3, exclusive=True)
+        world = self.healthy(cluster([["x"]], servers=3), changed=changed)
+        world.cut(["n2"], world.others("n2"))
+        world.run(5)
+        world["n0"].running_node.config_commands.apply({"file": changed, "force": True})
+        world.run(40)
+        assert_that((world["n0"].exclusive("ip"), hosts(world)), equal_to((True, ["n0"])))
+        world["n0"].reboot()
+        world.run(3)
+        world.heal()
+        world.run_until(lambda: hosts(world) == ["n1"], 40)
+
     def test_peer_has_acquired_a_lease(self):
-        """That ends a wait which has become outdated while the next owner was stopped."""
+        """That ends the wait of a node that has missed the confirmation."""
         world = self.releasing(servers=5)
-        world.cut(["n0"], world.others("n0"))
+        world["n0"].reboot()
         world.run(5)
         world["n1"].leave()
         world.run_until(lambda: not world["n1"].running, 10)
-        for id in ("n2", "n3", "n4"):
-            world[id].running_node.parts.reconciler.failback.drain()
-        world["n0"].failing.clear()
-        world.heal()
-        world.run(45)
-        assert_that(hosts(world), equal_to(["n0"]))
-        world["n0"].reboot()
-        world.run_until(lambda: hosts(world) == ["n2"], 40)
+        world["n2"].running_node.parts.membership.confirm_down(["n0"])
+        world.run(10)
+        for action in (lambda id: world[id].reboot(), world.start):  # which forgets it
+            for id in ("n2", "n3", "n4"):
+                action(id)
+        world.run_until(lambda: hosts(world) == ["n2"], 60)
         world.start("n1")
         world.run_until(lambda: hosts(world) == ["n1"], 40)
 
