@@ -233,7 +233,14 @@ class Failback:
             roster = self._membership.roster
             if all(roster[id].record is None for id in roster.others):
                 return Insight.UNHEARD
-        return Insight.CURRENT if self._cluster_view.planning() else Insight.OUTRANKED
+        outranked = not self._cluster_view.planning() or (state.stage in PENDING and self._lags())
+        return Insight.OUTRANKED if outranked else Insight.CURRENT
+
+    def _lags(self) -> bool:
+        """Return whether a peer has a later revision; a new `failback` keeps the same digest."""
+        roster = self._membership.roster
+        records = (roster[id].record for id in roster.others if roster.present(id))
+        return any(one is not None and one.revision > self._revision + 1 for one in records)
 
     def _peers(
         self, name: str, state: FailbackState, view: Insight, standing: EligibilityState

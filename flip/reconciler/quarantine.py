@@ -205,12 +205,18 @@ class Quarantine:
         members = {member for one in failed for member in self._system.points[one].members}
         listed = (member for point in system.points.values() for member in point.members)
         alike = dataclasses.replace(system, hook_timeout=self._system.hook_timeout)
+        stage = self.state.stage
+        acquiring = isinstance(stage, Quarantined) and stage.cause is ExclusionCause.ALIVE_FAILED
+        old, new = (
+            {event: hook for event, hook in one.items() if not (acquiring and event == "verify")}
+            for one in (self._hooks, hooks)
+        )
         return (
             system.type in ONE_OWNER
             and system.hook_timeout <= self._timeout
             and members.issubset(listed)
             and _checksum(self._system, self._hooks) == self._version
-            and _checksum(self._system, self._hooks, failed) == _checksum(alike, hooks, failed)
+            and _checksum(self._system, old, failed) == _checksum(alike, new, failed)
         )
 
     @property

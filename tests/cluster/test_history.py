@@ -4,9 +4,11 @@ import json
 
 from hamcrest import assert_that, close_to, empty, equal_to, has_entries
 from msgspec.structs import replace
+from twisted.internet.task import deferLater
 
 from flip.journal.disk import REGISTER
 from flip.reconciler.quarantine_states import PROVEN
+from flip.reconfiguration.reload import Reload
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants import Invariants
 from flip.simulation.method import Method
@@ -178,6 +180,24 @@ class FailbackTests(HistoryCase):
         assert_that(self.standings(), equal_to({"web": RETURNED, "db": RETURNED}))
         assert_that([self.owner("x"), self.owner("y")], equal_to(["n1", "n1"]))
 
+    def test_ready_before_it_has_caught_up(self):
+        """Its old setting, which needs no wait, must not decide."""
+        world = self.begin(file(), file(failback="manual"))
+        self.node.reboot()
+        world.run(5)
+        world.change(Method.APPLY, "file0")
+        world.run(5)
+        follow = Reload.follow
+
+        async def slowly(reload, revision):
+            await deferLater(self.node.reactor, 0.04)
+            await follow(reload, revision)
+
+        self.patch(Reload, "follow", slowly)
+        self.node.start()
+        world.run(5)
+        assert_that([self.standings(), self.owner()], equal_to([{"ip": RETURNED}, "n1"]))
+
     def test_wait_survives_a_rename_and_a_restart(self):
         returned = self.wait(after(15), file(WEB, failback=after(15)))
         self.change()
@@ -252,7 +272,7 @@ class QuarantineTests(HistoryCase):
     def test_survives_unrelated_changes_and_a_restart(self):
         settings = {"retry_after": 20000, "hook_timeout": 900}
         changes = (
-            file({"ip": ["x", ["y", "z"]]}, on_acquire="acquired", **settings),
+            file({"ip": ["x", ["y", "z"]]}, on_acquire="acquired", verify="verify", **settings),
             file(WEB, **settings),
             file(WEB, exclusive=True, **settings),
         )
