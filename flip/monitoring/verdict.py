@@ -137,9 +137,11 @@ def _peer_failures(
             yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
         for name, changes in transitions.items():
             claims = host.claims.get(name, {})
-            if stuck := sorted(
-                one for one in changes.overdue if claims.get(one) is Phase.RELEASING
-            ):
+            defects = host.impairments.defects
+            late = changes.overdue.union(
+                _of(config.systems[name], defects.failing & defects.leftover)
+            )
+            if stuck := sorted(one for one in late if claims.get(one) is Phase.RELEASING):
                 text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
                 yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
 
