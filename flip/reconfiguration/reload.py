@@ -149,8 +149,10 @@ class Reload:
         # If the revision moves this node, its own file must not stand in for a wrong address.
         old, new = (one["servers"].get(self._id, {}) for one in (self.shared, revision.file))
         file = self._file if old.get("ip") == new.get("ip") else local(self._file)
+        # The first revision changes nothing, and the next one may replace a program that is gone.
+        load = self._build if founding else self._build_strictly
         try:
-            after = (await self.elsewhere(self._build_strictly, file, revision)).config
+            after = (await self.elsewhere(load, file, revision)).config
         except ConfigError as error:
             return tuple(map(str, error.problems))
         found: list[str] = []

@@ -151,6 +151,14 @@ class MissingProgramTests(ReconfigurationCase):
         assert_that(self.served(), equal_to(DATA))
         assert_that([one.datum for one in self.node("n2").journal.held()], equal_to(["d2"]))
 
+    def test_first_change_replaces_it(self):
+        world = self.running(founded=False)
+        for machine in world.machines.values():
+            machine.lacks.add(self.file["cluster"]["system"]["ip"]["alive"])
+        assert_that(self.apply(with_system(self.file, alive="new"))["outcome"], equal_to("decided"))
+        world.run(5)
+        assert_that([self.served(), *map(self.alarms, IDS)], equal_to([DATA, {}, {}, {}]))
+
     def test_notify_script(self):
         """If no node has it, they serve all the same, and it is told their roles once it exists."""
         scripts = [{"name": "VI", "notify": "old"}]
