@@ -44,6 +44,7 @@ class Findings(NamedTuple):
     """The state of the host, compared with the active and the new configuration.
 
     :ivar outdated: see `Forecast`, as for `subnets`.
+    :ivar unreleasable: the systems whose `down` program is gone, and would have no replacement.
     :ivar address_error: see `HostAccess`.
     """
 
@@ -53,6 +54,7 @@ class Findings(NamedTuple):
     links: Mapping[str, str | None] | None
     address_error: str | None
     subnets: tuple[str, ...]
+    unreleasable: frozenset[str]
 
 
 async def foresee(
@@ -99,7 +101,20 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         host.interfaces() if checks_links else None,
         host.address_error() if any(one.provider for one in systems) else None,
         () if subnets is None else tuple(subnets.around(after.me.ip)),
+        _unreleasable(host, before, after),
     )
+
+
+def _unreleasable(host: HostAccess, before: Config, after: Config) -> frozenset[str]:
+    """Return the converted exclusive systems without `down`; a watchdog runs only programs."""
+    converted = [
+        name
+        for name in before.me.systems
+        if before.systems[name].exclusive and before.systems[name].provider is None
+        if name in after.systems and after.systems[name].provider is not None
+    ]
+    hooks = host.search(before)[0].hooks if converted else {}
+    return frozenset(name for name in converted if not hooks[name]["down"].runnable)
 
 
 async def _failing_checks(
@@ -295,7 +310,8 @@ class _Forecaster:
     def _is_stuck(self, name: str) -> bool:
         """Return whether `down` is failing for a resource that may be active."""
         holdings = self._reconciler.systems[name].holdings.values()
-        return any(one.recorded and (one.error or "").startswith("down") for one in holdings)
+        failing = any(one.recorded and (one.error or "").startswith("down") for one in holdings)
+        return failing or name in self._found.unreleasable
 
     def _dormant(self, name: str) -> Iterator[str]:
         """Yield the claimed data points that cannot be reached, or whose acquisition fails."""

@@ -11,12 +11,15 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from flip.allocation import Move, Plan, moves
+from flip.config import System
 from flip.config.resources import resource_of, slots
 from flip.exclusive.lease import kept
 from flip.log import few
+from flip.reconciler.acquisitions import outdated
 from flip.reconfiguration.assumptions import forecast_of
 from flip.reconfiguration.effects import LISTED, Proposal, missing_voters, untested
 from flip.reconfiguration.fates import Fate, fate_of, slow_hooks
+from flip.reconfiguration.inspection import sets_addresses
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, standing
 from flip.wire.forecast import Forecast
@@ -82,9 +85,9 @@ def _releases(
     for name, division in held.items():
         fate, points = fates.get(name), change.before.systems[name].points
         for id, data in division.items():
-            outdated = {*forecasts[id].outdated.get(name, ())}
+            replaced = {*forecasts[id].outdated.get(name, ())}
             for datum in data:
-                if datum in outdated or fate is None:
+                if datum in replaced or fate is None:
                     certain = True
                 elif id not in fate.owners.get(datum, ()):
                     certain = fate.certain
@@ -160,6 +163,12 @@ def _stuck_releases(forecasts: Forecasts, releases: Iterable[PredictedRelease]) 
         )
 
 
+def _adopts_unknown_addresses(before: System, after: System) -> bool:
+    """Return whether the provider takes over from a hook whose addresses flip cannot derive."""
+    replaced = after.provider is not None and not sets_addresses(before)
+    return replaced and bool({*before.data} - outdated(before, after))
+
+
 def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
     for name, system in change.final.systems.items():
         for id in change.staying(change.settled, name):
@@ -190,6 +199,11 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
             reasons = (why for (of, _), one in slow.items() if of == event for why in one.values())
             yield f"{name}: {next(reasons)}"
         former = change.before.systems.get(name)
+        if former is not None and _adopts_unknown_addresses(former, system):
+            yield (
+                f"{name}: the provider adopts what is active, and the down hook will not run;"
+                " check that the interface and prefix length are those that the hook uses"
+            )
         if former is None or slow or former.provider or system.provider:
             continue
         if system.exclusive and not former.exclusive and system.hook_timeout < former.hook_timeout:

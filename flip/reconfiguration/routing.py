@@ -9,6 +9,7 @@ from flip.config.route_syntax import MAIN, REJECTS, Network, Words
 from flip.config.values import RouteOrRule
 
 MAIN_PRIORITY = 32766  # of the kernel's own rule for the main table
+HOST_METRIC = 1024  # the highest that network managers give the route to an attached subnet
 
 IP = IPv4Address | IPv6Address
 
@@ -18,28 +19,35 @@ def discarding(
 ) -> str | None:
     """Describe the route or rule that would discard or divert a local packet; else None.
 
+    It is diverted if a gateway replaces the direct path, because that may not send it back.
+
     :param subnets: the attached subnets, of any server. The host's other routes are unknown, except
         that a rejecting default route is taken not to be its only way to a peer.
     """
     rules = [dict(one.words) for one in entries if one.setting == "rules"]
     routes = [dict(one.words) for one in entries if one.setting == "routes"]
     rules.append({"table": MAIN, "priority": MAIN_PRIORITY})
+    attached = [one.prefixlen for one in subnets if source in one and target in one]
     for rule in sorted(rules, key=lambda one: one["priority"]):
         if not _selects(rule, source, target):
             continue
         if rule.get("kind") in REJECTS:
             return f"the {rule['kind']} rule"
         route = _best((one for one in routes if one["table"] == rule["table"]), target)
-        if rule["table"] == MAIN:
-            attached = [one.prefixlen for one in subnets if source in one and target in one]
-            length = 0 if route is None else ip_network(route["to"]).prefixlen
-            if route is None or length < max(attached, default=1):
-                return None
-            if attached and length > max(attached) and "via" in route:
-                return f"the route to {route['to']}"  # a gateway would replace the direct path
+        if rule["table"] == MAIN and not (route and _overrides(route, attached)):
+            return None
         if route is not None:
-            return f"the route to {route['to']}" if route.get("kind") in REJECTS else None
+            harmful = route.get("kind") in REJECTS or (attached and "via" in route)
+            return f"the route to {route['to']}" if harmful else None
     return None
+
+
+def _overrides(route: Words, attached: Collection[int]) -> bool:
+    """Return whether a route is preferred to the host's own, given their prefix lengths."""
+    length = ip_network(route["to"]).prefixlen
+    if not attached:
+        return length > 0
+    return (length, -route["metric"]) >= (max(attached), -HOST_METRIC)
 
 
 def representatives(

@@ -277,8 +277,17 @@ class PlacementTests(PredictionCase):
             subnets = Subnets([Address("eth0", machine.address, 24)])
             self.patch(self.node(id)._reload.host, "subnets", lambda vips, one=subnets: one)
         self.assert_refused(routed("blackhole 10.0.0.0/24"), "from reaching the server n1")
-        self.assert_refused(routed("10.0.0.0/25 via 10.0.0.254"), "from reaching the server n1")
+        for length in (24, 25):
+            diverted = routed(f"10.0.0.0/{length} via 10.0.0.254")
+            self.assert_refused(diverted, "from reaching the server n1")
+        policy = routed("default via 10.0.0.254 table 7")
+        config = policy["cluster"]["system"]["ip"]["config"]
+        config["rules"] = ["from 10.0.0.0/24 table 7"]
+        self.assert_refused(policy, "from reaching the server n1")
+        config["routes"].append("10.0.0.0/24 table 7")
+        assert_that(self.preview(policy)["refusals"], empty())
         for route in (
+            "unreachable 10.0.0.0/24 metric 5000",
             "10.0.0.0/24",
             "10.0.0.0/8 via 10.0.0.254",
             "blackhole 10.0.0.0/8",
@@ -290,7 +299,7 @@ class PlacementTests(PredictionCase):
 
     def test_rule_that_discards_a_server(self):
         self.running(addresses())
-        table, out = "to 10.0.0.0/24 table 7", "10.0.0.0/24 via 10.0.0.254 table 7"
+        table, out = "to 10.0.0.0/24 table 7", "10.0.0.0/24 table 7"
         for discards, rules, routes in (
             (True, ["to 10.0.0.0/24 prohibit"], []),
             (True, ["from 10.0.0.1 blackhole"], []),
@@ -402,6 +411,13 @@ class ReleaseTests(PredictionCase):
                 world.start("n0")
             self.await_holdings(world, {"n0": set(), "n1": {ONE}, "n2": set()}, 10)
 
+    def test_provider_takes_over_from_an_unknown_hook(self):
+        hooked = with_system(with_data(larger(3, 0), ONE), config={"interface": "eth0"})
+        warning = has_item(contains_string("the down hook will not run"))
+        for hooks, expected in (({}, not_(warning)), ({"alive": "own", "down": "own"}, warning)):
+            self.running(with_system(hooked, **hooks))
+            assert_that(self.preview(with_data(addresses(), ONE))["doubts"], expected)
+
     def test_brief_releases(self):
         """They are listed although no owner changes, also for older nodes."""
         self.running(addresses())
@@ -417,6 +433,15 @@ class ReleaseTests(PredictionCase):
                 self.releases(with_data(self.file, ONE)), equal_to([(TWO, "n1", "removed")])
             )
             self.as_older("n0", "n1")
+
+    def test_deleted_down_hook_of_an_exclusive_system(self):
+        """The provider cannot take its place."""
+        world = self.running(with_system(with_data(larger(3, 0), ONE), exclusive=True))
+        provided = with_system(with_data(addresses(), ONE), exclusive=True)
+        warning = has_item(contains_string("the down hook is failing on n0"))
+        assert_that(self.preview(provided)["doubts"], not_(warning))
+        world["n0"].lacks.add(self.file["cluster"]["system"]["ip"]["down"])
+        assert_that(self.preview(provided)["doubts"], warning)
 
     def test_failing_down_hook(self):
         """It matters only if the change releases something on that node."""
