@@ -26,6 +26,8 @@ HISTORY = {
     "_silent_until",  # a voter without stored grants is silent after its start
     "silence",
 }
+# A held resource is still owed the `on_release` call of an earlier configuration.
+OWED = {("parts", "state_hooks", "_duties"), ("parts", "state_hooks", "_listing")}
 RANDOM = ("consensus", "_loop", "interval")
 
 
@@ -98,6 +100,7 @@ def stale(started: Mapping, before: Mapping, after: Mapping, fresh: Mapping):
                 and "object" not in (value, expected)
                 and HISTORY.isdisjoint(path)
                 and path[-3:] != RANDOM
+                and not (expected == MISSING and path[:3] in OWED)
             ):
                 name = ".".join(map(str, path))
                 found.append(f"stale {name}: {value!s:.60} instead of {expected!s:.60}")

@@ -27,7 +27,7 @@ LEASED_SETTLING = 20  # the same if a lease has to expire
 DRAINED, RETURNED = ExclusionCause.DRAINED, ExclusionCause.RETURNED
 QUARANTINED = ExclusionCause.ALIVE_FAILED
 # The history names these, or a simulated host cannot start with a different value.
-FIXED = ("servers", "cluster", "systems", "system", "check", "ip", "bind")
+FIXED = ("servers", "cluster", "systems", "system", "check", "name", "ip", "bind")
 # Quarantine ends early if one of these changes, because the next attempt may then succeed.
 ATTEMPT = ("alive", "provider", "config", "data", "hook_timeout", "exclusive", "alive_attempts")
 
@@ -173,7 +173,7 @@ def behaviour(world):
         found |= {(one.id, name): one.standing(name).name for one in servers}
         able = any(one.standing(name) < EligibilityState.FAILING for one in servers)
         for datum in system.data:
-            owners = [id for id, one in nodes.items() if (name, datum) in one.served]
+            owners = sorted(id for id, one in nodes.items() if (name, datum) in one.served)
             found[name, datum] = owners if able or system.all_unfit != "stay" else bool(owners)
     for id, machine in nodes.items():
         troubles = status(machine.node.parts)["troubles"]
@@ -218,10 +218,18 @@ def forgotten(world, excluded, before, after):
     """Yield each quarantine that has ended although the change does not concern it."""
     old, new = (file["cluster"]["system"] for file in (before, after))
     shared = [{**file, "cluster": {**file["cluster"], "system": {}}} for file in (before, after)]
+
+    def spare(id, name):  # without one, the node keeps trying, and the hook now works
+        peers = (one for one in running(world).values() if one.id != id)
+        servers = (one for one in peers if name in one.config.me.systems)
+        return any(one.standing(name) < EligibilityState.FAILING for one in servers)
+
     for id, name, cause in sorted(excluded - exclusions(world)):
-        if cause is QUARANTINED and name in new and shared[0] == shared[1]:
+        replicated = new.get(name, {}).get("type") == "replicate"  # there is no quarantine then
+        if cause is QUARANTINED and name in new and shared[0] == shared[1] and not replicated:
             settings = [(old[name].get(one), new[name].get(one)) for one in ATTEMPT]
-            if all(was == now for was, now in settings):
+            recovered = any(point[0] == name for point in world[id].served) and not spare(id, name)
+            if all(was == now for was, now in settings) and not recovered:
                 yield f"the quarantine of {name} on {id} has ended"
 
 
@@ -235,6 +243,7 @@ def play(seed):
         world.run(states.STABLE)
         before, excluded = derived.snapshot(node), exclusions(world)
         old_terms = {id: terms(one) for id, one in running(world).items()}
+        in_hold_down = any(one.node.parts.silence.alarm for one in running(world).values())
         resources.forget()
         renamed = names(state.file, change.file)
         for machine in world.machines.values():
@@ -248,6 +257,8 @@ def play(seed):
         if world[watched].node is node:
             started, fresh = (at_start(one.file, seed, watched) for one in (state, change))
             faults += derived.stale(started, before, derived.snapshot(node), fresh)
+        if change.setting == "cluster.lease" and in_hold_down:
+            return faults  # it must outlast the longer of both leases (E4), unlike the twin's
         excluded = {
             (id, renamed[name], cause)
             for id, name, cause in excluded

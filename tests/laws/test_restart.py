@@ -163,6 +163,8 @@ def facts(world):
             system = system if system in machine.config.systems else None
             found[system, f"{one['code']} {one['subject']} on {id}"] = one["severity"]
         for name, system in shown["systems"].items():
+            if name not in machine.config.me.systems:
+                continue  # it is being emptied; the next run releases the rest as leftovers (R4)
             results = [one["fit"] for one in system["checks"]]
             found[name, f"checks on {id}"] = results, system["penalty"]
             for one in parts.reconciler.eligibility.exclusions:
