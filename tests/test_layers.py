@@ -26,6 +26,7 @@ LARGEST = 450  # lines of a module: where one thinks, not where one cuts
 # What a layer may import of flip, beside itself. Those of BASE lie below all of them.
 BASE = {
     "flip",
+    "flip.advice",
     "flip.alarms",
     "flip.descriptors",
     "flip.durations",
@@ -43,6 +44,7 @@ LAYERS: dict[str, set[str]] = {
     "flip": {"flip.moved"},
     "flip.moved": set(),
     "flip.holdings": {"flip.guard"},  # a path that daemons of 0.1 know
+    "flip.advice": set(),
     "flip.alarms": set(),
     "flip.descriptors": set(),
     "flip.durations": set(),

@@ -13,6 +13,7 @@ from ipaddress import ip_address
 from itertools import islice
 from pathlib import Path
 
+from flip.advice import sysctl_command
 from flip.config import data_warnings
 from flip.config.address_settings import sweep
 from flip.config.checks import penalty_size
@@ -370,10 +371,10 @@ def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
 def _sharing_obstacle(system: System, host: Host) -> str | None:
     """Return why a lease cannot be shared: Linux would keep addresses without their anchor."""
     for config in (system.config, *(point.config for point in system.special.values())):
-        for name in ("all", config.get("interface")):
+        for name in ("all", config.get("interface", "all")):
             if name in host.promoting:
-                setting = f"net/ipv4/conf/{name}/promote_secondaries"
-                return f"promote_secondaries is on; run sysctl -w {setting}=0"
+                remedy = sysctl_command(name, "promote_secondaries", 0)
+                return f"promote_secondaries is on; run {remedy}"
     return None
 
 

@@ -10,6 +10,7 @@ import ipaddress
 import os
 import subprocess
 
+from flip.advice import command
 from flip.hooks.failure import REFUSED, HookError
 from flip.hooks.request import Address
 
@@ -28,7 +29,8 @@ def up(address: Address, interface: str) -> list[str]:
     if status:
         raise HookError(f"no such interface: {interface} ({error})", REFUSED)
     if "UP" not in output.split("<", 1)[-1].split(">", 1)[0].split(","):
-        raise HookError(f"the interface {interface} is down (ifconfig {interface} up)")
+        remedy = command("ifconfig", interface, "up")
+        raise HookError(f"the interface {interface} is down ({remedy})")
     if "status: no carrier" in output:
         raise HookError(f"the interface {interface} has no carrier (cable, switch port)")
     _run(interface, *_words(address), "alias", accepted="File exists")

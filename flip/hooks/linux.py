@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from flip.advice import command
 from flip.errors import AddressError
 from flip.hooks import request
 from flip.hooks.failure import FAILED, REFUSED, HookError
@@ -111,7 +112,8 @@ def _serving(kernel: BlockingRequests, interface: str) -> LinkMessage:
         here = ", ".join(name for _, name in socket.if_nameindex())
         raise HookError(f"no such interface: {interface} (available: {here})", REFUSED)
     if not link.flags & UP:
-        raise HookError(f"the interface {link.name} is down (ip link set {link.name} up)")
+        remedy = command("ip", "link", "set", "dev", link.name or interface, "up")
+        raise HookError(f"the interface {link.name} is down ({remedy})")
     if not link.flags & RUNNING:
         # The address would be unreachable here, so let another node serve it.
         raise HookError(f"the interface {link.name} has no carrier (cable, switch port, bond)")

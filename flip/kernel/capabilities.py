@@ -8,6 +8,7 @@ import re
 import sys
 from collections.abc import Iterable
 
+from flip.advice import sysctl_command
 from flip.errors import AddressError
 from flip.kernel.interface import Address, is_macvlan
 from flip.kernel.rtnetlink import RequestResult
@@ -90,7 +91,8 @@ def _reason(address: Address, verdict: RequestResult) -> str:
             return f"CAP_NET_ADMIN is missing: {CAPABILITIES}"
         case errno.EACCES if address.version == 6:
             conf = "default" if is_macvlan(name) else name
-            return f"IPv6 is disabled on {name} (sysctl -w net.ipv6.conf.{conf}.disable_ipv6=0)"
+            remedy = sysctl_command(conf, "disable_ipv6", 0, version=6)
+            return f"IPv6 is disabled on {name} ({remedy})"
         case errno.ENODEV:
             return f"{name} no longer exists"
         case errno.ENOBUFS | errno.ENOMEM:

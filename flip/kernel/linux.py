@@ -9,6 +9,7 @@ from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
 
+from flip.advice import sysctl_name
 from flip.errors import AddressError
 from flip.kernel import capabilities
 from flip.kernel.announcement import Gateways, announcement
@@ -39,7 +40,7 @@ from flip.kernel.probe import AdvertisementReader, ArpReader, PendingProbes, que
 from flip.kernel.readers import Reader, TimeSlicer
 from flip.kernel.routes import LinuxRouting
 from flip.kernel.routing import Routing
-from flip.kernel.scope import answers_for_host, promotes
+from flip.kernel.scope import answers_for_host, is_promoting
 from flip.kernel.sockets import HostSockets, Sockets
 from flip.kernel.table import Table
 from flip.kernel.watch import ChangeNotifier, KernelWatch
@@ -230,10 +231,12 @@ class LinuxKernel:
 
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         """Return why addresses on an interface cannot share this anchor's lifetime, or None."""
-        if promotes(interface):
-            return f'the sysctl promote_secondaries is on for {interface} or for "all"'
+        for name in ("all", interface):
+            if is_promoting(name):
+                return f"the sysctl {sysctl_name(name, 'promote_secondaries')} is on"
         if not answers_for_host(interface):
-            return f'the sysctl arp_ignore is 3 for {interface} or for "all"'
+            name = interface if answers_for_host("all") else "all"
+            return f"the sysctl {sysctl_name(name, 'arp_ignore')} is 3"
         if anchor in self._table.anchor_index.broken:
             return "addresses have outlived their anchor since this node started"
         return None

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 from functools import cache, partial
 
+from flip.advice import sysctl_name
 from flip.kernel.frames import BROADCAST
 from flip.kernel.interface import AddAddress, Address, Macvlan
 from flip.kernel.scope import disables_ipv6, supports_ipv6
@@ -44,7 +45,7 @@ def _of_interface(table: Table, name: str, macvlan: Macvlan | None, version: int
     # A macvlan that is absent or has lost IPv6 is re-created with the default settings.
     conf = name if macvlan is None else "default"
     if disables_ipv6(conf) and (name not in table.links or disables_ipv6(name)):
-        return f"IPv6 is disabled by the sysctl net.ipv6.conf.{conf}.disable_ipv6"
+        return f"IPv6 is disabled by the sysctl {sysctl_name(conf, 'disable_ipv6', version=6)}"
     return None
 
 

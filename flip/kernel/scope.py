@@ -19,6 +19,14 @@ def promotes(interface: str) -> bool:
     return any(_setting(name, "promote_secondaries", 1) for name in ("all", interface))
 
 
+def is_promoting(name: str) -> bool:
+    """Return whether promote_secondaries is known to be on for an interface, or for "all".
+
+    The sysctls of an interface that is being deleted or renamed disappear before Linux reports it.
+    """
+    return bool(_setting(name, "promote_secondaries", 0))
+
+
 def lacking_for_macvlan(parent: str) -> dict[str, int]:
     """Return the sysctls to set so that an interface leaves a macvlan's addresses out of ARP.
 

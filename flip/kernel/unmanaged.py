@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Sequence
 
+from flip.advice import command
 from flip.kernel.interface import Address, Assigned, is_macvlan
 from flip.kernel.scope import answers_elsewhere
 from flip.log import few
@@ -64,9 +65,9 @@ def complaint(
             f" yourself. Switch with: flip cutover --from {daemon}"
         )
     else:
-        first = strangers[0]
+        interface, ip, prefix = strangers[0]
         parts.append(
             "Unless another daemon serves it, delete it from the host's network configuration, then"
-            f" run: ip addr del {first.ip}/{first.prefix} dev {first.interface}"
+            f" run: {command('ip', 'addr', 'del', f'{ip}/{prefix}', 'dev', interface)}"
         )
     return " ".join(parts)

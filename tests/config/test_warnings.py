@@ -92,7 +92,7 @@ class LeaseTests(ConfigurationCase):
     def test_shared(self) -> None:
         """With one lifetime they are no matter, where this host lets them have that."""
         assert_that(self.share(0), equal_to(""))
-        assert_that(self.share(1), contains_string("net/ipv4/conf/all/promote_secondaries=0"))
+        assert_that(self.share(1), contains_string("net.ipv4.conf.all.promote_secondaries=0"))
 
     def test_removal(self) -> None:
         """Exclusive ones have to be gone, all of them, when their grants end."""

@@ -77,7 +77,7 @@ class LinuxTests(SynchronousTestCase):
 
     def test_interface_cannot_serve(self) -> None:
         """An interface that is down, or without a carrier, would make a black hole."""
-        for flags, why in ((RUNNING, "is down (ip link set eth0 up)"), (UP, "has no carrier")):
+        for flags, why in ((RUNNING, "is down (ip link set dev eth0 up)"), (UP, "has no carrier")):
             self.host.links[2] = Interface("eth0", flags)
             status, errors = self.run_hook("up", "192.0.2.1")
             assert_that(status, equal_to(1))

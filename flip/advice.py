@@ -1,0 +1,25 @@
+"""Sysctl names and shell commands for messages, correct for every interface name."""
+
+from __future__ import annotations
+
+import shlex
+
+
+def sysctl_name(interface: str, setting: str, *, version: int = 4) -> str:
+    """Return the name of an interface's sysctl, as sysctl(8) and sysctl.d(5) spell it.
+
+    Dots separate the parts of the name, so a dot in `bond0.100` becomes a slash.
+
+    :param interface: an interface name, "all" or "default".
+    """
+    return f"net.ipv{version}.conf.{interface.replace('.', '/')}.{setting}"
+
+
+def sysctl_command(interface: str, setting: str, value: int, *, version: int = 4) -> str:
+    """Return the shell command that sets an interface's sysctl."""
+    return command("sysctl", "-w", f"{sysctl_name(interface, setting, version=version)}={value}")
+
+
+def command(*words: str) -> str:
+    """Return a command that can be pasted into a shell; interface names may contain `$` or `;`."""
+    return shlex.join(words)
