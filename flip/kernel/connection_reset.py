@@ -56,7 +56,7 @@ class ConnectionResetter:
         leaving = [] if isinstance(changes, Renewal) else self._leaving(changes)
         ips, deadline = [address.ip for address in leaving], self._table.now() + TIME_LIMIT
         handled: set[TcpConnection] = set()  # a connection whose reset fails is listed again
-        while connections := [one for one in self._connections.to(ips) if one not in handled]:
+        while connections := self._connections.to(ips, handled):
             connected = {connection.ip for connection in connections}
             if handled and self._table.now() >= deadline:
                 _log.warn(

@@ -8,7 +8,7 @@ from __future__ import annotations
 import errno
 import socket
 import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from contextlib import closing
 from typing import NamedTuple
 
@@ -34,13 +34,18 @@ MOST = 500  # connections per round, about 10 microseconds each: the reactor is 
 TOGETHER = 500  # addresses per dump
 # Errors from a kernel without CONFIG_INET_DIAG or CONFIG_INET_DIAG_DESTROY.
 UNABLE = {errno.ENOENT, errno.EOPNOTSUPP, errno.EPROTONOSUPPORT, errno.EAFNOSUPPORT}
+CLOSED = {0, errno.ENOENT, errno.ESTALE}  # results that leave no connection to reset
 
 # TCPDIAG_GETSOCK and SOCK_DESTROY. The former dumps both address families in one pass, which
 # matters because the kernel takes 2 to 4 ms to scan its socket table.
 DESCRIBE, DESTROY = 18, 21
 WANTED = struct.Struct("=4x48xII")  # any family and identity; states
 ABOUT = struct.Struct("=BB6x48s")  # family, protocol, identity
-DESCRIBED = struct.Struct("=BB2x48s")  # family, state, identity
+DESCRIBED = struct.Struct("=BxBx48s")  # family, timer, identity
+NO_SOCKET = bytes(48)  # an identity with port 0
+# The timer of what remains of a closed socket, also in FIN_WAIT2. Destroying that sends no reset,
+# and fails with EOPNOTSUPP before Linux 6.0.
+TIME_WAIT = 3
 OWN_ADDRESS = slice(4, 20)  # within an identity: ports, addresses, interface, cookie
 MAPPED = bytes(10) + b"\xff\xff"  # prefix of an IPv4-mapped address on a dual-stack socket
 # States in which a reset notifies the remote end: ESTABLISHED, SYN_RECV, FIN_WAIT1, FIN_WAIT2 and
@@ -82,33 +87,47 @@ class TcpConnections:
         self._supported = True
         self._warned = False
 
-    def to(self, ips: Sequence[str]) -> list[TcpConnection]:
-        """Return up to `MOST` connections to these addresses; none without kernel support."""
+    def to(self, ips: Sequence[str], skipped: Container[TcpConnection] = ()) -> list[TcpConnection]:
+        """Return up to `MOST` connections to these addresses; none without kernel support.
+
+        :param skipped: connections that must not take the place of others, although they remain.
+        """
         found: list[TcpConnection] = []
         for at in range(0, len(ips), TOGETHER):
             if self._supported and len(found) < MOST:
                 program = attribute(PROGRAM, matching(ips[at : at + TOGETHER]))
-                found += self._dump(Request(DESCRIBE, DUMP, WANTED.pack(STATES, 0) + program))
+                request = Request(DESCRIBE, DUMP, WANTED.pack(STATES, 0) + program)
+                found += self._dump(request, skipped)
         return found[:MOST]
 
     def reset(self, connections: Sequence[TcpConnection]) -> None:
         """Close connections, and send a TCP reset to each remote end."""
-        requests = [
+        refused = self._destroy(connections)
+        if refused is not None:
+            # The error may concern one socket only. That for a socket which does not exist cannot.
+            general = self._destroy([TcpConnection("", socket.AF_INET, NO_SOCKET)])
+            self._supported = general is None or general.errno not in UNABLE
+            self._warn(general or refused)
+
+    def _destroy(self, connections: Sequence[TcpConnection]) -> RequestResult | None:
+        """Destroy sockets, and return the first error; an error does not affect the others."""
+        requests = (
             frame(Request(DESTROY, 0, ABOUT.pack(family, socket.IPPROTO_TCP, identity)), 1)
             for _, family, identity in connections
-        ]
-        # The first request is sent alone, to find out whether the kernel supports it.
+        )
         try:
             with closing(self._opened()) as sock:
-                for part in (requests[:1], requests[1:]):
-                    if part and self._supported:
-                        sock.send(b"".join(part))
-                        self._read_errors(sock)
+                sock.send(b"".join(requests))
+                while True:  # the kernel does not acknowledge successful resets
+                    for answer in split(memoryview(sock.recv(LARGEST))):
+                        if answer.kind == ERROR and verdict(answer).errno not in CLOSED:
+                            return verdict(answer)
         except (OSError, MalformedMessage) as error:
-            self._report_error(RequestResult(getattr(error, "errno", None) or 0, str(error)))
+            result = _result(error)
+            return None if result.errno in (errno.EAGAIN, errno.ENOBUFS) else result
 
-    def _dump(self, request: Request) -> list[TcpConnection]:
-        listing = Listing(1, read)
+    def _dump(self, request: Request, skipped: Container[TcpConnection]) -> list[TcpConnection]:
+        listing = Listing(1, lambda message: None if (one := read(message)) in skipped else one)
         try:
             with closing(self._opened()) as sock:
                 sock.send(frame(request, listing.sequence))
@@ -116,30 +135,24 @@ class TcpConnections:
                     for message in split(memoryview(sock.recv(LARGEST))):
                         listing.take(message)
         except (OSError, MalformedMessage) as error:
-            self._report_error(RequestResult(getattr(error, "errno", None) or 0, str(error)))
+            listing.refused = _result(error)
         if listing.refused.errno:
-            self._report_error(listing.refused)
+            self._supported = listing.refused.errno not in UNABLE
+            self._warn(listing.refused)
         return listing.entries
 
-    def _read_errors(self, sock: Sock) -> None:
-        """Read and report errors; the kernel does not acknowledge successful resets."""
-        try:
-            answers = list(split(memoryview(sock.recv(LARGEST))))
-        except BlockingIOError:
-            return
-        refused = [verdict(answer) for answer in answers if answer.kind == ERROR]
-        for one in refused:
-            if one.errno not in (0, errno.ENOENT):  # ENOENT: the connection is already closed
-                self._report_error(one)
-
-    def _report_error(self, refused: RequestResult) -> None:
-        self._supported = self._supported and refused.errno not in UNABLE
+    def _warn(self, refused: RequestResult) -> None:
         if not self._warned:
             self._warned = True
             _log.warn(
-                "cannot reset TCP connections to released addresses: {refused}",
+                "cannot reset {which}TCP connections to released addresses: {refused}",
+                which="some " if self._supported else "",
                 refused=refused,
             )
+
+
+def _result(error: OSError | MalformedMessage) -> RequestResult:
+    return RequestResult(getattr(error, "errno", None) or errno.EIO, str(error))
 
 
 def matching(ips: Sequence[str]) -> bytes:
@@ -158,7 +171,7 @@ def matching(ips: Sequence[str]) -> bytes:
 
 
 def read(message: Message) -> TcpConnection | None:
-    """Parse a dump entry; return None for other message types.
+    """Parse a dump entry; return None for other message types, and for closed sockets.
 
     :raises MalformedMessage: the entry is truncated.
     """
@@ -166,7 +179,9 @@ def read(message: Message) -> TcpConnection | None:
         return None
     if len(message.payload) < DESCRIBED.size:
         raise MalformedMessage(f"truncated socket entry of {len(message.payload)} bytes")
-    family, _, identity = DESCRIBED.unpack_from(message.payload)
+    family, timer, identity = DESCRIBED.unpack_from(message.payload)
+    if timer == TIME_WAIT:
+        return None
     packed = identity[OWN_ADDRESS]
     if family == socket.AF_INET:
         ip = spelling(family, packed[:4])

@@ -13,7 +13,7 @@ HEADER = struct.Struct("=IHHII")
 LIST, DESTROY, ERROR, DONE = 18, 21, 2, 3
 JUMP, OWN_ADDRESS_IS = 1, 7
 INET, INET6 = 2, 10
-ESTABLISHED, LISTEN = 1, 10
+ESTABLISHED, FIN_WAIT2, LISTEN = 1, 5, 10
 
 
 @dataclass(eq=False)
@@ -22,12 +22,15 @@ class Conversation:
 
     :ivar ip: its own address.
     :ivar mapped: whether that is IPv4 in a socket for IPv6.
+    :ivar error: the error with which destroying it fails; 0: it succeeds.
     """
 
     ip: str
     number: int
     mapped: bool = False
     state: int = ESTABLISHED
+    timer: int = 0
+    error: int = 0
 
     @property
     def family(self) -> int:
@@ -57,10 +60,10 @@ class ScriptedDiagnosis:
         self.deaf: set[str] = set()
         self.lists = self.resets = self.questions = 0
 
-    def have(self, *ips: str, mapped: bool = False, state: int = ESTABLISHED) -> None:
+    def have(self, *ips: str, **attributes: int) -> None:
         """Somebody is connected to these."""
         for ip in ips:
-            self.there.append(Conversation(ip, len(self.there) + 1, mapped, state))
+            self.there.append(Conversation(ip, len(self.there) + 1, **attributes))
 
     def deafened(self, route: bytes) -> bool:
         """A route is removed: was it that of an address?"""
@@ -95,13 +98,15 @@ class ScriptedDiagnosis:
         program = payload[64:]
         for one in self.there:
             if states >> one.state & 1 and _passes(program, ip_address(one.ip).packed):
-                told = struct.pack("=BBxx48s20x", one.family, one.state, one.identity)
+                told = struct.pack("=BBBx48s20x", one.family, one.state, one.timer, one.identity)
                 sock.queue.append((_message(LIST, told, sequence), (0, 0)))
         sock.queue.append((_message(DONE, bytes(4), sequence), (0, 0)))
 
     def _end(self, identity: bytes) -> int:
         for one in self.there:
             if one.identity == identity:
+                if one.error:
+                    return one.error
                 self.there.remove(one)
                 self.ended.append((one.ip, one.ip not in self.deaf))
                 return 0

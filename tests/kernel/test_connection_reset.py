@@ -9,9 +9,9 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from flip.kernel import connection_reset
-from flip.kernel.connections import MOST
+from flip.kernel.connections import MOST, TIME_WAIT, UNABLE
 from flip.kernel.interface import AddAddress, RemoveAddress
-from tests.kernel.diagnosis import LISTEN
+from tests.kernel.diagnosis import FIN_WAIT2, LISTEN
 from tests.kernel.scripted import DELETE_ADDRESS, DELETE_ROUTE, NEW_ADDRESS, parse
 from tests.kernel.test_changes import ADDRESS, ADDRESS6, OTHER, PLACE, ChangesTestCase
 
@@ -114,6 +114,30 @@ class FarewellTests(ChangesTestCase):
         self.diagnosed.resets = errno.EPERM
         self.diagnosed.have("10.0.0.1")
         assert_that(self.apply(RemoveAddress(ADDRESS, True)), equal_to([None]))
+
+    def test_error_about_one_socket(self) -> None:
+        """Whatever the error is, the other connections are reset, now and in later releases."""
+        for error in sorted(UNABLE):
+            self.diagnosed.have("10.0.0.1", error=error)
+            self.diagnosed.have("10.0.0.1")
+            self.apply(RemoveAddress(ADDRESS, True))
+            assert_that([one.error for one in self.diagnosed.there], equal_to([error]))
+            self.diagnosed.there.clear()
+            self.apply(AddAddress(ADDRESS))
+
+    def test_many_that_remain(self) -> None:
+        """A whole round of sockets that cannot be reset does not hide the ones behind them."""
+        self.diagnosed.have(*["10.0.0.1"] * MOST, error=errno.EOPNOTSUPP)
+        self.diagnosed.have("10.0.0.1")
+        self.apply(RemoveAddress(ADDRESS, True))
+        assert_that(self.diagnosed.ended, equal_to([("10.0.0.1", False)]))
+
+    def test_closed_sockets(self) -> None:
+        """An orphan in FIN-WAIT-2, which Linux 5 cannot destroy, is no reason for a warning."""
+        self.diagnosed.have("10.0.0.1", state=FIN_WAIT2, timer=TIME_WAIT, error=errno.EOPNOTSUPP)
+        with capturedLogs() as events:
+            self.apply(RemoveAddress(ADDRESS, True))
+        assert_that([self.kinds(), events], equal_to([GONE, []]))
 
     def test_no_lists(self) -> None:
         """A kernel that tells of no connections is not asked again."""
