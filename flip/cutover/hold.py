@@ -20,6 +20,7 @@ from flip.cutover.routes import add_copies, remove_copies
 from flip.errors import CutoverFailed
 from flip.kernel.blocking import BlockingRequests, listed
 from flip.kernel.interface import Address, Link
+from flip.kernel.link_messages import read_new_link
 from flip.kernel.rtnetlink import (
     ACK,
     HOST,
@@ -34,7 +35,6 @@ from flip.kernel.rtnetlink import (
     new_address,
     pack,
     promote_secondaries,
-    read_new_link,
 )
 from flip.kernel.sockets import HostSockets
 from flip.kernel.table import Table

@@ -24,8 +24,9 @@ from flip.kernel.interface import (
     RemoveAddress,
     room_for_label,
 )
+from flip.kernel.link_messages import LinkMessage, read_new_link
 from flip.kernel.plans import plan
-from flip.kernel.rtnetlink import RUNNING, UP, LinkMessage, RequestResult, one_link, read_new_link
+from flip.kernel.rtnetlink import RUNNING, UP, RequestResult, one_link
 from flip.kernel.scope import answers_for_host
 from flip.kernel.sockets import FrameSockets, HostSockets
 from flip.kernel.table import Table

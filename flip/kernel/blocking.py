@@ -8,10 +8,10 @@ from types import TracebackType
 from typing import TypeVar
 
 from flip.errors import AddressError, MalformedMessage
+from flip.kernel.link_messages import LinkMessage, read_new_link
 from flip.kernel.queries import Batch, Listing, NetlinkQuery
 from flip.kernel.rtnetlink import (
     AddressMessage,
-    LinkMessage,
     Message,
     Request,
     RequestResult,
@@ -20,7 +20,6 @@ from flip.kernel.rtnetlink import (
     frame,
     pack,
     read_new_address,
-    read_new_link,
     split,
 )
 from flip.kernel.sockets import LARGEST, HostSockets, Sockets

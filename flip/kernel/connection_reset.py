@@ -11,14 +11,14 @@ from flip.kernel.connections import TcpConnection, TcpConnections
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import AddAddress, Address, RemoveAddress, Renewal
 from flip.kernel.readers import TimeSlicer
-from flip.kernel.rtnetlink import ACK, Request, attribute, new_address, pack
+from flip.kernel.rtnetlink import ACK, NUMBER, Request, attribute, new_address, pack
 from flip.kernel.table import Table
 from flip.log import Logger, few
 
 DELETE_ROUTE = 25
 # Family, destination and source prefix lengths, TOS, table, protocol, scope, type, flags.
 ROUTE_HEADER = struct.Struct("=BBBBBBBBI")
-DESTINATION = 1
+DESTINATION, TABLE = 1, 15
 LOCAL_TABLE, LOCAL = 255, 2  # RT_TABLE_LOCAL, RTN_LOCAL
 ANY_SCOPE = 255  # RT_SCOPE_NOWHERE
 LAST = 1  # seconds; the valid lifetime of an address that has stopped receiving
@@ -106,6 +106,8 @@ class ConnectionResetter:
         family = socket.AF_INET6 if address.version == 6 else socket.AF_INET
         header = (family, 8 * len(packed), 0, 0, LOCAL_TABLE, 0, ANY_SCOPE, LOCAL, 0)
         route = ROUTE_HEADER.pack(*header) + attribute(DESTINATION, packed)
+        if table := self._table.links[address.interface].table:  # a VRF has its own local routes
+            route += attribute(TABLE, NUMBER.pack(table))
         anchor = self._table.anchors(number, address.ip, address.prefix)[0]
         return new_address(address, number, LAST, None, anchor=anchor), Request(
             DELETE_ROUTE, ACK, route

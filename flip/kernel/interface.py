@@ -174,6 +174,9 @@ class Link(NamedTuple):
     :ivar port: the kind of its master device, such as "bridge" or "bond"; None if no master takes
         over its frames.
     :ivar lower: the index of its parent if it is a macvlan, and otherwise None.
+    :ivar mtu: in bytes; 0 if unknown.
+    :ivar vrf: the index of the VRF that it is a member of, or 0.
+    :ivar table: the routing table of that VRF, or its own if it is a VRF; otherwise 0.
     """
 
     number: int
@@ -184,6 +187,9 @@ class Link(NamedTuple):
     broadcast: bytes = BROADCAST
     port: str | None = None
     lower: int | None = None
+    mtu: int = 0
+    vrf: int = 0
+    table: int = 0
 
 
 def link_problem(name: str, link: Link | None) -> str | None:

@@ -88,25 +88,6 @@ class AddressMessage(NamedTuple):
     anchor: str | None = None
 
 
-class LinkMessage(NamedTuple):
-    """An interface as reported by a netlink notification or dump; omitted attributes are None.
-
-    :ivar promotes: promote_secondaries: whether secondary IPv4 addresses outlive their primary.
-    :ivar broadcast: the link-layer broadcast address.
-    :ivar port: see `flip.kernel.interface.Link`, also for `lower`.
-    """
-
-    number: int
-    name: str | None
-    mac: bytes | None
-    flags: int
-    hardware: int
-    promotes: bool | None
-    broadcast: bytes | None = None
-    port: str | None = None
-    lower: int | None = None
-
-
 def new_address(
     address: Address,
     number: int,
@@ -222,34 +203,9 @@ def read_address(payload: memoryview) -> AddressMessage | None:
     return AddressMessage(number, ip, prefix, flags, valid, label, marked, scope, anchor)
 
 
-def read_link(payload: memoryview) -> LinkMessage | None:
-    """Parse a NEW_LINK or DELETE_LINK payload; return None for other families, such as AF_BRIDGE.
-
-    :raises MalformedMessage: the payload cannot be parsed.
-    """
-    family, hardware, number, flags, _ = unpack(LINK_HEADER, payload)
-    if family != socket.AF_UNSPEC:
-        return None  # an AF_BRIDGE deletion removes a port from its bridge, not from the host
-    found = attributes(payload[LINK_HEADER.size :])
-    name = text(found[NAME]) if NAME in found else None
-    mac = bytes(found[HARDWARE_ADDRESS]) if HARDWARE_ADDRESS in found else None
-    broadcast = bytes(found[HARDWARE_BROADCAST]) if HARDWARE_BROADCAST in found else None
-    promotes = _promotes(found.get(PER_FAMILY))
-    kinds = attributes(found[LINK_INFO]) if LINK_INFO in found else {}
-    master, macvlan = kinds.get(MASTER_KIND), KIND in kinds and text(kinds[KIND]) == "macvlan"
-    lower = unpack(NUMBER, found[LOWER])[0] if macvlan and LOWER in found else None
-    port = text(master) if master and text(master) != "vrf" else None  # a VRF does not take frames
-    return LinkMessage(number, name, mac, flags, hardware, promotes, broadcast, port, lower)
-
-
 def read_new_address(message: Message) -> AddressMessage | None:
     """Parse an address dump entry; return None if it is not an IP address."""
     return read_address(message.payload) if message.kind == NEW_ADDRESS else None
-
-
-def read_new_link(message: Message) -> LinkMessage | None:
-    """Parse a link dump entry; return None if it is not an interface."""
-    return read_link(message.payload) if message.kind == NEW_LINK else None
 
 
 def pack(ip: str) -> bytes:
@@ -305,18 +261,6 @@ def _header(address: Address, number: int, scope: int = UNIVERSE) -> bytes:
         scope = HOST
     family = socket.AF_INET6 if version6 else socket.AF_INET
     return ADDRESS_HEADER.pack(family, address.prefix, 0, scope, number)
-
-
-def _promotes(per_family: memoryview | None) -> bool | None:
-    """Return promote_secondaries from an interface's IPv4 settings, or None if absent."""
-    if per_family is None:
-        return None
-    inet = attributes(per_family).get(socket.AF_INET)
-    values = attributes(inet).get(CONFIGURATION) if inet is not None else None
-    at = (PROMOTE_SECONDARIES - 1) * NUMBER.size
-    if values is None or len(values) < at + NUMBER.size:
-        return None
-    return bool(NUMBER.unpack_from(values, at)[0])
 
 
 class Request(NamedTuple):

@@ -8,6 +8,7 @@ from types import MappingProxyType
 from flip.kernel.anchors import UNTIED, AnchorIndex, Anchors
 from flip.kernel.frames import BROADCAST, SIZES
 from flip.kernel.interface import Address, Assigned, Link
+from flip.kernel.link_messages import LinkMessage
 from flip.kernel.order import AddressOrder
 from flip.kernel.rtnetlink import (
     DETECTION_FAILED,
@@ -19,7 +20,6 @@ from flip.kernel.rtnetlink import (
     TENTATIVE,
     UP,
     AddressMessage,
-    LinkMessage,
 )
 
 Content = dict[tuple[str, int], Assigned]  # one interface's addresses, by (ip, prefix)
@@ -264,4 +264,5 @@ class Table:
         size = SIZES.get(news.hardware)
         announces = size is not None and len(mac) == len(broadcast) == size and not silent
         up = bool(news.flags & UP and news.flags & RUNNING)
-        return Link(news.number, name, mac, up, announces, broadcast, news.port, news.lower)
+        place = news.port, news.lower, news.mtu, news.vrf, news.table
+        return Link(news.number, name, mac, up, announces, broadcast, *place)

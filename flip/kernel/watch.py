@@ -15,6 +15,7 @@ from twisted.internet.task import deferLater
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import Address, AddressObserver, Assigned, Link
+from flip.kernel.link_messages import read_link, read_new_link
 from flip.kernel.readers import NetlinkReader, TimeSlicer
 from flip.kernel.rtnetlink import (
     DELETE_ADDRESS,
@@ -28,9 +29,7 @@ from flip.kernel.rtnetlink import (
     all_addresses,
     all_links,
     read_address,
-    read_link,
     read_new_address,
-    read_new_link,
     split,
 )
 from flip.kernel.sockets import Sock

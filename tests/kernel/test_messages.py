@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError, MalformedMessage
-from flip.kernel import rtnetlink
+from flip.kernel import link_messages, rtnetlink
 from flip.kernel import rtnetlink as messages
 from flip.kernel.interface import Address, label_fits
 from flip.kernel.rtnetlink import Message, Request, RequestResult
@@ -170,7 +170,7 @@ class AnswerTests(SynchronousTestCase):
     def test_other_families(self) -> None:
         """MPLS or a bridge: no addresses, no interfaces of ours."""
         assert_that(rtnetlink.read_address(memoryview(bytes(8))), equal_to(None))
-        assert_that(rtnetlink.read_link(memoryview(b"\7" + bytes(15))), equal_to(None))
+        assert_that(link_messages.read_link(memoryview(b"\7" + bytes(15))), equal_to(None))
 
 
 class LawTests(SynchronousTestCase):
@@ -257,7 +257,7 @@ class LawTests(SynchronousTestCase):
         readers: list[Callable[[memoryview], object]] = [
             messages.attributes,
             rtnetlink.read_address,
-            rtnetlink.read_link,
+            link_messages.read_link,
         ]
         payloads = [memoryview(data)]
         try:
