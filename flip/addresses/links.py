@@ -1,15 +1,27 @@
-"""Makes this node ineligible for systems whose interface is down, missing, or a port."""
+"""Makes this node ineligible for systems whose VIPs a link or a host setting would keep dead."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.addresses.managed import assignment
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
-from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem
+from flip.errors import HookFailed
+from flip.kernel.interface import (
+    Address,
+    Assigned,
+    InterfaceVips,
+    Kernel,
+    Link,
+    Macvlan,
+    link_problem,
+)
 from flip.process.memories import Memory
+from flip.reconciler.acquisitions import as_json
 from flip.reconciler.eligibility import Eligibility
 from flip.wire.eligibility import ExclusionCause
 
@@ -19,14 +31,16 @@ class LinksMemory(Memory, frozen=True):
 
     :ivar causes: the system, interface and message of each exclusion.
     :ivar problems: the interface, problem and beginning of each that was reported.
+    :ivar obstacles: the system and message of each exclusion for a host setting.
     """
 
     causes: tuple[tuple[str, str, str], ...] = ()
     problems: tuple[tuple[str, str, float], ...] = ()
+    obstacles: tuple[tuple[str, str], ...] = ()
 
 
 class LinkMonitor:
-    """A `flip.kernel.interface.AddressObserver` that derives eligibility from link state.
+    """A `flip.kernel.interface.AddressObserver` that derives eligibility from links and settings.
 
     :param systems: the systems that use this provider, by name.
     :param recovered: called with a system whose interface has recovered, so that failures during
@@ -62,11 +76,20 @@ class LinkMonitor:
         self._initialized = False
         self._causes: dict[tuple[str, str], str] = {}  # by system and interface
         self._problems: dict[str, tuple[str, float]] = {}  # problem and its start, by interface
+        self._vips: dict[str, list[InterfaceVips]] = {}  # by system, computed on first use
+        self._obstacles: dict[str, str] = {}  # by system
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration."""
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
+        self._vips = {
+            name: known
+            for name, known in self._vips.items()
+            if systems.get(name) is self._systems[name]
+        }
         self._systems = systems
+        for system in self._obstacles.keys() - systems.keys():
+            self._update_obstacle(system, None)
         for name in list(self._ports):
             self._report_port(name)
         for system, name in list(self._causes):
@@ -78,6 +101,7 @@ class LinkMonitor:
         return LinksMemory(
             tuple((*key, cause) for key, cause in self._causes.items()),
             tuple((name, *problem) for name, problem in self._problems.items()),
+            tuple(self._obstacles.items()),
         )
 
     def resume(self, memory: LinksMemory) -> None:
@@ -88,6 +112,9 @@ class LinkMonitor:
         for system, name, cause in memory.causes:
             if system in self._systems:  # a detected interface is not known yet
                 self._update_eligibility((system, name), cause)
+        for system, obstacle in memory.obstacles:
+            if system in self._systems:
+                self._update_obstacle(system, obstacle)
 
     def look(self) -> None:
         """Evaluate all interfaces from the initial snapshot and the changes reported since.
@@ -97,6 +124,8 @@ class LinkMonitor:
         """
         if not self._initialized:
             self._known, self._initialized = dict(self._kernel.links()), True
+            self._kernel.watch_settings(self._check_settings)
+        self._check_settings()
         for name in sorted({one for some in self._interfaces.values() for one in some}):
             self.link_changed(name, self._known.get(name))
 
@@ -112,6 +141,8 @@ class LinkMonitor:
             self._known.pop(name, None)
         else:
             self._known[name] = link
+        if self._is_used(name):  # first, so that the node is not eligible in between
+            self._check_settings()
         cause = link_problem(name, link)
         if self._is_used(name):
             self._report_link(name, cause)
@@ -119,6 +150,27 @@ class LinkMonitor:
         for system, names in self._interfaces.items():
             if name in names:
                 self._update_eligibility((system, name), cause or self._port_cause(system, link))
+
+    def _check_settings(self) -> None:
+        for name, system in self._systems.items():
+            if name not in self._vips:
+                self._vips[name] = vips_by_interface(system)
+            found = map(self._kernel.setting_obstacle, self._vips[name])
+            self._update_obstacle(name, next(filter(None, found), None))
+
+    def _update_obstacle(self, system: str, obstacle: str | None) -> None:
+        if obstacle == self._obstacles.get(system):
+            return
+        if obstacle is not None:
+            self._obstacles[system] = obstacle
+            self._note("link", f"{system}: {obstacle}")
+            self._eligibility.add(ExclusionCause.SETTING, (system,), message=obstacle)
+        else:
+            del self._obstacles[system]
+            self._eligibility.remove(ExclusionCause.SETTING, system)
+            if system in self._systems:
+                self._ended("link", f"{system}: the host's settings suit its VIPs again")
+                self._recovered(system)
 
     def _is_used(self, name: str) -> bool:
         return any(name in names for names in self._interfaces.values())
@@ -176,3 +228,16 @@ def interfaces(system: System, version: int | None = None) -> frozenset[str]:
     if not system.data or selected(one for one in system.data if one not in system.special):
         configs.append(system.config)
     return frozenset(config["interface"] for config in configs if "interface" in config)
+
+
+def vips_by_interface(system: System) -> list[InterfaceVips]:
+    """Return a system's VIPs by interface and macvlan, except those whose interface is unknown."""
+    plain = tuple(one for one in system.data if one not in system.special)
+    groups = [(point.members, point.config) for point in system.special.values()]
+    found: dict[tuple[str, Macvlan | None], list[Address]] = {}
+    for members, config in ((plain, system.config), *groups):
+        with suppress(HookFailed):  # the acquisition reports it
+            if members and "interface" in config:
+                what = assignment(members, as_json(config))
+                found.setdefault((what.interface, what.macvlan), []).extend(what.addresses)
+    return [InterfaceVips(*place, addresses) for place, addresses in found.items()]

@@ -92,6 +92,7 @@ def _warnings(config: Config) -> list[Problem]:
         warnings.append(ValidationIssue(where, message).problem)
     else:
         warnings += _unmanaged_addresses(config)
+        warnings += _host_obstacles(config)
         warnings += (one.problem for one in unknown_sources(config, is_local))
     warnings += _not_permitted(config)
     warnings += _ip_up_problems(config)
@@ -192,6 +193,23 @@ def _unmanaged_addresses(config: Config) -> list[Problem]:
             message = complaint(unmanaged, identical=identical, daemon=daemon)
             found.append(ValidationIssue(("cluster", "system", name, "data"), message).problem)
     return found
+
+
+def _host_obstacles(config: Config) -> list[Problem]:
+    """Return a warning for each host setting or interface that keeps VIPs from working."""
+    from flip.consensus.host import LocalHost
+    from flip.log import few
+    from flip.reconfiguration.inspection import detected_systems, rejections
+
+    host = LocalHost(str(config.path))
+    systems = [system for system, _ in detected_systems(host, config).values()]
+    return [
+        ValidationIssue(
+            ("cluster", "system", one.system, "data"),
+            f"this host cannot serve {few(one.data)}: {one.reason}",
+        ).problem
+        for one in rejections(host, config, config, systems)
+    ]
 
 
 def _not_permitted(config: Config) -> list[Problem]:

@@ -86,6 +86,25 @@ class Macvlan(NamedTuple):
         return f"macvlan {self.name} ({self.mac.hex(':')} on {self.parent})"
 
 
+class InterfaceVips:
+    """The VIPs that would share an interface, or a macvlan on it.
+
+    :ivar versions: the IP versions among them.
+    """
+
+    def __init__(
+        self, interface: str, macvlan: Macvlan | None, addresses: Iterable[Address]
+    ) -> None:
+        self.interface = interface
+        self.macvlan = macvlan
+        self._addresses = tuple(addresses)
+        self.versions = frozenset(one.version for one in self._addresses)
+
+    def of(self, version: int) -> list[Address]:
+        """Return the addresses of one IP version."""
+        return [one for one in self._addresses if one.version == version]
+
+
 class AddAddress(NamedTuple):
     """A request to add an address, or to set the valid lifetime of an existing one.
 
@@ -273,10 +292,7 @@ class Kernel(Protocol):
         """
 
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
-        """Send one frame from a macvlan, for the switches, and restore its parent's sysctls.
-
-        Fail with `AddressError` if either fails.
-        """
+        """Send one frame from a macvlan, for the switches, or fail with `AddressError`."""
 
     def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
         """Send one probe to find out whether another host has an address.
@@ -336,6 +352,12 @@ class Kernel(Protocol):
 
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         """Return why addresses on an interface cannot share this anchor's lifetime, or None."""
+
+    def setting_obstacle(self, vips: InterfaceVips) -> str | None:
+        """Return the host setting that would keep VIPs from working, or None."""
+
+    def watch_settings(self, changed: Callable[[], None]) -> None:
+        """Call a function whenever `setting_obstacle` may have changed, until `stop`."""
 
     def routing(self, removed: Callable[[], None]) -> Routing:
         """Return a `flip.kernel.routing.Routing` for routes and rules; call after `start`.

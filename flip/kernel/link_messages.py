@@ -28,6 +28,7 @@ from flip.kernel.rtnetlink import (
 
 MTU, MASTER = 4, 10  # IFLA_MTU, IFLA_MASTER
 KIND_DATA, MASTER_DATA = 2, 5  # IFLA_INFO_DATA, IFLA_INFO_SLAVE_DATA
+NEW_SETTINGS, DELETE_SETTINGS, SETTINGS_OF = 80, 81, 1  # RTM_*NETCONF, NETCONFA_IFINDEX
 VRF_TABLE = 1  # IFLA_VRF_TABLE, and also IFLA_VRF_PORT_TABLE
 
 
@@ -79,6 +80,15 @@ def read_link(payload: memoryview) -> LinkMessage | None:
 def read_new_link(message: Message) -> LinkMessage | None:
     """Parse a link dump entry; return None if it is not an interface."""
     return read_link(message.payload) if message.kind == NEW_LINK else None
+
+
+def read_settings(payload: memoryview) -> int:
+    """Return the interface index in a NEW_SETTINGS payload; "all" and "default" are negative.
+
+    :raises MalformedMessage: the payload cannot be parsed.
+    """
+    number = _number(attributes(payload[4:]), SETTINGS_OF)
+    return number - (1 << 32) if number >> 31 else number
 
 
 def _table(kinds: Mapping[int, memoryview]) -> int:

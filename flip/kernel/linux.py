@@ -18,12 +18,14 @@ from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.frames import ETHERNET, SIZES, reverse_request
+from flip.kernel.host_settings import obstacle
 from flip.kernel.interface import (
     AddAddress,
     Address,
     AddressObserver,
     AnnouncementKind,
     Assigned,
+    InterfaceVips,
     Link,
     Macvlan,
     RemoveAddress,
@@ -40,7 +42,8 @@ from flip.kernel.probe import AdvertisementReader, ArpReader, PendingProbes, que
 from flip.kernel.readers import Reader, TimeSlicer
 from flip.kernel.routes import LinuxRouting
 from flip.kernel.routing import Routing
-from flip.kernel.scope import answers_for_host, is_promoting
+from flip.kernel.scope import answers_for_host, is_promoting, sysctl
+from flip.kernel.settings_watch import SettingsWatch
 from flip.kernel.sockets import HostSockets, Sockets
 from flip.kernel.table import Table
 from flip.kernel.watch import ChangeNotifier, KernelWatch
@@ -77,6 +80,8 @@ class LinuxKernel:
         resetter = ConnectionResetter(self._table, self._exchange, connections, pace)
         self._deleter = MacvlanDeleter(reactor, self._table.links, lambda: self._sockets.netlink(0))
         self._macvlans = Macvlans(self._table, self._watch, self._exchange, self._deleter)
+        self._settings = SettingsWatch(reactor, self._macvlans)
+        self._watch.reconfigured = self._settings.heard
         self._changes = Changes(
             reactor.seconds,
             pace,
@@ -118,6 +123,7 @@ class LinuxKernel:
         """Close the sockets, and delete the macvlans that are no longer needed."""
         self._notifier.close()
         self._watch.close()
+        self._settings.stop()
         self._exchange.close()
         self._probes.close()
         for reader in self._readers:
@@ -154,12 +160,9 @@ class LinuxKernel:
         return Deferred.fromCoroutine(self._packets.send(frames))
 
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
-        """Send one frame from a macvlan, and restore the sysctls of its parent."""
-        return Deferred.fromCoroutine(self._refresh(macvlan))
-
-    async def _refresh(self, macvlan: Macvlan) -> None:
-        await self._packets.send([(macvlan.name, reverse_request(macvlan.mac))])
-        await self._macvlans.configure_parent(macvlan.parent)
+        """Send one frame from a macvlan."""
+        frame = macvlan.name, reverse_request(macvlan.mac)
+        return Deferred.fromCoroutine(self._packets.send([frame]))
 
     def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
         """Probe once for another host that has an address."""
@@ -240,6 +243,16 @@ class LinuxKernel:
         if anchor in self._table.anchor_index.broken:
             return "addresses have outlived their anchor since this node started"
         return None
+
+    def setting_obstacle(self, vips: InterfaceVips) -> str | None:
+        """Return the host setting that would keep VIPs from working, or None."""
+        link = self._table.links.get(vips.interface)
+        found = link and obstacle(sysctl, vips, link, self._table.addresses)
+        return found or (vips.macvlan and self._macvlans.obstacle(vips.macvlan)) or None
+
+    def watch_settings(self, changed: Callable[[], None]) -> None:
+        """Call a function after each check of the host's settings."""
+        self._settings.notify(changed)
 
     def routing(self, removed: Callable[[], None]) -> Routing:
         """Return an object that manages routes and rules."""

@@ -11,8 +11,12 @@ import socket
 import struct
 from collections.abc import Mapping
 
+from flip.kernel.connection_reset import DESTINATION, ROUTE_HEADER
 from flip.kernel.frames import ETHERTYPE_IPV6, ICMPV6
 from flip.kernel.interface import Macvlan
+from flip.kernel.link_messages import MASTER, MTU
+from flip.kernel.routes import INTERFACE, METRIC, TABLE, UNICAST
+from flip.kernel.routing import MAIN
 from flip.kernel.rtnetlink import (
     ACK,
     CONFIGURATION,
@@ -20,6 +24,7 @@ from flip.kernel.rtnetlink import (
     DELETE_LINK,
     HARDWARE_ADDRESS,
     KIND,
+    LAST_RESORT,
     LINK_HEADER,
     LINK_INFO,
     LOWER,
@@ -31,13 +36,33 @@ from flip.kernel.rtnetlink import (
     UP,
     Request,
     attribute,
+    pack,
 )
-from flip.kernel.sockets import EQUAL, GIVE, LOAD_BYTE, Program, assembled
+from flip.kernel.sockets import EQUAL, GIVE, LOAD_BYTE, NEW_ROUTE, Program, assembled
 
 EXCLUSIVE = 0x200  # NLM_F_EXCL
 KIND_DATA, MODE, PRIVATE = 2, 1, 1  # IFLA_INFO_DATA, IFLA_MACVLAN_MODE, MACVLAN_MODE_PRIVATE
 ADDRESS_GENERATION, NO_GENERATION = 8, 1  # IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE
-IPV4_SETTINGS = {"rp_filter": 8, "arp_announce": 18, "arp_ignore": 19}  # IPV4_DEVCONF_*
+IPV4_SETTINGS = {  # IPV4_DEVCONF_*
+    "forwarding": 1,
+    "rp_filter": 8,
+    "accept_source_route": 9,
+    "arp_filter": 13,
+    "medium_id": 14,
+    "disable_xfrm": 15,
+    "disable_policy": 16,
+    "arp_announce": 18,
+    "arp_ignore": 19,
+    "promote_secondaries": 20,
+    "arp_notify": 22,
+    "accept_local": 23,
+    "src_valid_mark": 24,
+    "route_localnet": 26,
+    "drop_unicast_in_l2_multicast": 30,
+    "bc_forwarding": 32,
+}
+SIGNED = struct.Struct("=i")
+KERNEL = 2  # RTPROT_KERNEL: the origin of the routes that come and go with an interface
 
 # Traffic control: <linux/rtnetlink.h>, <linux/pkt_sched.h> and <linux/pkt_cls.h>.
 NEW_QDISC, NEW_FILTER = 36, 44
@@ -104,6 +129,34 @@ def set_mac(number: int, mac: bytes) -> Request:
     return Request(SET_LINK, ACK, _header(number) + attribute(HARDWARE_ADDRESS, mac))
 
 
+def set_mtu(number: int, mtu: int) -> Request:
+    """Return a request that changes the MTU of an interface."""
+    return Request(SET_LINK, ACK, _header(number) + attribute(MTU, NUMBER.pack(mtu)))
+
+
+def set_vrf(number: int, vrf: int) -> Request:
+    """Return a request that moves an interface into the VRF with this index, or with 0 out."""
+    return Request(SET_LINK, ACK, _header(number) + attribute(MASTER, NUMBER.pack(vrf)))
+
+
+def route_link_local(number: int, table: int) -> Request:
+    """Return a request for the route to fe80::/64, which fails with EEXIST if it is there.
+
+    Linux adds it only with a link-local address. Its metric puts it behind that of a VIP's subnet,
+    so that Linux does not mistake the two.
+    """
+    header = ROUTE_HEADER.pack(socket.AF_INET6, 64, 0, 0, 0, KERNEL, 0, UNICAST, 0)
+    numbers = {INTERFACE: number, METRIC: LAST_RESORT + 1, TABLE: table or MAIN}
+    rest = b"".join(attribute(kind, NUMBER.pack(value)) for kind, value in numbers.items())
+    return Request(NEW_ROUTE, ACK | CREATE, header + attribute(DESTINATION, pack("fe80::")) + rest)
+
+
+def stop_generating(number: int) -> Request:
+    """Return a request that keeps Linux from giving an interface a link-local address."""
+    mode = attribute(ADDRESS_GENERATION, bytes([NO_GENERATION]))
+    return _per_family(number, socket.AF_INET6, mode)
+
+
 def set_up(number: int, *, up: bool) -> Request:
     """Return a request that sets an interface up or down."""
     return Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, up * UP, UP))
@@ -111,7 +164,7 @@ def set_up(number: int, *, up: bool) -> Request:
 
 def set_ipv4(number: int, settings: Mapping[str, int]) -> Request:
     """Return a request that changes IPv4 sysctls of an interface, given by name."""
-    values = (attribute(IPV4_SETTINGS[name], NUMBER.pack(settings[name])) for name in settings)
+    values = (attribute(IPV4_SETTINGS[name], SIGNED.pack(settings[name])) for name in settings)
     return _per_family(number, socket.AF_INET, attribute(CONFIGURATION, b"".join(values)))
 
 
@@ -119,7 +172,7 @@ def silence_ipv6(number: int) -> list[Request]:
     """Return the requests that keep an interface without addresses from sending IPv6 packets."""
     qdisc = CONTROL_HEADER.pack(number, CLSACT_HANDLE, CLSACT, 0)
     return [
-        _per_family(number, socket.AF_INET6, attribute(ADDRESS_GENERATION, bytes([NO_GENERATION]))),
+        stop_generating(number),
         Request(NEW_QDISC, ACK | CREATE, qdisc + attribute(CONTROL_KIND, b"clsact\0")),
         _ipv6_filter(number, INGRESS, NO_ROUTER_ADVERTISEMENTS),
         _ipv6_filter(number, EGRESS, NO_LEAVE_MESSAGES),

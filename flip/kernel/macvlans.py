@@ -1,13 +1,19 @@
-"""Creates the macvlan of a virtual MAC for its first address, and deletes it after the last."""
+"""Creates the macvlan of a virtual MAC for its first address, and deletes it after the last.
+
+In between, it keeps the settings that `flip.kernel.host_settings` prescribes.
+"""
 
 from __future__ import annotations
 
 import errno
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cache
 
+from flip.advice import sysctl_name
 from flip.errors import AddressError
 from flip.kernel import macvlan_requests
 from flip.kernel.exchange import KernelRequests
+from flip.kernel.host_settings import Sysctls, for_macvlan, for_parent
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -17,15 +23,13 @@ from flip.kernel.interface import (
     is_macvlan,
 )
 from flip.kernel.macvlan_deletion import MacvlanDeleter
-from flip.kernel.rtnetlink import Request, RequestResult
-from flip.kernel.scope import lacking_for_macvlan, lost_ipv6
+from flip.kernel.rtnetlink import Request, RequestResult, delete_address
+from flip.kernel.scope import lost_ipv6, sysctl
 from flip.kernel.table import Table
 from flip.kernel.watch import KernelWatch
 from flip.log import Logger
 
-# Answer ARP only for the macvlan's own addresses, and accept packets although the route back to
-# their sender leads through the parent.
-SETTINGS = {"arp_ignore": 1, "rp_filter": 2}
+REMEMBERED = 600.0  # seconds for which it counts that a macvlan has lost IPv6
 HINTS = {
     errno.EOPNOTSUPP: "load the kernel module macvlan",
     errno.EINVAL: "the parent must be an Ethernet interface",
@@ -46,8 +50,26 @@ class Macvlans:
         self._table = table
         self._watch = watch
         self._exchange = exchange
-        self._configured: dict[str, int] = {}  # the interface index that has the settings, by name
+        self._configured: dict[Macvlan, int] = {}  # the interface index that has the settings
         self._added: set[Address] = set()  # before Linux 5.18, addresses have no mark
+        self._refused: dict[Macvlan, str] = {}  # why the last reconciliation failed
+        self._lost_ipv6: dict[Macvlan, list[float]] = {}  # the last two times
+
+    def __len__(self) -> int:
+        return len(self._configured)
+
+    def concerns(self, number: int) -> bool:
+        """Return whether the interface with this index is a macvlan of flip's, or its parent."""
+        name = self._table.name(number) or ""
+        return is_macvlan(name) or any(one.parent == name for one in self._configured)
+
+    def obstacle(self, macvlan: Macvlan) -> str | None:
+        """Return the setting that this process has failed to keep on a macvlan, or None."""
+        times = self._lost_ipv6.get(macvlan, ())
+        if len(times) > 1 and self._table.now() - times[0] < REMEMBERED:
+            name = sysctl_name(macvlan.name, "disable_ipv6", version=6)
+            return f"another program, such as udev, keeps disabling IPv6 with the sysctl {name}"
+        return self._refused.get(macvlan)
 
     async def prepare(
         self, changes: Sequence[AddAddress | RemoveAddress]
@@ -60,6 +82,7 @@ class Macvlans:
         }
         if not puts:
             return {}
+        extended = {puts[address] for address in puts.keys() - self._added}
         self._added.update(puts)
         errors, with_ipv6 = {}, {puts[address] for address in puts if address.version == 6}
         macvlans = dict.fromkeys(puts.values())
@@ -68,10 +91,9 @@ class Macvlans:
         self._watch.drain()
         for macvlan in macvlans:
             try:
-                if macvlan in with_ipv6:  # keepalived disables it, and netlink cannot enable it
-                    names = [macvlan.name, *(link.name for link in self._rivals(macvlan))]
-                    await self._delete(filter(lost_ipv6, names))
-                await self._ensure(macvlan)
+                if macvlan in with_ipv6:
+                    await self._delete_without_ipv6(macvlan)
+                await self._ensure(macvlan, extended=macvlan in extended)
             except AddressError as error:
                 errors[macvlan.name] = error
         return errors
@@ -96,28 +118,108 @@ class Macvlans:
         if names := set(filter(is_macvlan, self._table.links)):
             await self._delete(names - {address.interface for address in self._table.addresses})
 
+    async def reconcile(self) -> None:
+        """Restore the settings of all macvlans and parents; a failure becomes an `obstacle`."""
+        read, refused = cache(sysctl), {}
+        for macvlan, number in list(self._configured.items()):
+            link = self._table.links.get(macvlan.name)
+            if link is None or link.number != number:
+                if self._configured.get(macvlan) == number:
+                    del self._configured[macvlan]
+                continue
+            try:
+                await self._adjust(macvlan, link, read)
+            except AddressError as error:
+                if error.errno not in (errno.ENODEV, errno.ENETDOWN):  # `prepare` repairs these
+                    refused[macvlan] = error.details.rstrip(".")
+        self._refused = refused
+
     async def configure_parent(self, name: str) -> None:
         """Keep an interface from using the addresses of its macvlans in ARP.
 
         :raises AddressError: the kernel rejects the settings.
         """
         link = self._table.links.get(name)
-        if link is not None and (settings := lacking_for_macvlan(name)):
+        if link is not None and (settings := for_parent(sysctl, name, link.number)):
             await self._require(
                 f"configure {name}", macvlan_requests.set_ipv4(link.number, settings)
             )
 
-    async def _ensure(self, macvlan: Macvlan) -> None:
+    async def _adjust(self, macvlan: Macvlan, link: Link, read: Sysctls) -> None:
+        """Apply the difference between the settings that a macvlan has and those that it needs."""
+        parent = self._table.links.get(macvlan.parent)
+        if parent is None:
+            return
+        # Settings that cannot be read are made once; each change would cause another check.
+        first = self._configured.get(macvlan) != link.number
+        if first or read(4, parent.name, "arp_ignore") is not None:
+            await self.configure_parent(parent.name)
+        addresses = [one for one in self._added if one.interface == link.name]
+        changes = {
+            name: value
+            for name, value in for_macvlan(read, parent.name, addresses).items()
+            if first or read(4, link.name, name) not in (value, None)
+        }
+        if changes:
+            request = macvlan_requests.set_ipv4(link.number, changes)
+            await self._require(f"set {', '.join(changes)} on {macvlan}", request)
+        if link.mtu != parent.mtu:  # Linux only lowers it with the parent's
+            request = macvlan_requests.set_mtu(link.number, parent.mtu)
+            await self._require(f"set the MTU of {macvlan}", request)
+        if link.vrf != parent.vrf:
+            request = macvlan_requests.set_vrf(link.number, parent.vrf)
+            await self._require(f"move {macvlan} to the VRF of its parent", request)
+        if not first and addresses:
+            await self._adjust_ipv6(link, parent, addresses, read)
+
+    async def _adjust_ipv6(
+        self, link: Link, parent: Link, addresses: Collection[Address], read: Sysctls
+    ) -> None:
+        if read(6, link.name, "disable_ipv6"):
+            return
+        if read(6, link.name, "addr_gen_mode") not in (macvlan_requests.NO_GENERATION, None):
+            self._watch.drain()
+            await self._send(
+                macvlan_requests.stop_generating(link.number),
+                *(delete_address(one, link.number) for one in self._generated(link)),
+            )
+        if link.up and any(one.version == 6 for one in addresses):
+            (result,) = await self._send(
+                macvlan_requests.route_link_local(link.number, parent.table)
+            )
+            # The last two mean that IPv6 has just been lost, which its addresses report.
+            if result.errno not in (0, errno.EEXIST, errno.ENETDOWN, errno.EACCES, errno.ENODEV):
+                raise AddressError(
+                    f"cannot route fe80::/64 to {link.name}: {result}.", result.errno
+                )
+
+    def _generated(self, link: Link) -> Iterator[Address]:
+        """Yield the link-local addresses of a macvlan that are not VIPs."""
+        for address, assigned in self._table.addresses.items():
+            ours = assigned.marked or address in self._added
+            if address.interface == link.name and address.ip.startswith("fe80:") and not ours:
+                yield address
+
+    async def _delete_without_ipv6(self, macvlan: Macvlan) -> None:
+        """Delete a macvlan whose IPv6 was disabled, as by keepalived; netlink cannot enable it."""
+        if macvlan in self._configured and lost_ipv6(macvlan.name):
+            self._lost_ipv6[macvlan] = [*self._lost_ipv6.get(macvlan, ())[-1:], self._table.now()]
+        names = [macvlan.name, *(link.name for link in self._rivals(macvlan))]
+        await self._delete(filter(lost_ipv6, names))
+
+    async def _ensure(self, macvlan: Macvlan, *, extended: bool) -> None:
+        """Create or repair a macvlan; `extended` means that it is about to get a new address."""
         links, name = self._table.links, macvlan.name
         parent, link = links.get(macvlan.parent), links.get(name)
         if parent is None:
             raise AddressError(f"{macvlan}: there is no interface {macvlan.parent}.", errno.ENODEV)
         if link is not None and link.lower is None:
             raise AddressError(f"{macvlan}: {name} is not a macvlan; rename it.", errno.EEXIST)
-        configured = link is not None and self._configured.get(name) == link.number
+        configured = link is not None and self._configured.get(macvlan) == link.number
         if link is not None and configured and link.mac == macvlan.mac and link.up >= parent.up:
+            if extended:
+                await self._adjust(macvlan, link, sysctl)
             return
-        await self.configure_parent(parent.name)
         rivals = self._rivals(macvlan)
         if link is None and rivals:
             await self._adopt(max(rivals, key=lambda one: one.up), macvlan)
@@ -161,20 +263,19 @@ class Macvlans:
                 name=link.name,
                 error=str(failed),
             )
-        changes = [
-            macvlan_requests.set_ipv4(link.number, SETTINGS),
-            macvlan_requests.set_up(link.number, up=True),
-        ]
+        await self._adjust(macvlan, link, sysctl)
+        changes = [macvlan_requests.set_up(link.number, up=True)]
         if link.mac != macvlan.mac:
             changes.insert(0, macvlan_requests.set_mac(link.number, macvlan.mac))
         await self._require(f"set up {macvlan}", *changes)
-        self._configured[link.name] = link.number
+        self._configured[macvlan] = link.number
+        # Linux accepts a route only on an interface that is up.
+        await self._adjust(macvlan, self._table.links.get(link.name, link), sysctl)
 
     async def _delete(self, names: Iterable[str]) -> None:
         for name in sorted(names):
             link = self._table.links.get(name)
             if link is not None and link.lower is not None:
-                self._configured.pop(name, None)
                 (result,) = await self._send(macvlan_requests.delete(link.number))
                 if result.errno not in (0, errno.ENODEV):
                     _log.error("cannot delete {name}: {error}", name=name, error=str(result))

@@ -1,4 +1,4 @@
-"""Predicts which addresses the kernel would reject, without changing anything.
+"""Predicts which addresses the kernel would reject or not answer for, without changing anything.
 
 A review cannot try them out: creating a macvlan changes the sysctls of its parent.
 """
@@ -6,47 +6,42 @@ A review cannot try them out: creating a macvlan changes the sysctls of its pare
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
-from functools import cache, partial
 
-from flip.advice import sysctl_name
 from flip.kernel.frames import BROADCAST
-from flip.kernel.interface import AddAddress, Address, Macvlan
-from flip.kernel.scope import disables_ipv6, supports_ipv6
+from flip.kernel.host_settings import obstacle
+from flip.kernel.interface import AddAddress, Address, InterfaceVips, Macvlan
+from flip.kernel.scope import sysctl
 from flip.kernel.table import Table
 
 
 def obstacles(puts: Iterable[AddAddress], table: Table, ours: Container[str]) -> dict[Address, str]:
-    """Return the reason for each address that could not be added to an interface that exists.
+    """Return the reason for each address that would not work on an interface that exists.
 
     :param ours: the IPs that flip removes before it adds them with a different prefix length.
     """
-    of_interface, found = cache(partial(_of_interface, table)), {}
+    places: dict[tuple[str, Macvlan | None, int], list[Address]] = {}
     for put in puts:
-        address, macvlan = put.address, put.macvlan
-        reason = of_interface(address.interface, macvlan, address.version)
-        there = None if reason or address.ip in ours else table.other_prefix(address)
-        if there is not None and not table.addresses[there].marked:
-            reason = f"{address} conflicts with {there}"
-        if reason:
-            found[address] = reason
+        name = put.address.interface if put.macvlan is None else put.macvlan.parent
+        places.setdefault((name, put.macvlan, put.address.version), []).append(put.address)
+    found = {}
+    for (name, macvlan, _), addresses in places.items():
+        common = _of_interface(table, InterfaceVips(name, macvlan, addresses))
+        for address in addresses:
+            there = None if common or address.ip in ours else table.other_prefix(address)
+            if there is not None and not table.addresses[there].marked:
+                found[address] = f"{address} conflicts with {there}"
+            elif common:
+                found[address] = common
     return found
 
 
-def _of_interface(table: Table, name: str, macvlan: Macvlan | None, version: int) -> str | None:
-    parent = name if macvlan is None else macvlan.parent
-    if parent not in table.links:
+def _of_interface(table: Table, vips: InterfaceVips) -> str | None:
+    link = table.links.get(vips.interface)
+    if link is None:
         return None
-    if macvlan is not None and (reason := _of_macvlan(table, macvlan)):
-        return f"{parent} cannot carry a virtual MAC, because {reason}"
-    if version == 4:
-        return None
-    if not supports_ipv6(parent):
-        return f"{parent} has no IPv6; the kernel lacks it, or the MTU is below 1280"
-    # A macvlan that is absent or has lost IPv6 is re-created with the default settings.
-    conf = name if macvlan is None else "default"
-    if disables_ipv6(conf) and (name not in table.links or disables_ipv6(name)):
-        return f"IPv6 is disabled by the sysctl {sysctl_name(conf, 'disable_ipv6', version=6)}"
-    return None
+    if vips.macvlan is not None and (reason := _of_macvlan(table, vips.macvlan)):
+        return f"{link.name} cannot carry a virtual MAC, because {reason}"
+    return obstacle(sysctl, vips, link, table.addresses)
 
 
 def _of_macvlan(table: Table, macvlan: Macvlan) -> str | None:

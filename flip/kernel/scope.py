@@ -27,44 +27,30 @@ def is_promoting(name: str) -> bool:
     return bool(_setting(name, "promote_secondaries", 0))
 
 
-def lacking_for_macvlan(parent: str) -> dict[str, int]:
-    """Return the sysctls to set so that an interface leaves a macvlan's addresses out of ARP.
-
-    It would otherwise answer for them, and name them in its requests, with its own MAC address.
-    """
-    lacking = {}
-    if _arp_ignore(parent) in (0, NOT_OF_THE_HOST):
-        lacking["arp_ignore"] = 1
-    if _setting(parent, "arp_announce", 0) != 2:
-        lacking["arp_announce"] = 2
-    return lacking
-
-
 def lost_ipv6(interface: str) -> bool:
     """Return whether IPv6 is disabled on an interface, although a new one would have it."""
-    return disables_ipv6(interface) and not disables_ipv6("default")
-
-
-def disables_ipv6(interface: str) -> bool:
-    """Return whether an interface's sysctl disables IPv6."""
-    return bool(_setting(interface, "disable_ipv6", 0, ipv6=True))
-
-
-def supports_ipv6(interface: str) -> bool:
-    """Return whether the kernel has IPv6 for an interface at all; True if that is unknown."""
-    return os.path.isdir(f"{CONF6}/{interface}") or not os.path.isdir(f"{CONF}/{interface}")
+    return bool(sysctl(6, interface, "disable_ipv6")) and not sysctl(6, "default", "disable_ipv6")
 
 
 def _arp_ignore(name: str) -> int:
     return _setting(name, "arp_ignore", 0)
 
 
-def _setting(name: str, setting: str, unknown: int, *, ipv6: bool = False) -> int:
+def _setting(name: str, setting: str, unknown: int) -> int:
+    value = sysctl(4, name, setting)
+    return unknown if value is None else value
+
+
+def sysctl(version: int, interface: str, name: str) -> int | None:
+    """Return a setting of an interface, of "all" or of "default"; None if it cannot be read."""
     try:
-        with open(f"{CONF6 if ipv6 else CONF}/{name}/{setting}", "rb", buffering=0) as file:
-            return int(file.read(32))
+        descriptor = os.open(f"{CONF6 if version == 6 else CONF}/{interface}/{name}", os.O_RDONLY)
+        try:
+            return int(os.read(descriptor, 32))
+        finally:
+            os.close(descriptor)
     except (OSError, ValueError):
-        return unknown
+        return None
 
 
 def answers_elsewhere(interface: str) -> bool:

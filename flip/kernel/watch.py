@@ -15,7 +15,13 @@ from twisted.internet.task import deferLater
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import Address, AddressObserver, Assigned, Link
-from flip.kernel.link_messages import read_link, read_new_link
+from flip.kernel.link_messages import (
+    DELETE_SETTINGS,
+    NEW_SETTINGS,
+    read_link,
+    read_new_link,
+    read_settings,
+)
 from flip.kernel.readers import NetlinkReader, TimeSlicer
 from flip.kernel.rtnetlink import (
     DELETE_ADDRESS,
@@ -36,7 +42,8 @@ from flip.kernel.sockets import Sock
 from flip.kernel.table import Table
 from flip.log import Logger
 
-GROUPS = LINKS | IPV4_ADDRESSES | IPV6_ADDRESSES
+SETTINGS = 1 << 23 | 1 << 24  # the multicast groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF
+GROUPS = LINKS | IPV4_ADDRESSES | IPV6_ADDRESSES | SETTINGS
 AGAIN = 1.0  # seconds before a failed dump is retried
 AT_ONCE = 20  # changes reported between checks of the time slice
 
@@ -48,7 +55,8 @@ class KernelWatch:
 
     :param opened: opens a socket that is subscribed to the given multicast groups.
     :param addresses: whether to follow addresses as well as links.
-    :ivar heard: the number of notifications received so far.
+    :ivar heard: the number of notifications about addresses and links received so far.
+    :ivar reconfigured: called with the index of an interface whose attributes or sysctls changed.
     """
 
     def __init__(
@@ -68,6 +76,7 @@ class KernelWatch:
         self._exchange = exchange
         self._opened = opened
         self.heard = 0
+        self.reconfigured: Callable[[int], None] = lambda number: None
         self._reader: NetlinkReader | None = None
         self._replay: list[Callable[[], None]] | None = None  # changes to replay after a dump
         self._stale = False  # notifications were lost
@@ -170,6 +179,10 @@ class KernelWatch:
 
     def _dispatch(self, message: Message) -> None:
         table = self._table
+        if message.kind in (NEW_SETTINGS, DELETE_SETTINGS):
+            if message.kind == NEW_SETTINGS:
+                self.reconfigured(read_settings(message.payload))
+            return
         self.heard += 1
         if message.kind in (NEW_ADDRESS, DELETE_ADDRESS):
             address = read_address(message.payload)
@@ -182,6 +195,7 @@ class KernelWatch:
             if link is not None:
                 update = table.link_there if message.kind == NEW_LINK else table.link_gone
                 self.change(lambda: update(link))
+                self.reconfigured(link.number)
 
 
 class ChangeNotifier:

@@ -332,7 +332,8 @@ class _Cluster:
     def served(self, id: str, system: System, releasing: Mapping[str, str]) -> set[str]:
         """Return the data points that a host serves. An address on a dead link does not answer."""
         host = self.hosts[id]
-        unlinked = host.record and ailment(host.record, system.name) is ExclusionCause.LINK
+        cause = host.record and ailment(host.record, system.name)
+        unlinked = cause in (ExclusionCause.LINK, ExclusionCause.SETTING)
         if not host.responds or (unlinked and system.provider):
             return set()
         return {

@@ -123,13 +123,13 @@ def interface_faults(host: HostAccess, before: Config, after: Config) -> list[In
             if device and device not in links:
                 reason = f"a route's interface {shown(device)} {MISSING}"
                 found.append(InterfaceFault(name, "", reason, system.data))
-    return [*found, *_rejections(host, before, after, [system for system, _ in detected.values()])]
+    return [*found, *rejections(host, before, after, [system for system, _ in detected.values()])]
 
 
-def _rejections(
+def rejections(
     host: HostAccess, before: Config, after: Config, systems: Iterable[System]
 ) -> Iterator[InterfaceFault]:
-    """Yield the data points with an address that the kernel would reject."""
+    """Yield the data points with an address that the kernel would reject, or not answer for."""
     puts = [(system.name, *one) for system in systems for one in _puts(system)]
     if not puts:
         return

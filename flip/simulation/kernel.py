@@ -15,6 +15,7 @@ from flip.kernel.interface import (
     AddressObserver,
     AnnouncementKind,
     Assigned,
+    InterfaceVips,
     Link,
     Macvlan,
     RemoveAddress,
@@ -175,6 +176,12 @@ class SimulatedKernel:
 
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         return None
+
+    def setting_obstacle(self, vips: InterfaceVips) -> str | None:
+        return None
+
+    def watch_settings(self, changed: Callable[[], None]) -> None:
+        """Do nothing, because a simulated host has no sysctls."""
 
     def routing(self, removed: Callable[[], None]) -> Routing:
         return SimulatedRoutes()

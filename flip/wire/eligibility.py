@@ -78,6 +78,7 @@ class ExclusionCause(enum.IntEnum):
     VANISHING = 11, _State.FAILING, "failing", "resources disappeared repeatedly"
     ALIVE_FAILED = 12, _State.FAILING, "failing", "the alive hook failed repeatedly"
     PROGRAM = 13, _State.UNFIT, "unfit", "a program is missing"
+    SETTING = 14, _State.UNFIT, "unfit", "a host setting keeps its VIPs from answering"
 
 
 def standing(record: Record | None, system: str) -> EligibilityState:

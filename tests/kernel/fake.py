@@ -20,6 +20,7 @@ from flip.kernel.interface import (
     AddressObserver,
     AnnouncementKind,
     Assigned,
+    InterfaceVips,
     Link,
     Macvlan,
     RemoveAddress,
@@ -106,6 +107,7 @@ class FakeKernel:
         self._observers: list[AddressObserver] = []
         self._probes: list[IDelayedCall] = []
         self.routes = FakeRoutes()
+        self.obstacle: Callable[[InterfaceVips], str | None] = lambda vips: None
         self.out_of_order: list[Address] = []
 
     def start(self) -> Deferred[None]:
@@ -193,6 +195,12 @@ class FakeKernel:
 
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         return None
+
+    def setting_obstacle(self, vips: InterfaceVips) -> str | None:
+        return self.obstacle(vips)
+
+    def watch_settings(self, changed: Callable[[], None]) -> None:
+        self.settings_changed = changed
 
     def routing(self, removed: Callable[[], None]) -> FakeRoutes:
         self.routes.removed = removed

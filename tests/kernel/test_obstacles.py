@@ -19,9 +19,12 @@ class ObstacleTests(SynchronousTestCase):
     def setUp(self):
         self.root = Path(self.mktemp())
         (self.root / "4" / "eth0").mkdir(parents=True)
+        (self.root / "4" / "eth0" / "forwarding").write_text("0")
         self.patch(scope, "CONF", str(self.root / "4"))
         self.patch(scope, "CONF6", str(self.root / "6"))
-        self.table = SimpleNamespace(links={"eth0": ETH0}, other_prefix=lambda address: None)
+        self.table = SimpleNamespace(
+            links={"eth0": ETH0}, addresses={}, other_prefix=lambda address: None
+        )
 
     def disable_ipv6(self, **values):
         for name, value in values.items():
@@ -41,7 +44,7 @@ class ObstacleTests(SynchronousTestCase):
         assert_that(self.reason(V6), equal_to(""))
 
     def test_hidden_sysctls(self):
-        (self.root / "4" / "eth0").rmdir()
+        (self.root / "4" / "eth0" / "forwarding").unlink()
         assert_that(self.reason(V6), equal_to(""))
 
     def test_ipv6_on_a_macvlan(self):
@@ -51,6 +54,7 @@ class ObstacleTests(SynchronousTestCase):
         self.disable_ipv6(eth0=0, default=1)
         assert_that(self.reason(V6, MACVLAN), contains_string("conf.default.disable_ipv6"))
         self.table.links[MACVLAN.name] = ETH0._replace(lower=2)
+        self.disable_ipv6(**{MACVLAN.name: 0})
         assert_that(self.reason(V6, MACVLAN), equal_to(""))
 
     def test_virtual_mac(self):

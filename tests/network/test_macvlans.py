@@ -141,16 +141,13 @@ class MacvlanTests(LayerTestCase):
         assert_that(macvlans(self.one), empty())
 
     def test_refresh(self) -> None:
-        """Switches get a frame, and the parent gets back a setting that was reset."""
-        setting = "/proc/sys/net/ipv4/conf/eth0/arp_ignore"
+        """Switches get a frame."""
         self.put(FOUR)
-        self.one.run("sh", "-c", f"echo 0 >{setting}")
         self.owner.ask("capture", "eth0")
         self.owner.ask("refresh", "eth0", MAC)
         assert_that(
             self.owner.ask("captured").count(reverse_request(MACVLAN.mac).hex()), equal_to(1)
         )
-        assert_that(self.one.run("cat", setting).stdout, equal_to("1\n"))
 
     def test_second_owner(self) -> None:
         """A probe finds a host with the same MAC address, without sending from that address."""

@@ -1,0 +1,166 @@
+"""The rule for the host settings that decide whether VIPs answer. Pure.
+
+It gives the settings that a macvlan and its parent need, or the setting that is in the way. Linux
+combines an interface's IPv4 setting with that of "all": it uses the greater of two numbers, and
+either of two switches. flip changes neither "all" nor "default", which concern the whole host, and
+netlink cannot change IPv6 settings.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from ipaddress import ip_address, ip_network
+
+from flip.advice import sysctl_name
+from flip.kernel.interface import Address, InterfaceVips, Link, Macvlan
+
+# Returns a sysctl, given the IP version, the interface and the name; None if it does not exist.
+Sysctls = Callable[[int, str, str], int | None]
+
+OWN, OWN_SUBNET, NEVER = 1, 2, 8  # arp_ignore: any other value answers for other interfaces too
+LOOSE = 2  # rp_filter
+BEST_SOURCE = 2  # arp_announce
+NO_PROXY = -1  # medium_id
+MEDIA = 0xF10000  # plus an interface index: a medium_id that no other interface has
+
+# A macvlan receives the ARP requests of the whole LAN, which is routed through its parent.
+MACVLAN = {
+    "arp_ignore": OWN,
+    "arp_filter": 0,
+    "arp_notify": 0,
+    "medium_id": NO_PROXY,  # unlike proxy_arp 0, this overrides "all"
+}
+# These decide what becomes of a packet that would otherwise have arrived on the parent.
+INHERITED = (
+    "accept_local",
+    "accept_source_route",
+    "bc_forwarding",
+    "disable_policy",
+    "disable_xfrm",
+    "drop_unicast_in_l2_multicast",
+    "forwarding",
+    "promote_secondaries",
+    "route_localnet",
+    "src_valid_mark",
+)
+
+
+def for_macvlan(read: Sysctls, parent: str, addresses: Collection[Address]) -> dict[str, int]:
+    """Return the IPv4 settings that a macvlan with these addresses must have."""
+    inherited = {name: value for name in INHERITED if (value := read(4, parent, name)) is not None}
+    # The route back to a client leads through the parent, so strict filtering would drop it all.
+    filters = any(read(4, one, "rp_filter") != 0 for one in ("all", parent))
+    settings = {**inherited, **MACVLAN, "rp_filter": LOOSE if filters else 0, "arp_announce": 0}
+    if any(one.version == 4 and one.prefix < 32 for one in addresses):
+        # Only now does it have an address that Linux prefers to the host's own in ARP requests.
+        settings |= {"arp_announce": BEST_SOURCE, "promote_secondaries": 1}
+    return settings
+
+
+def for_parent(read: Sysctls, parent: str, number: int) -> dict[str, int]:
+    """Return the IPv4 settings to change, so that ARP never pairs a VIP with the parent's MAC.
+
+    :param number: the parent's interface index.
+    """
+    changes = {}
+    if read(4, parent, "arp_ignore") not in (OWN, OWN_SUBNET, NEVER):
+        changes["arp_ignore"] = OWN
+    if read(4, parent, "arp_announce") != BEST_SOURCE:
+        changes["arp_announce"] = BEST_SOURCE
+    if _greater(read, parent, "proxy_arp") and not read(4, parent, "medium_id"):
+        changes["medium_id"] = MEDIA + number  # or it proxies a subnet that only the macvlan has
+    return changes
+
+
+def obstacle(
+    read: Sysctls, vips: InterfaceVips, link: Link, there: Iterable[Address]
+) -> str | None:
+    """Return the setting that keeps VIPs from working although flip makes its own, or None.
+
+    :param link: the interface that the configuration names.
+    :param there: the addresses of this host.
+    """
+    own = (one for one in there if one.interface == link.name)
+    found = None
+    if 4 in vips.versions and link.announces:
+        found = (_of_arp if vips.macvlan is None else _of_virtual_arp)(read, vips, own)
+    return found or (_of_ipv6(read, vips) if 6 in vips.versions else None)
+
+
+def _of_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
+    """Judge VIPs without a macvlan. One outside the link's subnets may be routed to this host.
+
+    With arp_ignore 2, even a /32 answers if the interface has a subnet that contains it.
+    """
+    if _greater(read, vips.interface, "arp_ignore") == NEVER:
+        addresses = vips.of(4)
+        if _within(addresses, [*addresses, *own]):
+            where = "all" if read(4, "all", "arp_ignore") == NEVER else vips.interface
+            name = _sysctl(4, where, "arp_ignore")
+            return f"{vips.interface} does not answer ARP, because {name} is {NEVER}"
+    return None
+
+
+def _of_virtual_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
+    def because(effect: str, name: str, value: int) -> str:
+        return f"a virtual MAC {effect}, because {_sysctl(4, 'all', name)} is {value}"
+
+    def outside_own_subnets() -> bool:
+        return len(_within(vips.of(4), vips.of(4))) < len(vips.of(4))
+
+    ignore = read(4, "all", "arp_ignore") or 0
+    if ignore == NEVER:
+        return because("does not answer ARP", "arp_ignore", ignore)
+    if ignore > OWN_SUBNET:
+        return because("and the host's own would answer for each other", "arp_ignore", ignore)
+    if ignore == OWN_SUBNET and outside_own_subnets():
+        return because("does not answer ARP for a /32", "arp_ignore", ignore)
+    # Linux then answers only on the interface that has the route to the client.
+    if (filters := read(4, "all", "arp_filter")) and (
+        outside_own_subnets() or _within(vips.of(4), own)
+    ):
+        return because("does not answer ARP", "arp_filter", filters)
+    return None
+
+
+def _of_ipv6(read: Sysctls, vips: InterfaceVips) -> str | None:
+    name = vips.interface
+    disabled = read(6, name, "disable_ipv6")
+    if disabled is None and read(4, name, "forwarding") is not None:  # /proc/sys is not hidden
+        return f"{name} has no IPv6; the kernel lacks it, or the MTU is below 1280"
+    if vips.macvlan is not None:
+        return _of_virtual_ipv6(read, vips, vips.macvlan)
+    return f"IPv6 is disabled by {_sysctl(6, name, 'disable_ipv6')}" if disabled else None
+
+
+def _of_virtual_ipv6(read: Sysctls, vips: InterfaceVips, macvlan: Macvlan) -> str | None:
+    """Judge IPv6 VIPs on a macvlan, which is created with the settings of "default"."""
+    parent = macvlan.parent
+    if read(6, "default", "disable_ipv6") and read(6, macvlan.name, "disable_ipv6") != 0:
+        return f"IPv6 is disabled by {_sysctl(6, 'default', 'disable_ipv6')}"
+    if read(6, parent, "disable_ipv6"):  # replies need a route through the macvlan then
+        routed = [one for one in vips.of(6) if not ip_address(one.ip).is_link_local]
+        if len(_within(routed, routed)) < len(routed):
+            return f"IPv6 is disabled by {_sysctl(6, parent, 'disable_ipv6')}"
+    forwards = read(6, "all", "forwarding") or read(6, parent, "force_forwarding")
+    conf = "default" if read(6, macvlan.name, "forwarding") is None else macvlan.name
+    demoted = forwards and read(6, parent, "forwarding") and read(6, conf, "forwarding") == 0
+    if demoted and any(ip_address(one.ip).is_link_local for one in vips.of(6)):
+        name = _sysctl(6, conf, "forwarding")
+        return f"clients would not use a virtual MAC as their router, because {name} is 0"
+    return None
+
+
+def _sysctl(version: int, interface: str, name: str) -> str:
+    return f"the sysctl {sysctl_name(interface, name, version=version)}"
+
+
+def _greater(read: Sysctls, interface: str, name: str) -> int:
+    return max(read(4, one, name) or 0 for one in ("all", interface))
+
+
+def _within(addresses: Iterable[Address], others: Iterable[Address]) -> list[Address]:
+    """Return the addresses that are in a subnet of one of the others."""
+    wide = (one for one in others if one.prefix < (32 if one.version == 4 else 128))
+    subnets = {ip_network((one.ip, one.prefix), strict=False) for one in wide}
+    return [one for one in addresses if any(ip_address(one.ip) in subnet for subnet in subnets)]
