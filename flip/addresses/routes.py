@@ -185,12 +185,12 @@ class Routes:
         self._wait()
 
     def _resolve_macvlans(self) -> None:
-        """Move routes to a macvlan while their gateway cannot be reached through its parent."""
+        """Move routes to a macvlan while its parent has no source address for them."""
         hops = {_hop(one) for one in self._configured}
         found = {
             (dev, via): name
             for dev, via in hops
-            if via and (name := macvlan_to(via, dev, self._kernel))
+            if dev and (name := macvlan_to(via, dev, self._kernel))
         }
         if found != self._macvlans:
             self._macvlans = found
@@ -318,8 +318,11 @@ def _table_names(companions: Iterable[RouteOrRule]) -> set[str]:
 
 
 def _hop(companion: RouteOrRule) -> Spot:
-    """Return the device and the gateway of a route; each is empty if it has none."""
-    return companion.words.get("dev") or "", companion.words.get("via") or ""
+    """Return the device and the gateway of a route, or else "" and the unspecified address."""
+    words = companion.words
+    return words.get("dev") or "", words.get("via") or (
+        "::" if ":" in str(words.get("to")) else "0.0.0.0"
+    )
 
 
 def _entry(

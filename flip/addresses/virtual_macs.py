@@ -21,15 +21,23 @@ _log = Logger()
 
 
 def macvlan_to(gateway: str, parent: str, kernel: Kernel) -> str | None:
-    """Return the macvlan that a route must use, if only a VIP there is in its gateway's subnet."""
+    """Return the macvlan that a route must use, if only a VIP there can be its source.
+
+    That is so if only a VIP is in the gateway's subnet, or if the parent has no address at all.
+
+    :param gateway: the unspecified address for a route without one.
+    """
     links = kernel.links()
     macvlans = {name for name in filter(is_macvlan, links) if parent_of(name, links) == parent}
+    hop = ip_address(gateway)
+    here = [one for one in (kernel.addresses() if macvlans else ()) if one.version == hop.version]
     beside = {
         one.interface
-        for one in (kernel.addresses() if macvlans else ())
-        if one.prefix < (32 if one.version == 4 else 128)
-        and ip_address(gateway) in ip_network((one.ip, one.prefix), strict=False)
+        for one in here
+        if one.prefix < hop.max_prefixlen and hop in ip_network((one.ip, one.prefix), strict=False)
     }
+    if beside.isdisjoint({parent, *macvlans}):
+        beside = {one.interface for one in here if not one.ip.startswith("fe80:")}
     return None if parent in beside else min(beside & macvlans, default=None)
 
 

@@ -109,7 +109,7 @@ class AddAddress(NamedTuple):
     """A request to add an address, or to set the valid lifetime of an existing one.
 
     IPv6 addresses skip duplicate address detection. A /128 is added as deprecated (preferred
-    lifetime 0), so it is never selected as the source of this host's own packets.
+    lifetime 0), so that it is not the source of this host's packets; see `flip.kernel.sources`.
 
     :ivar valid: the valid lifetime in seconds (1 to 2**32 - 2); None: infinite.
     :ivar label: IPv4 only, see `label_fits`. An existing address keeps its label.

@@ -122,6 +122,7 @@ class LinuxKernel:
     def stop(self) -> None:
         """Close the sockets, and delete the macvlans that are no longer needed."""
         self._notifier.close()
+        self._table.order.sources.stop()
         self._watch.close()
         self._settings.stop()
         self._exchange.close()
@@ -226,6 +227,7 @@ class LinuxKernel:
     def supervise_order(self, changed: Callable[[], None]) -> None:
         """Add IPv4 /32 addresses behind the host's own from now on."""
         self._table.order.supervised = True
+        self._table.order.sources.supervise(self._reactor)
         self._table.order_changed = changed
 
     def misplaced(self) -> Collection[Address]:
@@ -240,6 +242,9 @@ class LinuxKernel:
         if not answers_for_host(interface):
             name = interface if answers_for_host("all") else "all"
             return f"the sysctl {sysctl_name(name, 'arp_ignore')} is 3"
+        link = self._table.links.get(interface)
+        if link is not None and link.up and self._table.order.sources.needs_vip(link.number, 4):
+            return f"{interface} has no address of its own, so its VIPs must be source addresses"
         if anchor in self._table.anchor_index.broken:
             return "addresses have outlived their anchor since this node started"
         return None

@@ -3,7 +3,8 @@
 Linux sorts the list by scope ("host" first), then by age. Firewall redirects and many programs use
 its first entry. Source selection falls back to its first entry of scope "global". A VIP must be
 neither, so it has scope "global" behind the host's own address, and scope "host" while the host has
-none on that interface. Scope and position only change when an address is deleted and added again.
+none on that interface, unless `flip.kernel.sources` finds that the interface needs it as a source.
+Scope and position only change when an address is deleted and added again.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from itertools import count
 from typing import NamedTuple
 
 from flip.kernel.rtnetlink import HOST, SECONDARY, UNIVERSE, AddressMessage
+from flip.kernel.sources import SourceRule
 
 
 class _Position(NamedTuple):
@@ -27,10 +29,12 @@ class AddressOrder:
     :param changed: called when an address may need a different scope or position than before.
     :ivar supervised: whether a daemon corrects the order after the host changes its addresses.
         If not, only scope "host" keeps a VIP from becoming a source address.
+    :ivar sources: learns of every address and claim that this object is given.
     """
 
     def __init__(self, changed: Callable[[], None]) -> None:
         self.supervised = False
+        self.sources = SourceRule(changed)
         self._changed = changed
         self._serials = count()
         self._own: defaultdict[int, dict[tuple[str, int], int]] = defaultdict(dict)  # oldest first
@@ -39,6 +43,7 @@ class AddressOrder:
 
     def claim(self, number: int, ip: str) -> None:
         """Treat a /32 as flip's, even if it has neither mark nor label."""
+        self.sources.claim(number, ip)
         self._claimed.add(ip)
         serial = self._own[number].pop((ip, 32), None)
         if serial is not None:
@@ -49,6 +54,7 @@ class AddressOrder:
         """Record /32 addresses that flip added without a notification from the kernel."""
         position, virtual = _Position(scope, next(self._serials)), self._virtual[number]
         for ip in ips:
+            self.sources.claim(number, ip)
             self._claimed.add(ip)
             virtual.setdefault(ip, position)
 
@@ -57,6 +63,7 @@ class AddressOrder:
 
         Return whether it is a VIP that has appeared with an unexpected scope.
         """
+        self.sources.add(news)
         if ":" in news.ip or news.anchor or news.flags & SECONDARY:
             return False
         own, virtual = self._own[news.number], self._virtual[news.number]
@@ -73,6 +80,7 @@ class AddressOrder:
 
     def remove(self, number: int, ip: str, prefix: int) -> None:
         """Forget an address."""
+        self.sources.remove(number, ip, prefix)
         if prefix == 32:
             self._virtual[number].pop(ip, None)
         if self._own[number].pop((ip, prefix), None) is not None:
@@ -80,6 +88,7 @@ class AddressOrder:
 
     def forget(self, number: int) -> None:
         """Forget an interface."""
+        self.sources.forget(number)
         self._own.pop(number, None)
         self._virtual.pop(number, None)
         self._changed()
@@ -89,7 +98,8 @@ class AddressOrder:
 
         :param hideable: whether the interface answers ARP for addresses of scope "host".
         """
-        return HOST if hideable and not (self.supervised and self._own[number]) else UNIVERSE
+        behind = self.supervised and self._own[number]
+        return HOST if hideable and not (behind or self.sources.needs_vip(number, 4)) else UNIVERSE
 
     def is_misplaced(self, number: int, ip: str, scope: int) -> bool:
         """Return whether a /32 is present with a different scope, or ahead of the host's own."""

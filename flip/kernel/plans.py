@@ -75,9 +75,10 @@ def plan(
 
 
 def misplaced(table: Table) -> Iterator[Address]:
-    """Yield the addresses that an `AddAddress` would reposition; see `flip.kernel.order`."""
+    """Yield the addresses that an `AddAddress` would correct; see `flip.kernel.order`."""
     order = table.order
     for link in table.links.values():
+        yield from (Address(link.name, ip, 128) for ip in order.sources.misjudged(link.number))
         if claimed := order.claimed(link.number):
             scope = order.scope(link.number, answers_for_host(link.name))
             if ips := {ip for ip in claimed if order.is_misplaced(link.number, ip, scope)}:
@@ -106,15 +107,18 @@ def _plan_add(
         raise other_prefix(address, there)
     if change.valid == 0 and change.by is not None:
         raise too_late(address)
-    scope, anchor = UNIVERSE, None
+    scope, anchor, source = UNIVERSE, None, False
     if address.version == 4 and address.prefix == 32:
         hideable = answers(address.interface)
         table.order.claim(number, address.ip)
         scope = table.order.scope(number, hideable)
         if change.anchor and change.valid and hideable and not promoting(address.interface):
             anchor = _usable_anchor(change.anchor, number, scope, table)
+    elif address.prefix == 128:
+        table.order.sources.claim(number, address.ip)
+        source = table.order.sources.prefers(number, address.ip)
     valid = None if anchor else change.valid
-    add = new_address(address, number, valid, change.label, scope, change.marked, anchor)
+    add = new_address(address, number, valid, change.label, scope, change.marked, anchor, source)
     if there:  # from an earlier configuration; an interface can have an IPv6 address only once
         return Plan(change, number, [delete_address(there, number), add])
     requests, after = _replacing(change, number, table, add, anchor, scope)
@@ -127,9 +131,12 @@ def _plan_add(
 def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | None:
     """Return the anchor, or None if addresses need lifetimes of their own for now.
 
-    Replacing a misplaced anchor would delete its addresses, so they leave it first.
+    Replacing a misplaced anchor would delete its addresses, so they leave it first. Linux never
+    selects an anchored address as a source, but the anchor.
     """
     table.order.claim(number, anchor)
+    if table.order.sources.needs_vip(number, 4):
+        return None
     unusable = anchor in table.anchor_index.broken or table.order.is_misplaced(
         number, anchor, scope
     )

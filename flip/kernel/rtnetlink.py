@@ -96,11 +96,13 @@ def new_address(
     scope: int = UNIVERSE,
     marked: bool = True,
     anchor: str | None = None,
+    source: bool = False,
 ) -> Request:
     """Return a request that adds an address, or sets the lifetime of an existing one.
 
     :param scope: IPv4 only; an existing address keeps its scope.
     :param marked: whether to set flip's `PROTOCOL`.
+    :param source: whether an IPv6 /128 may be selected as a source; otherwise it is deprecated.
     :raises AddressError: the address, lifetime or label is invalid.
     """
     lifetime = FOR_EVER if valid is None else valid
@@ -112,9 +114,8 @@ def new_address(
     preferred, flags = lifetime, NO_PREFIX_ROUTE if anchor else 0
     if address.version == 6:
         flags = NO_DUPLICATE_DETECTION
-        if address.prefix == 128:
-            # Deprecated, so never selected as a source address. A prefix route would be useless.
-            preferred, flags = 0, flags | NO_PREFIX_ROUTE
+        if address.prefix == 128:  # a prefix route would be useless
+            preferred, flags = lifetime if source else 0, flags | NO_PREFIX_ROUTE
     payload = _described(address, number, flags, (preferred, lifetime), scope, marked, anchor)
     if label is not None and address.version == 4:
         if not label_fits(address.interface, label):

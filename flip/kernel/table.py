@@ -95,6 +95,7 @@ class Table:
         self._names[news.number] = name
         self.revision += 1
         self._links[name] = self._link(name, news, self._links.get(name))
+        self.order.sources.link_there(self._links[name])
         self._touched(name)
         if news.promotes is not None:
             (self.unpromoted.discard if news.promotes else self.unpromoted.add)(news.number)
@@ -196,9 +197,10 @@ class Table:
                 self.put(number, address.ip, address.prefix, how)
 
     def remove_all(self, number: int, addresses: Iterable[Address]) -> None:
-        """Remove these addresses from the table."""
+        """Record that flip has removed these addresses."""
         for _, ip, prefix in addresses:
             self.remove(number, ip, prefix)
+            self.order.sources.disown(number, ip)
 
     def has(self, number: int, ip: str, prefix: int) -> bool:
         """Return whether an address is on the interface with this index."""

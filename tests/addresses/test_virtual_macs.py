@@ -39,11 +39,15 @@ class VirtualMacTests(AddressesCase):
         assert_that(sorted(puts), equal_to([(address, MACVLAN) for address in HELD]))
 
     def test_routes(self) -> None:
-        """Routes follow an address on the macvlan."""
+        """Routes follow an address on the macvlan, and use the parent if that has a source."""
+        assert_that([route.dev for route in self.kernel.routes.there], equal_to([NAME]))
+        self.kernel.add(on("172.16.0.1", 24))
+        self.settle()
         assert_that([route.dev for route in self.kernel.routes.there], equal_to(["eth0"]))
 
     def test_gateway_only_on_macvlan(self) -> None:
         """A route uses the macvlan for as long as the parent has no address beside its gateway."""
+        self.kernel.add(on("172.16.0.1", 24))
         for address, device in (
             (on("10.0.0.3", 24, NAME), NAME),
             (on("10.0.0.4", 24), "eth0"),

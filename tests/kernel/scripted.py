@@ -31,6 +31,7 @@ ERROR, DONE, MULTIPART = 2, 3, 2
 LINKS, ADDRESSES4, ADDRESSES6 = 0x1, 0x10, 0x100
 FOR_EVER = REPEATED = 0xFFFFFFFF
 ACK = 0x4
+DEPRECATED = 0x20
 T = TypeVar("T")
 MACS = {"eth0": bytes.fromhex("020000000001"), "eth1": bytes.fromhex("020000000002")}
 
@@ -195,6 +196,7 @@ class ScriptedKernel:
         """An address as the kernel tells of it."""
         number, packed, prefix = place
         entry = self.addresses[place]
+        entry = entry._replace(flags=entry.flags | (0 if entry.preferred else DEPRECATED))
         family = socket.AF_INET if len(packed) == 4 else socket.AF_INET6
         name = self.links[number].name.encode()
         return b"".join(

@@ -1,4 +1,4 @@
-"""A VIP is neither an interface's first address nor the host's source address."""
+"""A VIP is an interface's first address, and a source, only if the host has no other there."""
 
 from __future__ import annotations
 
@@ -76,3 +76,37 @@ class AddressOrderTests(HostTestCase):
         self.ip(f"addr add {self.host.address}/32 dev eth0")
         self.start()
         assert_that(self.roles(), equal_to({self.host.address}))
+
+
+class UplinkTests(HostTestCase):
+    """The VIPs are the only addresses of wan0, and the host has its own on eth0."""
+
+    def check_sources(self, **config):
+        self.ip("link add wan0 up type veth peer name isp0")
+        self.ip("link set isp0 up")
+        self.ip("addr add 2001:db8:1::99/64 dev eth0 nodad")  # the closest to the destination
+        vips = ["198.51.100.10", "2001:db8:7::10"]
+        routes = ["198.51.100.0/24", "2001:db8:1:1::/64"]
+        self.cluster.system["data"] = vips
+        self.cluster.system["config"].update(interface="wan0", routes=routes, **config)
+        self.cluster.write()
+        self.cluster.start(NODE)
+        self.eventually(self.sources, vips)
+
+    def sources(self):
+        try:
+            routes = [self.ip(f"route get {to}") for to in ("198.51.100.1", "2001:db8:1:1::1")]
+        except CalledProcessError:
+            return None
+        return [route[0].get("prefsrc") for route in routes]
+
+    def test_until_the_host_has_an_address(self):
+        self.promote_secondaries(0)
+        self.check_sources(kernel_lease=600_000, shared_lease=True)
+        self.ip("addr add 203.0.113.2/32 dev wan0")
+        self.ip("addr add 2001:db8:9::2/64 dev wan0 nodad")
+        self.eventually(self.sources, ["203.0.113.2", "2001:db8:9::2"])
+
+    def test_virtual_mac(self):
+        self.cluster.system["type"] = "failover"
+        self.check_sources(virtual_mac="02:00:00:00:00:77")

@@ -1,0 +1,112 @@
+"""A VIP is a source address only on an interface that has none, and does not briefly lack one."""
+
+from hamcrest import assert_that, contains_string, empty, equal_to, none
+
+from flip.kernel import linux, plans, scope
+from flip.kernel.interface import AddAddress, Address, RemoveAddress
+from flip.kernel.rtnetlink import HOST, UNIVERSE, pack
+from flip.kernel.sources import PATIENCE
+from tests.kernel.scripted import NO_ARP, RUNNING, UP, Entry, Interface
+from tests.kernel.test_changes import ADDRESS, ADDRESS6, PLACE, PLACE6, ChangesTestCase
+
+OWN = [(2, pack("10.0.0.200"), 24), (2, pack("fd00::200"), 64)]
+VIPS = [ADDRESS, ADDRESS6]
+
+
+class SourceTests(ChangesTestCase):
+    def setUp(self):
+        super().setUp()
+        self.due = False
+        self.kernel.supervise_order(lambda: setattr(self, "due", True))
+
+    def acquire(self):
+        self.bench.turn()
+        assert_that(self.apply(*map(AddAddress, VIPS)), equal_to([None, None]))
+
+    def assert_sources(self, expected, after=0):
+        """Repair as the daemon does, and check whether Linux can select the VIPs."""
+        self.bench.turn()
+        self.bench.reactor.advance(after)
+        if self.due:
+            self.due = False
+            self.apply(*map(AddAddress, self.kernel.misplaced()))
+        ipv4, ipv6 = self.host.addresses[PLACE], self.host.addresses[PLACE6]
+        assert_that([ipv4.scope == UNIVERSE, ipv6.preferred > 0], equal_to(expected))
+        assert_that(self.kernel.misplaced(), empty())
+
+    def lose_own(self):
+        for place in OWN:
+            self.host.put(place)
+        self.bench.turn()
+        for place in OWN:
+            self.host.remove(place)
+
+    def test_only_address(self):
+        """A link-local address is no source for other networks; each IP version is separate."""
+        self.host.put((2, pack("fe80::1"), 64), Entry(scope=253))
+        self.acquire()
+        self.assert_sources([True, True])
+        self.host.put(OWN[1])
+        self.assert_sources([True, False])
+
+    def test_lost_address(self):
+        self.lose_own()
+        self.acquire()
+        self.assert_sources([False, False], after=PATIENCE - 1)
+        self.assert_sources([True, True], after=1)
+
+    def test_link_down(self):
+        """DHCP gets its time after the link has come up, however long that was down."""
+        self.host.set_link(2, Interface("eth0", flags=0))
+        self.lose_own()
+        for seconds, flags in ((2 * PATIENCE, 0), (PATIENCE / 2, UP | RUNNING)):
+            self.bench.turn()
+            self.bench.reactor.advance(seconds)
+            self.host.set_link(2, Interface("eth0", flags=flags))
+        self.acquire()
+        self.assert_sources([False, False], after=PATIENCE - 1)
+        self.assert_sources([True, True], after=1)
+
+    def test_restart_while_waiting(self):
+        self.host.put(PLACE, Entry(scope=HOST))
+        self.host.put(PLACE6, Entry(preferred=0))
+        self.acquire()
+        self.assert_sources([False, False])
+        self.assert_sources([True, True], after=PATIENCE)
+
+    def test_released_vips_are_not_awaited(self):
+        """Not even those that look like the host's own, with a prefix length or without a mark."""
+        others = [Address("eth0", "10.0.0.7", 24), Address("eth0", "fd00::7", 128)]
+        for one in others:
+            self.host.put((2, pack(one.ip), one.prefix))
+        self.bench.turn()
+        self.apply(*map(RemoveAddress, others))
+        self.acquire()
+        self.assert_sources([True, True])
+
+    def test_unmarked_leftover(self):
+        for place in (PLACE, PLACE6):
+            self.host.put(place)
+        self.acquire()
+        self.assert_sources([True, True])
+
+    def test_dummy(self):
+        self.host.set_link(2, Interface("eth0", flags=UP | RUNNING | NO_ARP))
+        self.acquire()
+        self.assert_sources([False, False])
+
+    def test_no_anchor(self):
+        """Linux would select the anchor, an address in 127.0.0.0/8."""
+        self.patch(plans, "promotes", lambda name: False)
+        self.patch(linux, "is_promoting", lambda name: False)
+        self.apply(AddAddress(ADDRESS, 5, anchor="127.128.0.1"))
+        assert_that(list(self.host.addresses), equal_to([PLACE]))
+        obstacle = self.kernel.anchor_obstacle("eth0", "127.128.0.1")
+        assert_that(obstacle, contains_string("no address of its own"))
+
+    def test_interface_being_deleted(self):
+        """Its sysctls are gone before Linux reports it, which is no reason for an alarm."""
+        self.patch(scope, "CONF", self.mktemp())
+        self.host.put(OWN[0])
+        self.bench.turn()
+        assert_that(self.kernel.anchor_obstacle("eth0", "127.128.0.1"), none())
