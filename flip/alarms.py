@@ -101,6 +101,11 @@ class AlarmCode(enum.StrEnum):
         WARNING,
         "Stop keepalived or whatever added the address on that host, or start flip there",
     )
+    ADDRESS_UNANSWERED = (
+        "address-unanswered",
+        CRITICAL,
+        "Check the owner's firewall and ARP settings, and the switch, or drain the owner",
+    )
     ADDRESS_NOT_MUTED = "address-not-muted", CRITICAL, "Restore quorum, or stop this node"
     INTERFACE_IS_PORT = "interface-is-port", WARNING, "Set 'interface' to the master device"
     INTERFACE_UNDETECTED = "interface-undetected", WARNING, "Fix the network, or set 'interface'"

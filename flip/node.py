@@ -363,10 +363,10 @@ class Node(OrderedService):
         )
 
     def _start_addresses(self) -> None:
-        parts = self.parts
+        parts, peers = self.parts, self.parts.membership
         if parts.addresses is not None:
             parts.addresses.resume(self._ticket.anchors if self._ticket else {}, self._muted)
-            parts.addresses.start(self.config, parts.reconciler, parts.membership.roster)
+            parts.addresses.start(self.config, parts.reconciler, peers.roster, peers.protocol)
 
     def _switch_voter(self) -> None:
         config, parts = self.config, self.parts
@@ -379,7 +379,7 @@ class Node(OrderedService):
         A system that was removed or replaced stays until its resources are released. The
         reconciler then calls this method again.
         """
-        parts = self.parts
+        parts, peers = self.parts, self.parts.membership
         config, hooks = parts.reconciler.prepare(self.config, self._hooks)
         addresses = parts.addresses
         if addresses is not None:
@@ -394,7 +394,7 @@ class Node(OrderedService):
         if addresses is not None and addresses is parts.addresses:
             addresses.switched()
         elif addresses is not None:
-            addresses.start(config, parts.reconciler, parts.membership.roster)
+            addresses.start(config, parts.reconciler, peers.roster, peers.protocol)
         self.parts = replace(parts, config=self.config, guard=self._guard, addresses=addresses)
         self._supervisor.switch(self.config)
 

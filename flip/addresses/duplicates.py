@@ -36,6 +36,8 @@ class DuplicateWatch:
     :param systems: the systems that use this provider, by name.
     :param conflicts: returns the detector, which reports its findings to `report`.
     :param heard: also receives what the kernel overhears.
+    :param swept: called at each step of the sweep.
+    :param expected: returns whether this node has just had a peer ask for an IP.
     """
 
     def __init__(
@@ -48,8 +50,13 @@ class DuplicateWatch:
         conflicts: Callable[[], ConflictDetector],
         alarm: ReportAlarm,
         heard: Callable[[str, str, bool], None] = lambda interface, ip, claimed: None,
+        *,
+        swept: Callable[[], None] = lambda: None,
+        expected: Callable[[str], bool] = lambda ip: False,
     ) -> None:
         self._forward = heard
+        self._swept = swept
+        self._expected = expected
         self._clock = clock
         self._kernel = kernel
         self._managed = managed
@@ -91,6 +98,8 @@ class DuplicateWatch:
 
     def _heard(self, interface: str, ip: str, claimed: bool) -> None:
         self._forward(interface, ip, claimed)
+        if not claimed and self._expected(ip):
+            return
         for address in self._kernel.places(ip):
             kept = self._managed.owner(address)
             if kept and kept.assignment.interface == interface and kept.point[0] in self._watched:
@@ -105,6 +114,7 @@ class DuplicateWatch:
         if points:
             self._conflicts().verify(points)
             self.sweep_soon()
+            self._swept()
 
     async def _identify(self, macs: list[str]) -> None:
         for mac in macs:

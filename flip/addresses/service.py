@@ -6,13 +6,15 @@ import random
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
+from flip.addresses import findings
 from flip.addresses.announcer import Announcer
+from flip.addresses.cluster_parts import ClusterParts
 from flip.addresses.conflicts import ConflictDetector
 from flip.addresses.detection import DetectionReport, InterfaceDetector
 from flip.addresses.dry_run import AddressDryRun
@@ -25,6 +27,7 @@ from flip.addresses.links import LinkMonitor
 from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.managed import ManagedAddresses
 from flip.addresses.ordering import OrderRepair
+from flip.addresses.peer_probes import PeerProbes
 from flip.addresses.provider import AddressProvider
 from flip.addresses.reminders import Reminders
 from flip.addresses.renewals import RenewalScheduler
@@ -39,6 +42,7 @@ from flip.config import Config, System
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel
 from flip.log import Logger
+from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import Roster
 from flip.observers import isolated
 from flip.process.memories import Parts
@@ -50,17 +54,6 @@ from flip.wire.impairments import Defects
 RETRY = 5.0  # seconds between attempts to reach the kernel
 
 _log = Logger()
-
-
-class _ClusterParts(NamedTuple):
-    """The components that depend on cluster state, and so exist only after `start`."""
-
-    reconciler: Reconciler
-    links: LinkMonitor
-    lease_wait: LeaseWait
-    conflicts: ConflictDetector
-    duplicates: DuplicateWatch
-    detection: DetectionReport
 
 
 class AddressService:
@@ -100,7 +93,7 @@ class AddressService:
         self._left_muted: MutedVips | None = None
         self._note = note = isolated(note)
         self._ended = isolated(ended)
-        self._cluster: _ClusterParts | None = None
+        self._cluster: ClusterParts | None = None
         self._managed = ManagedAddresses()
         self._detector = InterfaceDetector(clock, kernel, systems, self._managed, self._detected)
         self._lifetimes = Lifetimes(systems, rng)
@@ -166,11 +159,18 @@ class AddressService:
         self.guard = KernelGuard(self.provider, self._lifetimes, self._renewals)
         self._reminders = Reminders(clock, self._announcer, self._managed, systems)
 
-    def start(self, config: Config, reconciler: Reconciler, roster: Roster) -> None:
+    def start(
+        self,
+        config: Config,
+        reconciler: Reconciler,
+        roster: Roster,
+        peers: GossipProtocol | None = None,
+    ) -> None:
         """Connect to the kernel; provider calls are queued until that succeeds or fails.
 
         :param reconciler: notified of systems whose interface is down, of data points that expired
             during a stall, and of data points that must not be acquired yet.
+        :param peers: carries the peer probes.
         """
         links = LinkMonitor(
             self._clock,
@@ -189,6 +189,13 @@ class AddressService:
             self._systems,
             lambda name: reconciler.systems[name].mark_all(),
         )
+        configured = partial(self._configured, reconciler)
+        probes = PeerProbes(
+            self._clock, self._kernel, roster, self._managed, configured, self._serves
+        )
+        probes.switch(config, self._systems)
+        if peers is not None:
+            probes.start(peers)
         duplicates: DuplicateWatch = DuplicateWatch(
             self._clock,
             self._kernel,
@@ -198,6 +205,8 @@ class AddressService:
             lambda: conflicts,
             self._trouble,
             self.gate.heard,
+            swept=probes.sweep,
+            expected=probes.expects,
         )
         conflicts = ConflictDetector(
             self._clock,
@@ -206,7 +215,7 @@ class AddressService:
             self._systems,
             inherited=lambda name, member: reconciler.systems[name].division.inherited(member),
             pending=lambda name, datum: reconciler.systems[name].pending(datum),
-            configured=partial(self._configured, reconciler),
+            configured=configured,
             mark=lambda name, datum: reconciler.systems[name].mark((datum,)),
             note=self._note,
             ended=self._ended,
@@ -216,7 +225,9 @@ class AddressService:
             duplicated=duplicates.report,
         )
         report = DetectionReport(reconciler.eligibility, reconciler.retry_if_here, self._trouble)
-        self._cluster = _ClusterParts(reconciler, links, lease_wait, conflicts, duplicates, report)
+        self._cluster = ClusterParts(
+            reconciler, links, lease_wait, conflicts, duplicates, report, probes
+        )
         roster.subscribe(lease_wait.learn)
         roster.subscribe(conflicts.learn)
         reconciler.cluster_view.hinder(lease_wait.obstacle, lease_wait.concerns)
@@ -247,9 +258,7 @@ class AddressService:
         self._detector.switch(systems)
         self._switch_interfaces()
         if self._cluster is not None:
-            self._cluster.lease_wait.switch(config, systems)
-            self._cluster.conflicts.switch(systems)
-            self._cluster.duplicates.switch(config, systems)
+            self._cluster.switch(config, systems)
         self._reminders.switch(systems)
 
     def switched(self) -> None:
@@ -277,14 +286,7 @@ class AddressService:
 
     def remembering(self) -> Parts:
         """Return the parts whose state survives a restart; they resume after `start`."""
-        if (parts := self._cluster) is None:
-            return {}
-        return {
-            "conflicts": parts.conflicts,
-            "lease wait": parts.lease_wait,
-            "links": parts.links,
-            "interface detection": parts.detection,
-        }
+        return {} if self._cluster is None else self._cluster.remembering()
 
     def stop(self) -> None:
         """Stop all components; addresses stay until their valid lifetimes end, if they have any."""
@@ -304,35 +306,21 @@ class AddressService:
         self._routes.stop()
         self._shared_lease.stop()
         if self._cluster is not None:
-            self._cluster.lease_wait.stop()
-            self._cluster.conflicts.stop()
-            self._cluster.duplicates.stop()
+            self._cluster.stop()
         self._reminders.stop()
         self._kernel.stop()
 
     def defects(self) -> Defects:
-        """Return the data points whose addresses are missing, contested or unmanaged."""
-        kept = self._managed.by_point
-        answered = () if self._cluster is None else self._cluster.conflicts.duplicates
-        missing = frozenset(point for point, one in kept.items() if one.missing)
-        contested = frozenset(point for point in answered if point in kept)
-        return Defects(missing=missing, contested=contested, stray=self._unmanaged.points)
+        """Return the data points that are missing, contested, unanswered or unmanaged."""
+        return findings.defects(self._managed, self._cluster)._replace(stray=self._unmanaged.points)
 
     def status(self, system: str, datum: str) -> dict[str, Any] | None:
         """Return a data point's address status, or None if it is neither held nor in conflict."""
-        point = system, datum
-        kept = self._managed.by_point.get(point)
-        cluster = self._cluster
-        found = None if cluster is None else cluster.conflicts.answered.get(point)
-        if kept is None and found is None:
-            return None
-        ends = None if kept is None else kept.term.ends
-        return {
-            "interface": None if kept is None else kept.assignment.addresses[0].interface,
-            "left": None if ends is None else round(ends - self._clock.seconds(), 1),
-            "missing": [] if kept is None else sorted(address.ip for address in kept.missing),
-            "conflict": None if found is None else found[1],
-        }
+        return findings.status((system, datum), self._managed, self._cluster, self._clock.seconds())
+
+    def unanswered(self) -> dict[str, list[str]]:
+        """Return the VIPs for which peers get no answer, by system."""
+        return findings.unanswered(self._cluster)
 
     def _open(self) -> None:
         opened = self._kernel.start().addCallbacks(lambda _: self._opened(), self._refused)
@@ -413,6 +401,13 @@ class AddressService:
 
     def _has_quorum(self) -> bool:
         return self._cluster is not None and self._cluster.reconciler.readiness.has_quorum()
+
+    def _serves(self, address: Address) -> bool:
+        # A second host's reply to a peer would draw traffic to that host.
+        kept, cluster = self._managed.owner(address), self._cluster
+        if kept is None or cluster is None or kept.point in cluster.conflicts.answered:
+            return False
+        return self._has_quorum() and not self._disputed(address)
 
     def _disputed(self, address: Address) -> bool:
         kept, cluster = self._managed.owner(address), self._cluster

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import Any
 
@@ -24,12 +25,22 @@ def show(status: Mapping[str, Any], page: Page) -> None:
             points = "1 data point" if len(here) == 1 else f"{len(here)} data points"
             text = f"addresses of {points} are on {interfaces}{lease}"
             page.paragraph(Cell(f"{name}:"), text)
+        _show_verified(name, managed, page)
         _show_problems(name, managed, page)
     if muted := status.get("muted"):
         from flip.log import few
 
         text = f"{few(muted, MOST_LINES)}; another host answers, and this node has no quorum"
         page.paragraph(Cell("muted:", "red"), text)
+
+
+def _show_verified(name: str, managed: Mapping[str, Any], page: Page) -> None:
+    ages = {ip: age for one in managed.values() for ip, age in one.get("verified", {}).items()}
+    if ages:
+        from flip.log import few
+
+        text = f"a peer has verified {few(list(ages), MOST_LINES)} in the last"
+        page.paragraph(Cell(f"{name}:"), f"{text} {math.ceil(max(ages.values()))} s")
 
 
 def _show_problems(name: str, managed: Mapping[str, Any], page: Page) -> None:
@@ -42,6 +53,11 @@ def _show_problems(name: str, managed: Mapping[str, Any], page: Page) -> None:
         (datum, f"missing: {', '.join(one['missing'])}")
         for datum, one in managed.items()
         if one["missing"]
+    ]
+    problems += [
+        (datum, f"peers get no answer for {', '.join(one['unanswered'])}")
+        for datum, one in managed.items()
+        if one.get("unanswered")
     ]
     for datum, problem in problems[:MOST_LINES]:
         page.paragraph(Cell(f"{name} {datum}:", "red"), problem)

@@ -52,6 +52,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
         repeat=repeat / 1000,
         companions=routes.companions(system, config),
         shared_lease=bool(config.get("shared_lease")),
+        peer_probes=bool(value_of(SHARED, config, "peer_probes")),
     )
 
 

@@ -147,6 +147,14 @@ SHARED = (
         " `take` acquires the address anyway, and `wait` waits until that host stops answering.",
     ),
     Setting(
+        "peer_probes",
+        FLAG,
+        True,
+        "Has a peer ask for each held address by ARP or neighbour discovery, and raises"
+        " `address-unanswered` if the owner's host answers on that link but the address does not."
+        " It never moves an address.",
+    ),
+    Setting(
         "reset_connections",
         FLAG,
         True,

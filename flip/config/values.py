@@ -178,6 +178,7 @@ class Addressing:
     :ivar repeat: the interval between later announcements; 0 disables them.
     :ivar companions: the routes and rules that move with the addresses.
     :ivar shared_lease: whether the addresses share one lifetime where the kernel supports it.
+    :ivar peer_probes: whether peers verify that the addresses answer.
     """
 
     kernel_lease: int
@@ -187,6 +188,7 @@ class Addressing:
     repeat: float
     companions: tuple[RouteOrRule, ...] = ()
     shared_lease: bool = False
+    peer_probes: bool = True
 
 
 @dataclass(frozen=True, slots=True)

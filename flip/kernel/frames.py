@@ -24,7 +24,7 @@ ICMPV6 = 58
 NEIGHBOUR_SOLICITATION, NEIGHBOUR_ADVERTISEMENT = 135, 136
 CS6 = 0xC0  # network control traffic class (RFC 4594), to avoid queueing behind bulk traffic
 SOURCE_LINK_LAYER, TARGET_LINK_LAYER = 1, 2  # options
-ROUTER, OVERRIDE = 1 << 31, 1 << 29  # flags of an advertisement
+ROUTER, SOLICITED, OVERRIDE = 1 << 31, 1 << 30, 1 << 29  # flags of an advertisement
 
 
 class CookedFrame(bytes):

@@ -304,6 +304,15 @@ class Kernel(Protocol):
         :param source: the IP to ask from, which the responder then caches.
         """
 
+    def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
+        """Like `probe`, but accept only a reply to this host, and not an announcement."""
+
+    def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
+        """Report each broadcast ARP request and multicast neighbour solicitation; None ends that.
+
+        :param heard: called with the interface, the sender's MAC and the packed target IP.
+        """
+
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         """Keep the kernel from using addresses in ARP and neighbour discovery, until `stop`.
 

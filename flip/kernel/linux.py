@@ -169,12 +169,22 @@ class LinuxKernel:
         """Probe once for another host that has an address."""
         return Deferred.fromCoroutine(self._probe(address, source))
 
-    async def _probe(self, address: Address, source: str | None) -> str | None:
+    def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
+        """Ask once for an address, and wait for a reply to this host."""
+        return Deferred.fromCoroutine(self._probe(address, source, replies=True))
+
+    def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
+        """Report the neighbours' requests, or stop doing so."""
+        self._probes.hear_requests(heard)
+
+    async def _probe(
+        self, address: Address, source: str | None, *, replies: bool = False
+    ) -> str | None:
         link = self._table.links.get(address.interface)
         if link is None or not link.up or not link.announces or len(link.mac) != PROBED:
             return None
         frame = question(address, link.mac, source)
-        answered = self._probes.wait(address)
+        answered = self._probes.wait(address, replies=replies)
         try:
             await self._packets.send([frame])
         except AddressError:

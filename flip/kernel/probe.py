@@ -2,7 +2,7 @@
 
 IPv4 uses an ARP probe with an all-zero sender address (RFC 5227, 2.1.1). IPv6 uses a neighbour
 solicitation from the unspecified address (RFC 4862, 5.4.2). Neither changes the neighbours' caches,
-and any host that has the address replies.
+and any host that has the address replies. Given a source, a probe is an ordinary request instead.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ ARP_START = (1, 0x0800, 6, 4)  # Ethernet, IPv4, and their address lengths
 ADVERTISEMENT = struct.Struct("!BBH I 16s")  # kind, code, checksum, flags, target
 HOP_LIMIT, PACKET_INFO = 52, 50  # IPV6_HOPLIMIT, IPV6_PKTINFO
 PLACE = struct.Struct("=16xI")  # in6_pktinfo: an address (skipped), then the interface index
-_Place = tuple[str, bytes]  # an interface name and a packed IP address
+_Place = tuple[str, bytes, bool]  # an interface name, a packed IP, and whether only replies count
 LINK_LOCAL_HOPS = 255  # a routed packet has a lower hop limit (RFC 4861, 7.1.2)
 
 
@@ -62,14 +62,23 @@ def read_arp(frame: bytes) -> tuple[bytes, bytes] | None:
 
 def read_advertisement(message: bytes) -> tuple[bytes, bytes] | None:
     """Return the MAC and target address from a neighbour advertisement, or None."""
+    return _read_discovery(message, frames.NEIGHBOUR_ADVERTISEMENT, frames.TARGET_LINK_LAYER)
+
+
+def read_solicitation(message: bytes) -> tuple[bytes, bytes] | None:
+    """Return the sender's MAC and the target address from a neighbour solicitation, or None."""
+    return _read_discovery(message, frames.NEIGHBOUR_SOLICITATION, frames.SOURCE_LINK_LAYER)
+
+
+def _read_discovery(message: bytes, wanted: int, option: int) -> tuple[bytes, bytes] | None:
     if len(message) < ADVERTISEMENT.size:
         return None
     kind, code, _, _, target = ADVERTISEMENT.unpack_from(message)
-    if kind != frames.NEIGHBOUR_ADVERTISEMENT or code != 0:
+    if kind != wanted or code != 0:
         return None
     at = ADVERTISEMENT.size
     while at + 8 <= len(message) and message[at + 1]:
-        if message[at] == frames.TARGET_LINK_LAYER:
+        if message[at] == option:
             return message[at + 2 : at + 8], target
         at += 8 * message[at + 1]
     return None  # a reply to a multicast solicitation has the option (RFC 4861, 7.2.4)
@@ -93,6 +102,7 @@ class PendingProbes:
     :param limit: the probe timeout in seconds.
     :ivar ranges: the watched IPv4 addresses; see `covering`.
     :ivar watches_ipv6: whether any IPv6 address is watched.
+    :ivar requested: see `hear_requests`.
     """
 
     def __init__(self, reactor: Any, links: Mapping[str, Link], limit: float) -> None:
@@ -105,6 +115,7 @@ class PendingProbes:
         self.listen: list[Callable[[bool], None]] = []  # called with whether any probe is pending
         self.ranges: list[tuple[int, int]] = []
         self.watches_ipv6 = False
+        self.requested: Callable[[str, bytes, bytes], None] | None = None
         self._heard: Callable[[str, str, bool], None] = lambda interface, ip, claimed: None
 
     def watch(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
@@ -113,14 +124,22 @@ class PendingProbes:
         self._heard = heard
         self._listen(bool(self._waiting))
 
+    def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
+        """Implement `flip.kernel.interface.Kernel.hear_requests`."""
+        self.requested = heard
+        self._listen(bool(self._waiting))
+
     def overhear(self, interface: str, ip: bytes, *, claimed: bool) -> None:
         """Report an address that a neighbour has claimed or asked for."""
         family = socket.AF_INET if len(ip) == 4 else socket.AF_INET6
         self._heard(interface, spelling(family, ip), claimed)
 
-    def wait(self, address: Address) -> Deferred[str | None]:
-        """Return a Deferred that fires with the responder's MAC, or with None on timeout."""
-        key = address.interface, pack(address.ip)
+    def wait(self, address: Address, *, replies: bool = False) -> Deferred[str | None]:
+        """Return a Deferred that fires with the responder's MAC, or with None on timeout.
+
+        :param replies: ignore announcements and requests from the address.
+        """
+        key = address.interface, pack(address.ip), replies
         answered: Deferred[str | None] = Deferred(lambda _: self._forget(key, answered))
         if not self._waiting:
             self._listen(True)
@@ -130,22 +149,23 @@ class PendingProbes:
             self._timer = self._reactor.callLater(self._limit, self._expire)
         return answered
 
-    def hear(self, interface: str, mac: bytes, ip: bytes) -> None:
+    def hear(self, interface: str, mac: bytes, ip: bytes, *, reply: bool = False) -> None:
         """Complete the probes for an address that a neighbour claims; ignore this host's MACs.
 
         A virtual MAC is not ignored, because a second owner has it too. Linux delivers that owner's
         multicast frames to the macvlan instead of its parent.
+
+        :param reply: whether the claim is a reply to this host.
         """
         own = [link.name for link in self._links.values() if link.mac == mac]
         if not all(map(is_macvlan, own)):
             return
         if interface in own:
             interface = parent_of(interface, self._links)
-        waiting = self._waiting.get((interface, ip))
-        if waiting is None:
+        if (interface, ip, False) not in self._waiting:
             self.overhear(interface, ip, claimed=True)
-        else:
-            self._end((interface, ip), waiting, mac.hex(":"))
+        for key in dict.fromkeys([(interface, ip, False), (interface, ip, reply)]):
+            self._end(key, self._waiting.get(key, []), mac.hex(":"))
 
     def close(self) -> None:
         """Complete all probes with None; the caller closes the readers next."""
@@ -191,7 +211,11 @@ class ArpReader(Reader):
 
     def __init__(self, reactor: Any, sock: Sock, asked: PendingProbes) -> None:
         self._asked = asked
-        asked.listen.append(lambda listening: listen_to_arp(sock, listening, asked.ranges))
+        asked.listen.append(
+            lambda listening: listen_to_arp(
+                sock, listening, asked.ranges, probes=asked.requested is not None
+            )
+        )
         listen_to_arp(sock, False, asked.ranges)
         super().__init__(reactor, sock)
 
@@ -202,11 +226,18 @@ class ArpReader(Reader):
                 frame, _, _, sender = self.sock.recvmsg(SIZE, 0)
             except BlockingIOError:
                 return
-            claim = read_arp(frame)
+            if len(frame) < ARP.size:
+                continue
+            *_, operation, mac, _, _, target = ARP.unpack_from(frame)
+            broadcast, claim = frame.startswith(frames.BROADCAST), read_arp(frame)
             if claim is not None:
-                self._asked.hear(sender[0], *claim)
-                if frame.startswith(frames.BROADCAST):
-                    self._asked.overhear(sender[0], ARP.unpack_from(frame)[-1], claimed=False)
+                # A gratuitous reply names its sender as the target too.
+                reply = operation == frames.REPLY and target != claim[1]
+                self._asked.hear(sender[0], *claim, reply=reply)
+                if broadcast:
+                    self._asked.overhear(sender[0], target, claimed=False)
+            if self._asked.requested and broadcast and operation == frames.REQUEST:
+                self._asked.requested(sender[0], mac, target)
 
 
 class AdvertisementReader(Reader):
@@ -218,7 +249,9 @@ class AdvertisementReader(Reader):
         self._asked = asked
         self._names = names
         asked.listen.append(
-            lambda listening: listen_to_advertisements(sock, listening or asked.watches_ipv6)
+            lambda listening: listen_to_advertisements(
+                sock, listening or asked.watches_ipv6, solicitations=asked.requested is not None
+            )
         )
         listen_to_advertisements(sock, asked.watches_ipv6)
         super().__init__(reactor, sock)
@@ -231,9 +264,13 @@ class AdvertisementReader(Reader):
             except BlockingIOError:
                 return
             about = {kind: data for _, kind, data in ancillary}
-            claim, place = read_advertisement(message), about.get(PACKET_INFO, b"")
-            if claim is None or about.get(HOP_LIMIT) != struct.pack("=i", LINK_LOCAL_HOPS):
-                continue
+            place = about.get(PACKET_INFO, b"")
             name = self._names(PLACE.unpack(place)[0]) if len(place) == PLACE.size else None
-            if name is not None:
-                self._asked.hear(name, *claim)
+            if name is None or about.get(HOP_LIMIT) != struct.pack("=i", LINK_LOCAL_HOPS):
+                continue
+            if claim := read_advertisement(message):
+                flags = ADVERTISEMENT.unpack_from(message)[3]
+                self._asked.hear(name, *claim, reply=bool(flags & frames.SOLICITED))
+            request = read_solicitation(message)
+            if request and self._asked.requested and place.startswith(frames.SOLICITED_NODE):
+                self._asked.requested(name, *request)

@@ -169,17 +169,23 @@ class FrameSockets:
             self._headless.close()
 
 
-def listen_to_arp(sock: Sock, listening: bool, ranges: Sequence[tuple[int, int]] = ()) -> None:
+def listen_to_arp(
+    sock: Sock, listening: bool, ranges: Sequence[tuple[int, int]] = (), *, probes: bool = False
+) -> None:
     """Filter a socket to receive ARP with a non-zero sender address, or only some of it.
 
     Closing a packet socket blocks for 8 to 28 ms in the kernel, so the socket stays open.
 
     :param ranges: while not `listening`, receive only broadcasts whose sender or target is in one
         of these inclusive ranges of IPv4 addresses.
+    :param probes: receive all ARP, even without a sender address.
     """
     sender, target = 14 + 14, 14 + 24  # offsets of the IPv4 addresses, with the Ethernet header
     accept, drop = (GIVE, 0, 0, WHOLE), (GIVE, 0, 0, 0)
     not_a_probe = [(LOAD, 0, 0, sender), (EQUAL, 0, 1, 0), drop]
+    if probes:
+        _filter(sock, [accept])
+        return
     if listening or not ranges:
         _filter(sock, [*not_a_probe, accept] if listening else [drop])
         return
@@ -240,12 +246,16 @@ def _filter(sock: Sock, program: Program) -> None:
     sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, pointer)
 
 
-def listen_to_advertisements(sock: Sock, listening: bool) -> None:
-    """Filter an ICMPv6 socket to receive only neighbour advertisements, or nothing at all."""
+def listen_to_advertisements(sock: Sock, listening: bool, *, solicitations: bool = False) -> None:
+    """Filter an ICMPv6 socket to receive neighbour advertisements, solicitations, or nothing."""
     blocked = [0xFFFFFFFF] * 8
-    if listening:
-        word, bit = divmod(frames.NEIGHBOUR_ADVERTISEMENT, 32)
-        blocked[word] &= ~(1 << bit)
+    kinds = {
+        frames.NEIGHBOUR_ADVERTISEMENT: listening,
+        frames.NEIGHBOUR_SOLICITATION: solicitations,
+    }
+    for kind, wanted in kinds.items():
+        word, bit = divmod(kind, 32)
+        blocked[word] &= ~(wanted << bit)
     sock.setsockopt(socket.IPPROTO_ICMPV6, ICMPV6_FILTER, struct.pack("=8I", *blocked))
 
 

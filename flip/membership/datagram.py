@@ -28,6 +28,8 @@ from flip.wire.messages import (
     Nack,
     Ping,
     PingReq,
+    ProbeReport,
+    ProbeRequest,
     Update,
     decode_datagram,
     encode,
@@ -209,8 +211,8 @@ class GossipProtocol(DatagramProtocol):
     def gossip(self, peer: str) -> None:
         self._write(peer, Gossip(self._own.incarnation, self._roster.digest, self._piggyback(peer)))
 
-    def grant(self, peer: str, message: GrantMessage) -> None:
-        """Send a lease message, filling in the sender's incarnation, digest and updates.
+    def send(self, peer: str, message: GrantMessage | ProbeRequest | ProbeReport) -> None:
+        """Send a higher layer's message, filling in the sender's incarnation, digest and updates.
 
         Nothing is sent to a node that was removed from the cluster, even if it still has a grant.
         """
@@ -220,6 +222,8 @@ class GossipProtocol(DatagramProtocol):
         size = len(encode(message)) + 2  # a longer array has a longer header
         message.updates = self._piggyback(peer, max(0, size - self._largest))
         self._write(peer, message)
+
+    grant = send  # the released name
 
     def _piggyback(self, peer: str, taken: int = 0) -> tuple[Update, ...]:
         if len(self._roster.others) <= SMALL:

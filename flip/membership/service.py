@@ -33,7 +33,7 @@ from flip.membership.triggered_probes import PeerSearch
 from flip.membership.witness import Echo, Witnesses
 from flip.observers import call_each
 from flip.wire.claims import data_digest
-from flip.wire.messages import INCARNATIONS, Record, RestartState, Status
+from flip.wire.messages import INCARNATIONS, PEER_PROBES, Record, RestartState, Status
 from flip.wire.seal import PROTOCOL_VERSION, Seal
 
 _log = Logger()
@@ -156,6 +156,7 @@ class Membership(Service):
             config.config_version,
             protocol=PROTOCOL_VERSION,
             restart=RestartState.SUPPORTED.value,
+            features=PEER_PROBES,
         )
         self.own = OwnRecord(
             self.roster,

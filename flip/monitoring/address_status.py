@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from flip.alarms import Alarm, AlarmCode
+from flip.log import few
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status_types import KeptStatus
 
@@ -24,6 +25,8 @@ def kept(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:
             left=found["left"],
             missing=found["missing"],
             conflict=found["conflict"],
+            verified=found["verified"],
+            unanswered=found["unanswered"],
         )
         for datum in configured.data
         if (found := node.addresses.status(system, datum)) is not None
@@ -36,9 +39,15 @@ def muted(node: NodeParts) -> list[str]:
 
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:
-    """Yield an alarm if this node answers for a VIP that it should have muted."""
+    """Yield the alarms for VIPs that answer although they should not, and the reverse."""
     if trouble := next(filter(None, (gate.trouble for gate in _gates(node))), None):
         yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, trouble)
+    for name, ips in node.addresses.unanswered().items() if node.addresses else ():
+        text = (
+            f"{name}: {node.config.id} holds {few(ips)}, but peers get no ARP or neighbour reply"
+            f" for {'them' if ips[1:] else 'it'}, although the host answers on that link"
+        )
+        yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, name, name)
 
 
 def _gates(node: NodeParts) -> list[AnnouncementGate]:

@@ -108,6 +108,8 @@ class KeptStatus(TypedDict):
     left: float | None  # time until the kernel removes them unless renewed; None if permanent
     missing: list[str]  # addresses that should be on the interface but are not
     conflict: str | None  # MAC address of a different host that answers for one of them
+    verified: NotRequired[dict[str, float]]  # by address: age of the last answer that a peer got
+    unanswered: NotRequired[list[str]]  # addresses for which peers get no answer
 
 
 class SystemStatus(TypedDict):

@@ -132,6 +132,9 @@ def _peer_failures(
         if stray := sorted(datum for _, datum in host.impairments.defects.stray):
             text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
             yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
+        if dead := sorted(datum for _, datum in host.impairments.defects.unanswered):
+            text = f"{id} holds {few(dead, NAMED)}, but peers get no ARP or neighbour reply for it"
+            yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
         if host.impairments.failed_program:
             text = f"a hook or notify script has failed on {id}"
             yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)

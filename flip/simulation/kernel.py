@@ -22,6 +22,7 @@ from flip.kernel.interface import (
 )
 from flip.kernel.readers import TimeSlicer
 from flip.kernel.routing import Entry, Reroute, Route, Routing, RoutingState
+from flip.kernel.rtnetlink import pack
 from flip.kernel.watch import ChangeNotifier
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
@@ -75,6 +76,7 @@ class SimulatedKernel:
     def _disconnect(self) -> None:
         self._stack.unwatch(self)
         self._stack.muted = ()
+        self._stack.requested = None
 
     def apply(
         self, changes: Sequence[AddAddress | RemoveAddress]
@@ -129,6 +131,19 @@ class SimulatedKernel:
         return succeed(None)  # the simulated network has no switches
 
     def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
+        return self._wait(address, answers(self._machine, address.ip))
+
+    def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
+        return self._wait(address, replies(self._machine, address))
+
+    def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
+        def queue(interface: str, mac: bytes, ip: bytes) -> None:
+            if heard is not None:
+                self._enqueue(partial(heard, interface, mac, ip))
+
+        self._stack.requested = heard and queue
+
+    def _wait(self, address: Address, coming: Iterator[tuple[float, str]]) -> Deferred[str | None]:
         link = self._stack.links.get(address.interface)
         if link is None or not link.up or not link.announces:
             return succeed(None)
@@ -140,7 +155,7 @@ class SimulatedKernel:
                 limit.cancel()
                 found.callback(mac)
 
-        for after, mac in answers(self._machine, address.ip):
+        for after, mac in coming:
             arrives = partial(self._reactor.deliver, partial(on_reply, mac))
             self._machine.world.schedule(after, arrives)
         return found
@@ -275,6 +290,26 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
         passes = network.arp_passes or network.mutual(asker.address, machine.address)
         if machine is not asker and mac is not None and passes:
             yield 2 * network.delay(), mac
+
+
+def replies(asker: Machine, address: Address) -> Iterator[tuple[float, str]]:
+    """Broadcast a client's request, and yield the delay and the MAC address of each reply.
+
+    Unlike a probe, it and its replies are lost as datagrams are. Interfaces of the same name are on
+    the same link.
+    """
+    world, network, name = asker.world, asker.world.network, address.interface
+    if address.ip in world.strangers:
+        yield network.delay(), world.strangers[address.ip]
+    for machine in world.machines.values():
+        stack = machine.stack
+        linked = machine is not asker and name in stack.links and stack.links[name].up
+        if linked and network.carries(asker.address, machine.address):
+            if stack.requested is not None:
+                stack.requested(name, asker.stack.links[name].mac, pack(address.ip))
+            mac = stack.mac_of(address.ip, name)
+            if mac is not None and network.carries(machine.address, asker.address):
+                yield 2 * network.delay(), mac
 
 
 def _unavailable(count: int) -> _Results:

@@ -9,7 +9,15 @@ from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple, Protocol
 
 from flip.errors import AddressError
-from flip.kernel.interface import AddAddress, Address, Assigned, Link, Macvlan, RemoveAddress
+from flip.kernel.interface import (
+    AddAddress,
+    Address,
+    Assigned,
+    Link,
+    Macvlan,
+    RemoveAddress,
+    parent_of,
+)
 from flip.simulation.clock import Agenda, Clock
 from flip.simulation.lifetimes import SimulatedLifetimes
 
@@ -48,6 +56,8 @@ class Stack:
     :ivar refuses: returns whether a change should fail.
     :ivar muted: the addresses for which the kernel does not answer probes.
     :ivar prolonged: more such addresses, which outlast a run, by descriptor.
+    :ivar filtered: the IPs for which a firewall drops ARP and neighbour discovery.
+    :ivar requested: see `flip.kernel.interface.Kernel.hear_requests`.
     :ivar lapsing: called with an expired address just before it is removed.
     """
 
@@ -63,6 +73,8 @@ class Stack:
         self.lapsing: Callable[[Address], None] = lambda address: None
         self.muted: Collection[Address] = ()
         self.prolonged: dict[int, frozenset[Address]] = {}
+        self.filtered: set[str] = set()
+        self.requested: Callable[[str, bytes, bytes], None] | None = None
         self._descriptors = 0
         self._agenda = agenda
         self._clock = clock
@@ -90,10 +102,12 @@ class Stack:
         """Return whether an address is assigned and its link is up."""
         return address in self._entries and self._links[address.interface].up
 
-    def mac_of(self, ip: str) -> str | None:
-        """Return the MAC address that answers for an IP address, or None if there is no reply."""
-        for address in self._entries:
-            if address.ip == ip and self.reachable(address) and not self._is_muted(address):
+    def mac_of(self, ip: str, link: str | None = None) -> str | None:
+        """Return the MAC address that answers for an IP address, on one link or any; or None."""
+        for address in () if ip in self.filtered else self._entries:
+            if address.ip != ip or link not in (None, parent_of(address.interface, self._links)):
+                continue
+            if self.reachable(address) and not self._is_muted(address):
                 return self._links[address.interface].mac.hex(":")
         return None
 

@@ -26,6 +26,7 @@ class Defects(NamedTuple):
     :ivar contested: held, and a different host also answers for the VIP.
     :ivar stray: the host answers for the VIP, although flip has not added it.
     :ivar leftover: it had the resource and has yet to release it, but a peer holds it already.
+    :ivar unanswered: held, but a peer gets no answer for the VIP although the host answers.
     """
 
     missing: frozenset[Point] = frozenset()
@@ -33,6 +34,7 @@ class Defects(NamedTuple):
     contested: frozenset[Point] = frozenset()
     stray: frozenset[Point] = frozenset()
     leftover: frozenset[Point] = frozenset()
+    unanswered: frozenset[Point] = frozenset()
 
 
 class Impairments(NamedTuple):

@@ -27,6 +27,7 @@ Digest = Annotated[bytes, msgspec.Meta(max_length=64)]
 Standings = Annotated[bytes, msgspec.Meta(max_length=4096)]
 Datum = Annotated[str, msgspec.Meta(max_length=256)]  # a data point of an exclusive system
 LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configuration allows
+PEER_PROBES = 1  # the bit of `Record.features` for `ProbeRequest`
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 
 
@@ -82,6 +83,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     revision: Incarnation = 0
     restart: Incarnation = 0
     impairments: Standings = b""
+    features: Incarnation = 0  # a bit for each optional message that the member understands
 
     @property
     def stamp(self) -> tuple[int, int]:
@@ -304,6 +306,30 @@ class GrantQuery(msgspec.Struct, array_like=True, tag=11, gc=False):
     updates: tuple[Update, ...] = ()
 
 
+class ProbeRequest(msgspec.Struct, array_like=True, tag=17, gc=False):
+    """An owner's request to resolve packed IPs on the link of the data point at index `place`."""
+
+    incarnation: Incarnation
+    digest: int
+    nonce: int
+    system: Name
+    place: Incarnation
+    vips: Annotated[tuple[Digest, ...], msgspec.Meta(min_length=1, max_length=32)]
+    control: Digest = b""
+    updates: tuple[Update, ...] = ()
+
+
+class ProbeReport(msgspec.Struct, array_like=True, tag=18, gc=False):
+    """The MAC address that asked, and the one that answered for each VIP and for the control."""
+
+    incarnation: Incarnation
+    digest: int
+    nonce: int
+    asker: Digest
+    macs: tuple[Digest, ...]
+    updates: tuple[Update, ...] = ()
+
+
 class Ballot(NamedTuple):
     """A Paxos ballot; unique because `boot` identifies one run of the proposer."""
 
@@ -385,7 +411,7 @@ class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):
 
 
 GrantMessage = GrantRequest | GrantAnswer | GrantRelease | GrantQuery | GrantRenewal | AllGranted
-Datagram = Ping | Ack | PingReq | Nack | Gossip | GrantMessage
+Datagram = Ping | Ack | PingReq | Nack | Gossip | GrantMessage | ProbeRequest | ProbeReport
 SyncMessage = SyncRequest | SyncResponse | ConsensusRequest | ConsensusResponse | KeyRevoked
 
 _encoder = msgspec.msgpack.Encoder()

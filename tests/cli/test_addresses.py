@@ -52,6 +52,18 @@ class ShowTests(SynchronousTestCase):
         expected = "ip: addresses of 1 data point are on eth0"
         assert_that(self.shown(ip={"a": kept()}), equal_to([expected]))
 
+    def test_peer_probes(self) -> None:
+        """The verified VIPs with the oldest answer's age, and those without an answer."""
+        points = {
+            "a": kept(verified={"10.0.0.1": 3.2, "10.0.0.2": 11.5}, unanswered=[]),
+            "b": kept(verified={}, unanswered=["10.0.0.3"]),
+        }
+        expected = [
+            "ip: a peer has verified 10.0.0.1, 10.0.0.2 in the last 12 s",
+            "ip b: peers get no answer for 10.0.0.3",
+        ]
+        assert_that(self.shown(ip=points)[1:], equal_to(expected))
+
     def test_troubles(self) -> None:
         """Who else answers, also for what is not here, and what is missing."""
         points = {

@@ -228,6 +228,6 @@ class FaultTests(ProviderCase):
             " virtual_mac; set this in the system's config",
             f"{place}.vlan: unknown setting; available: interface, prefix, label, virtual_mac,"
             " kernel_lease, wait_for_lease, shared_lease, announce, on_conflict,"
-            " reset_connections, routes,"
+            " peer_probes, reset_connections, routes,"
             " rules",
         )

@@ -88,6 +88,8 @@ class FakeKernel:
         self.batches: list[list[AddAddress | RemoveAddress]] = []
         self.announced: list[tuple[float, tuple[Address, ...]]] = []
         self.notices: list[AnnouncementKind | None] = []
+        self.resolved: list[tuple[Address, str | None]] = []
+        self.requested: Callable[[str, bytes, bytes], None] | None = None
         self.probed: list[Address] = []
         self.refreshed: list[Macvlan] = []
         self.muted: set[Address] = set()
@@ -161,6 +163,13 @@ class FakeKernel:
         mac = self.neighbours.get(address.ip)
         self._probes.append(self._clock.callLater(0.01 if mac else 0.2, answer.callback, mac))
         return answer
+
+    def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
+        self.resolved.append((address, source))
+        return self.probe(address, source)
+
+    def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
+        self.requested = heard
 
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         self.muted, self.muted_requests = set(entirely), set(requests)

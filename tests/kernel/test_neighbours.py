@@ -255,10 +255,12 @@ class ProbeTests(NeighboursTestCase):
         self.arp.queue.append((frame, ([], 0, (interface, 0x0806, 0, 1, frame[6:12]))))
         self.bench.turn()
 
-    def hear_nd(self, message: bytes, number: int = 2, hops: int = 255) -> None:
+    def hear_nd(
+        self, message: bytes, number: int = 2, hops: int = 255, to: bytes = bytes(16)
+    ) -> None:
         """A message comes in."""
         ancillary = [
-            (socket.IPPROTO_IPV6, 50, bytes(16) + struct.pack("=I", number)),
+            (socket.IPPROTO_IPV6, 50, to + struct.pack("=I", number)),
             (socket.IPPROTO_IPV6, 52, struct.pack("=i", hops)),
         ]
         self.nd.queue.append((message, (ancillary, 0, ("fe80::1", 0, 0, number))))
@@ -300,6 +302,41 @@ class ProbeTests(NeighboursTestCase):
         answered = self.asked(ADDRESS6)
         self.hear_nd(advertisement(STRANGER, OWN6))
         assert_that(self.successResultOf(answered), equal_to("02:aa:bb:cc:dd:ee"))
+
+    def test_resolve(self) -> None:
+        """Only a reply counts, although a conflict probe meanwhile accepts an announcement."""
+        probed = self.asked()
+        four = self.kernel.resolve(ADDRESS, "192.0.2.9")
+        six = self.kernel.resolve(ADDRESS6, "fe80::9")
+        self.hear_arp(frames.gratuitous_request(STRANGER, OWN))
+        self.hear_arp(frames.gratuitous_reply(STRANGER, OWN))
+        self.hear_arp(frames.request_to(STRANGER, OWN, GATEWAY))
+        self.hear_nd(advertisement(STRANGER, OWN6))
+        self.successResultOf(probed)
+        self.assertNoResult(four)
+        self.assertNoResult(six)
+        self.hear_arp(frames.arp(frames.REPLY, STRANGER, OWN, MAC, GATEWAY))
+        solicited = bytearray(advertisement(STRANGER, OWN6))
+        solicited[4] |= frames.SOLICITED >> 24
+        self.hear_nd(bytes(solicited))
+        assert_that(set(map(self.successResultOf, (four, six))), equal_to({STRANGER.hex(":")}))
+
+    def test_hear_requests(self) -> None:
+        """Broadcast and multicast requests are reported, also without a sender address."""
+        heard: list[tuple[str, bytes, bytes]] = []
+        self.kernel.hear_requests(lambda *request: heard.append(request))
+        assert_that(listens(self.nd))
+        request = frames.request_to(STRANGER, bytes(4), OWN)
+        solicitation = frames.solicitation_to(STRANGER, GATEWAY6, OWN6)
+        for _ in range(2):
+            self.hear_arp(request)
+            self.hear_arp(MAC + request[6:])
+            self.hear_arp(frames.gratuitous_reply(STRANGER, GATEWAY))
+            self.hear_nd(solicitation[54:], to=solicitation[38:54])
+            self.hear_nd(solicitation[54:], to=OWN6)
+            self.kernel.hear_requests(None)
+        assert_that(heard, equal_to([("eth0", STRANGER, OWN), ("eth0", STRANGER, OWN6)]))
+        assert_that(not listens(self.nd))
 
     def test_nobody(self) -> None:
         """None, at the limit."""

@@ -19,6 +19,8 @@ from flip.wire.messages import (
     Nack,
     Ping,
     PingReq,
+    ProbeReport,
+    ProbeRequest,
     Record,
     Status,
     SyncRequest,
@@ -61,6 +63,7 @@ updates = st.lists(
 numbered = st.lists(
     st.tuples(ids, st.builds(ClaimNumber, incarnations, incarnations)), max_size=3
 ).map(tuple)
+some = st.lists(digests, min_size=1, max_size=3).map(tuple)
 datagrams = st.one_of(
     st.builds(Ping, incarnations, words, words, updates),
     st.builds(Ack, incarnations, words, words, ids, incarnations, updates),
@@ -83,6 +86,8 @@ datagrams = st.one_of(
     st.builds(GrantQuery, incarnations, words, ids, numbered, updates),
     st.builds(GrantRenewal, incarnations, words, words, ids, digests, leases, digests, updates),
     st.builds(AllGranted, incarnations, words, words, ids, st.booleans(), updates),
+    st.builds(ProbeRequest, incarnations, words, words, ids, incarnations, some, digests, updates),
+    st.builds(ProbeReport, incarnations, words, words, digests, some, updates),
 )
 sync_messages = st.one_of(
     st.builds(SyncRequest, incarnations, words, updates, st.lists(digests, max_size=3).map(tuple)),

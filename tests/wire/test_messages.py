@@ -27,6 +27,8 @@ from flip.wire.messages import (
     Nack,
     Ping,
     PingReq,
+    ProbeReport,
+    ProbeRequest,
     Record,
     Status,
     SyncMessage,
@@ -65,7 +67,7 @@ class CodecTests(SynchronousTestCase):
         """The arrays are those of docs/internals/protocol.md."""
         record = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", 2, b"hash", ("ip",), 1, b"\4")
         update = Update("a", record, b"claims", 5, ("b",))
-        raw_record = ["a", 5, 6, 1, 4, 3, b"config", 2, b"hash", ["ip"], 1, b"\4", 0, 0, b""]
+        raw_record = ["a", 5, 6, 1, 4, 3, b"config", 2, b"hash", ["ip"], 1, b"\4", 0, 0, b"", 0]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
         for message, expected in (
@@ -84,6 +86,11 @@ class CodecTests(SynchronousTestCase):
             ),
             (GrantRelease(5, 9, "ip", points, (update,)), [10, 5, 9, "ip", [["x", [7, 2]]], raw]),
             (GrantQuery(5, 9, "ip", points, (update,)), [11, 5, 9, "ip", [["x", [7, 2]]], raw]),
+            (
+                ProbeRequest(5, 9, 8, "ip", 2, (b"vip",), b"own", (update,)),
+                [17, 5, 9, 8, "ip", 2, [b"vip"], b"own", raw],
+            ),
+            (ProbeReport(5, 9, 8, b"me", (b"",), (update,)), [18, 5, 9, 8, b"me", [b""], raw]),
             (SyncRequest(5, 8, (update,), (b"list",)), [6, 5, 8, raw, [b"list"]]),
             (SyncResponse(5, 8, (update,), {b"list": ("x",)}), [7, 5, 8, raw, {b"list": ["x"]}]),
         ):
@@ -114,7 +121,7 @@ class RollingUpgradeTests(SynchronousTestCase):
 
     def test_newer_records(self) -> None:
         """So are those at the end of an update and of a record."""
-        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", {"new": "field"}]
+        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", 0, {"new": "field"}]
         update = ["a", record, None, 0, [], b"new", ["field"]]
         message = decode_datagram(pack([5, 5, 9, [update], "new field"]))
         expected = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", protocol=2)
@@ -123,7 +130,12 @@ class RollingUpgradeTests(SynchronousTestCase):
     def test_passed_on(self) -> None:
         """What an older node leaves out of a record makes it lesser, whatever the record says."""
         record = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", ineligible=("ip",))
-        for changes in ({"standings": b"\0"}, {"revision": 1}, {"revision": 1 << 40}):
+        for changes in (
+            {"standings": b"\0"},
+            {"features": 1},
+            {"revision": 1},
+            {"revision": 1 << 40},
+        ):
             whole = replace(record, **changes)
             assert_that(supersedes(whole, record), equal_to(True))
             assert_that(supersedes(record, whole), equal_to(False))

@@ -1,0 +1,322 @@
+"""Has peers verify that this node's VIPs answer ARP and neighbour discovery; it only reports.
+
+The owner asks and judges, because only it knows whether a VIP should answer at this moment, and on
+which link. `flip.addresses.verifier` is the peer's side, and `flip.addresses.resolution` the rule.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
+from itertools import count, islice
+from typing import TypeVar
+
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from flip.addresses.conflicts import AFTERWARDS, AT_ONCE
+from flip.addresses.managed import ManagedAddresses
+from flip.addresses.probe_rounds import Question, Round, Vip
+from flip.addresses.resolution import MISSES, Evidence, RoundOutcome, control_for
+from flip.addresses.verifier import OwnAddresses, Verifier, is_probed
+from flip.config import Config, System
+from flip.guard.interface import Point
+from flip.kernel.interface import Address, Kernel, can_probe
+from flip.kernel.rtnetlink import pack
+from flip.membership.datagram import GossipProtocol
+from flip.membership.roster import NO_CLAIMS, Change, Roster, State
+from flip.process.memories import Memory
+from flip.wire.claims import Phase, differing
+from flip.wire.messages import PEER_PROBES, ProbeReport, ProbeRequest, Status
+
+STEPS = 6  # steps of the sweep from the start of one pass to the next, at least
+REMEMBERED = 100  # findings of each kind that survive a restart; the others are found again
+Findings = dict[Point, dict[Address, float]]
+T = TypeVar("T")
+
+
+class PeerProbesMemory(Memory, frozen=True):
+    """The findings of `PeerProbes`, each as a data point, an address and a time."""
+
+    verified: tuple[tuple[Point, Address, float], ...] = ()
+    unanswered: tuple[tuple[Point, Address, float], ...] = ()
+
+
+class PeerProbes:
+    """Decides which VIPs are probed when, and keeps the findings.
+
+    :param configured: see `Verifier`.
+    :param serves: returns whether this node has quorum, and no other host has an address too.
+    :ivar verified: when each address last answered, by data point.
+    :ivar unanswered: when each address was found not to answer, by data point.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        roster: Roster,
+        managed: ManagedAddresses,
+        configured: Callable[[str, str], tuple[tuple[str, ...], str]],
+        serves: Callable[[Address], bool],
+    ) -> None:
+        self.verified: Findings = {}
+        self.unanswered: Findings = {}
+        self._clock = clock
+        self._kernel = kernel
+        # The boot ID keeps a report for the previous run from matching.
+        self._nonces = count(record.boot // 2 if (record := roster[roster.me].record) else 0)
+        self._roster = roster
+        self._managed = managed
+        self._configured = configured
+        self._serves = serves
+        self._protocol: GossipProtocol | None = None  # None while not running
+        self._evidence: dict[Point, dict[Address, Evidence]] = {}
+        self._due: OrderedDict[Point, None] = OrderedDict()  # in the order in which to probe them
+        self._again: list[Vip] = []  # first in the next round
+        self._unswept: Iterator[Point] = iter(())
+        self._steps = 0  # since the pass began
+        self._turns: Counter[tuple[str, str]] = Counter()  # picks the peer, by system and link
+        self._round: Round | None = None
+        self._call: IDelayedCall | None = None
+
+    def start(self, protocol: GossipProtocol) -> None:
+        """Start asking and answering; call `switch` first."""
+        self._protocol = protocol
+        verifier = Verifier(
+            self._kernel, lambda: self._systems, self._configured, self._own_on, protocol.send
+        )
+        protocol.answers |= {ProbeRequest: verifier.requested, ProbeReport: self._report}
+        self._roster.subscribe(self._changed)
+
+    def switch(self, config: Config, systems: Mapping[str, System]) -> None:
+        """Apply a new configuration, and forget what it no longer has verified."""
+        self._own = OwnAddresses(self._kernel, config)
+        self._systems = {name: one for name, one in systems.items() if is_probed(one)}
+        self._peers = {}
+        for name in self._systems.keys() & config.systems.keys():
+            # Each owner starts with its successor, which spreads the work.
+            ids = sorted(config.servers_of(name), key=lambda id: (id <= config.id, id))
+            if peers := [id for id in ids if id != config.id]:
+                self._peers[name] = peers
+        for point in {*self.verified, *self.unanswered, *self._evidence}:
+            if point[0] not in self._peers:
+                self._forget(point)
+
+    def stop(self) -> None:
+        """Stop asking and answering."""
+        if self._protocol is not None:
+            del self._protocol.answers[ProbeRequest], self._protocol.answers[ProbeReport]
+            self._protocol = None
+        if self._round is not None:
+            self._round.stop()
+            self._round = None
+        if self._call is not None and self._call.active():
+            self._call.cancel()
+
+    def memory(self) -> PeerProbesMemory:
+        """Return the findings."""
+        return PeerProbesMemory(_listed(self.verified), _listed(self.unanswered))
+
+    def resume(self, memory: PeerProbesMemory) -> None:
+        """Keep the previous run's findings about the data points that this run claims."""
+        both = (self.verified, memory.verified), (self.unanswered, memory.unanswered)
+        for findings, remembered in both:
+            for point, address, when in remembered:
+                if point[0] in self._peers and self._phase(point) not in (None, Phase.RELEASING):
+                    findings.setdefault(point, {})[address] = when
+        for point, addresses in self.unanswered.items():
+            self._evidence[point] = dict.fromkeys(addresses, Evidence(MISSES))
+
+    def expects(self, ip: str) -> bool:
+        """Return whether a peer has been asked to send a request for an IP just now."""
+        questions = () if self._round is None else self._round.questions.values()
+        return any(vip.address.ip == ip for asked in questions for vip in asked.vips)
+
+    def sweep(self) -> None:
+        """Take one step of the sweep: probe the next data points, and some that do not answer."""
+        self._steps += 1
+        for point in list(self.unanswered):
+            self._prune(point)
+        if self._due or self._round is not None:
+            return
+        points = list(islice(self._unswept, AT_ONCE))
+        if not points and self._steps >= STEPS:
+            self._steps = 0
+            self._unswept = iter([one for one in self._managed.by_point if one[0] in self._peers])
+            points = list(islice(self._unswept, AT_ONCE))
+        for point in list(islice(self.unanswered, AT_ONCE)):
+            self.unanswered[point] = self.unanswered.pop(point)  # the others are next
+            points.append(point)
+        self._due.update(dict.fromkeys(points))
+        self._ask()
+
+    def _own_on(self, interface: str) -> list[Address]:
+        return self._own.on(interface)
+
+    def _phase(self, point: Point) -> Phase | None:
+        claims = self._roster[self._roster.me].claims or NO_CLAIMS
+        return claims.get(point[0], {}).get(point[1])
+
+    def _changed(self, change: Change) -> None:
+        """Forget what this node releases, and schedule what it has acquired."""
+        if change.member != self._roster.me or change.claims is change.claims_before:
+            return
+        if change.claims is None or self._protocol is None:
+            return
+        for name in self._peers:
+            now = change.claims.get(name, {})
+            for datum in differing((change.claims_before or NO_CLAIMS).get(name, {}), now):
+                phase = now.get(datum)
+                if phase is Phase.HELD:
+                    self._due[name, datum] = None
+                elif phase in (None, Phase.RELEASING):
+                    self._forget((name, datum))
+        if self._due and self._round is None and not (self._call and self._call.active()):
+            self._call = self._clock.callLater(AFTERWARDS, self._ask)
+
+    def _forget(self, point: Point) -> None:
+        for known in (self.verified, self.unanswered, self._evidence, self._due):
+            known.pop(point, None)
+
+    def _prune(self, point: Point) -> None:
+        """Forget a data point whose addresses have moved, or whose link no longer has ARP."""
+        kept = self._managed.by_point.get(point)
+        if kept is None:
+            return  # it is being added again, or its claim is about to end
+        link = self._kernel.links().get(kept.assignment.interface)
+        known = (*self.verified.get(point, ()), *self._evidence.get(point, ()))
+        if not can_probe(link) or any(one not in kept.assignment.addresses for one in known):
+            self._forget(point)
+
+    def _should_answer(self, vip: Vip) -> bool:
+        point, address = vip
+        kept = self._managed.owner(address)
+        if kept is None or kept.point != point or address in kept.missing:
+            return False
+        link = self._kernel.links().get(kept.assignment.interface)
+        return (
+            point[0] in self._peers
+            and self._phase(point) is Phase.HELD
+            and link is not None
+            and link.up
+            and can_probe(link)
+            and self._managed.lasts(address, self._clock.seconds())
+            and self._serves(address)
+        )
+
+    def _peer(self, system: str, interface: str) -> str | None:
+        able = [
+            id
+            for id in self._peers.get(system, ())
+            if id in self._roster
+            and self._roster.state(id) is State.ALIVE
+            and (record := self._roster[id].record) is not None
+            and record.features & PEER_PROBES
+            and record.status == Status.ACTIVE
+        ]
+        return able[self._turns[system, interface] % len(able)] if able else None
+
+    def _next(self) -> Iterator[Vip]:
+        """Yield the addresses to probe, and take them off the queue."""
+        while self._again or self._due:
+            if self._again:
+                yield self._again.pop(0)
+                continue
+            point, _ = self._due.popitem(last=False)
+            self._prune(point)
+            if (kept := self._managed.by_point.get(point)) is not None:
+                self._again = [Vip(point, address) for address in kept.assignment.addresses]
+
+    def _questions(self) -> Iterator[Question]:
+        own, peer_for = cache(self._own_on), cache(self._peer)
+        alike: dict[tuple[str, str, str, int, str | None], dict[Vip, None]] = {}
+        for vip in self._next():
+            system, kept = vip.point[0], self._managed.by_point.get(vip.point)
+            interface = "" if kept is None else kept.assignment.interface
+            if (peer := peer_for(system, interface)) is not None and self._should_answer(vip):
+                control = control_for(vip.address.ip, own(interface))
+                key = peer, interface, system, vip.address.version, control
+                alike.setdefault(key, {})[vip] = None
+                if sum(map(len, alike.values())) == AT_ONCE:
+                    break
+        for (peer, interface, _, _, control), vips in alike.items():
+            yield Question(peer, interface, tuple(vips), control)
+
+    def _ask(self) -> None:
+        if self._round is not None or self._protocol is None:
+            return
+        questions = {next(self._nonces): asked for asked in self._questions()}
+        if not questions:
+            return
+        self._round = Round(self._clock, self._kernel, questions, self._reported, self._end)
+        for nonce, asked in questions.items():
+            name, datum = asked.vips[0].point
+            if datum in self._systems[name].points:  # otherwise it is about to be released
+                place = self._systems[name].data.index(datum)
+                vips = tuple(pack(vip.address.ip) for vip in asked.vips)
+                control = pack(asked.control) if asked.control else b""
+                request = ProbeRequest(0, 0, nonce, name, place, vips, control)
+                self._protocol.send(asked.peer, request)
+
+    def _report(self, peer: str, report: ProbeReport) -> None:
+        if self._round is not None:
+            self._round.report(peer, report)
+
+    def _reported(self) -> None:
+        """End the round now if all is well; otherwise its timer paces the next one."""
+        outcomes = () if self._round is None else self._round.outcomes()
+        if not (self._due or self._again) and all(
+            one is RoundOutcome.ANSWERED for *_, one in outcomes
+        ):
+            self._end()
+
+    def _end(self) -> None:
+        ended, self._round = self._round, None
+        if ended is None:
+            return
+        ended.stop()
+        again, turns = [], set()
+        for asked, vip, found in ended.outcomes():
+            if not self._should_answer(vip):
+                continue
+            evidence = self._note(vip, found)
+            if evidence.open:
+                again.append(vip)
+            # Halfway to the alarm, a second peer takes over, in case the fault is the first one's.
+            if found is RoundOutcome.UNKNOWN or evidence == Evidence(MISSES // 2):
+                turns.add((vip.point[0], asked.interface))
+        self._turns.update(turns)
+        self._again[:0] = again
+        self._ask()
+
+    def _note(self, vip: Vip, found: RoundOutcome) -> Evidence:
+        (point, address), now = vip, self._clock.seconds()
+        before = self._evidence.get(point, {}).get(address, Evidence())
+        evidence = before.after(found)
+        _store(self._evidence, vip, None if evidence == Evidence() else evidence)
+        if evidence.dead != before.dead:
+            _store(self.unanswered, vip, now if evidence.dead else None)
+        if before.dead and not evidence.dead:  # the others probably had the same cause
+            self._due |= dict.fromkeys(self.unanswered)
+        if found is RoundOutcome.ANSWERED:
+            _store(self.verified, vip, now)
+        elif evidence.dead:
+            _store(self.verified, vip, None)
+        return evidence
+
+
+def _store(known: dict[Point, dict[Address, T]], vip: Vip, value: T | None) -> None:
+    """Set the value for an address, or remove it."""
+    if value is not None:
+        known.setdefault(vip.point, {})[vip.address] = value
+    elif vip.point in known:
+        known[vip.point].pop(vip.address, None)
+        if not known[vip.point]:
+            del known[vip.point]
+
+
+def _listed(findings: Findings) -> tuple[tuple[Point, Address, float], ...]:
+    """Return the first findings: a restart ticket must fit into an environment variable."""
+    each = ((point, *one) for point, addresses in findings.items() for one in addresses.items())
+    return tuple(islice(each, REMEMBERED))

@@ -1,0 +1,102 @@
+"""Decides from a peer's probes whether a VIP answers; pure.
+
+In one round, a peer asks for the VIP and then for a *control*: one of the owner's own addresses on
+that link. docs/internals/design.md derives the probability of a false alarm.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection, Iterable
+from ipaddress import ip_address, ip_network
+from typing import NamedTuple
+
+from flip.kernel.interface import Address
+
+MISSES = 20  # rounds with the outcome `SILENT`, and no answer in between, that raise the alarm
+PATIENCE = 4  # consecutive rounds without an outcome, after which a VIP waits for its next turn
+
+
+class RoundOutcome(enum.Enum):
+    """What one round shows about one VIP."""
+
+    ANSWERED = "the owner's interface has answered"
+    FOREIGN = "a different interface or host has answered, such as a router that proxies ARP"
+    SILENT = "the owner's host has received the peer's request and answered, but the VIP has not"
+    UNKNOWN = "a packet was lost, or the peer does not share the owner's link"
+
+
+def outcome(mac: bytes, own: Collection[bytes], *, controlled: bool) -> RoundOutcome:
+    """Return what a round shows.
+
+    :param mac: the responder for the VIP; empty if there was none.
+    :param own: the MAC addresses of the VIP's interface and its parent.
+    :param controlled: whether the owner's host has received and answered the control request.
+    """
+    if mac in own:
+        return RoundOutcome.ANSWERED
+    if not controlled:
+        return RoundOutcome.UNKNOWN
+    return RoundOutcome.FOREIGN if mac else RoundOutcome.SILENT
+
+
+class Evidence(NamedTuple):
+    """The rounds since the last answer for a VIP.
+
+    :ivar misses: those with the outcome `SILENT`.
+    :ivar unknown: those with the outcome `UNKNOWN` since the last miss, in the present turn.
+    """
+
+    misses: int = 0
+    unknown: int = 0
+
+    @property
+    def dead(self) -> bool:
+        """Whether the VIP does not answer."""
+        return self.misses >= MISSES
+
+    @property
+    def open(self) -> bool:
+        """Whether the next round should follow at once; misses justify more patience."""
+        return self != Evidence() and not self.dead and self.unknown < PATIENCE + 2 * self.misses
+
+    def after(self, found: RoundOutcome) -> Evidence:
+        """Return the evidence after one more round."""
+        if found is RoundOutcome.SILENT:
+            return Evidence(min(self.misses + 1, MISSES))
+        if found is RoundOutcome.UNKNOWN:
+            return Evidence(self.misses, self.unknown + 1 if self.open else 1)
+        return Evidence()
+
+
+def source_for(vips: Collection[str], own: Iterable[Address]) -> str | None:
+    """Return the address from which a client would ask for VIPs of one IP version, or None.
+
+    A host may ignore ARP from a foreign subnet (`arp_ignore` 2, `rp_filter`) and still serve its
+    clients. Neighbour discovery has no such rule.
+
+    :param own: the peer's own addresses on the link.
+    """
+    if any(":" in ip for ip in vips):
+        return _link_local(own)
+    return next((one.ip for one in own if all(_contains(one, ip) for ip in vips)), None)
+
+
+def control_for(vip: str, own: Collection[Address]) -> str | None:
+    """Return the address that is most like a VIP, or None if there is none.
+
+    :param own: the owner's own addresses on the link.
+    """
+    four = [one for one in own if one.version == 4 and ":" not in vip]
+    four.sort(key=lambda one: not _contains(one, vip))
+    return four[0].ip if four else _link_local(own)
+
+
+def _link_local(own: Iterable[Address]) -> str | None:
+    """Return a link-local IPv6 address, or else any; routers share short ones such as fe80::1."""
+    six = (one.ip for one in own if one.version == 6)
+    return max(six, key=lambda ip: (ip.startswith("fe80:"), len(ip)), default=None)
+
+
+def _contains(address: Address, ip: str) -> bool:
+    return ip_address(ip) in ip_network((address.ip, address.prefix), strict=False)

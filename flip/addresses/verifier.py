@@ -1,0 +1,121 @@
+"""Asks for a peer's VIPs as a client would, and reports who has answered. It keeps no state."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from ipaddress import ip_address
+
+from twisted.internet.defer import Deferred, DeferredList
+
+from flip.addresses.managed import assignment
+from flip.addresses.resolution import source_for
+from flip.addresses.unmanaged import data_of
+from flip.allocation.topology import TOPOLOGIES
+from flip.config import Config, System
+from flip.errors import HookFailed
+from flip.kernel.interface import Address, Kernel, can_probe
+from flip.log import Logger
+from flip.wire.messages import ProbeReport, ProbeRequest
+
+_log = Logger()
+
+
+def is_probed(system: System | None) -> bool:
+    """Return whether peers verify a system's VIPs."""
+    if system is None or system.addressing is None:
+        return False
+    return system.addressing.peer_probes and TOPOLOGIES[system.type].single_owner
+
+
+class OwnAddresses:
+    """The addresses of this host that are not VIPs, and so never move to a different host."""
+
+    def __init__(self, kernel: Kernel, config: Config) -> None:
+        self._kernel = kernel
+        self._vips = {ip for system in config.systems.values() for ip, _ in data_of(system)}
+
+    def on(self, interface: str) -> list[Address]:
+        """Return those that answer on an interface."""
+        return [
+            address
+            for address, assigned in self._kernel.addresses().items()
+            if not assigned.marked
+            and assigned.serving
+            and address.interface == interface
+            and address.ip not in self._vips
+            and not address.ip.startswith("127.")  # the anchor of a shared lease
+        ]
+
+
+class Verifier:
+    """Handles a `ProbeRequest`, on the interface where this node would put the VIPs itself.
+
+    :param systems: returns the systems that use this provider, by name.
+    :param configured: returns a data point's members, and its config with an interface.
+    :param own: returns this host's own addresses on an interface.
+    :param send: sends a message to a peer.
+    """
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        systems: Callable[[], Mapping[str, System]],
+        configured: Callable[[str, str], tuple[tuple[str, ...], str]],
+        own: Callable[[str], list[Address]],
+        send: Callable[[str, ProbeReport], None],
+    ) -> None:
+        self._kernel = kernel
+        self._systems = systems
+        self._configured = configured
+        self._own = own
+        self._send = send
+
+    def requested(self, owner: str, request: ProbeRequest) -> None:
+        """Probe, and send the report; send nothing if this node cannot probe."""
+        Deferred.fromCoroutine(self._probe(owner, request)).addErrback(
+            lambda failure: _log.failure("unexpected error while verifying a VIP", failure)
+        )
+
+    async def _probe(self, owner: str, request: ProbeRequest) -> None:
+        interface = self._interface(request)
+        link = self._kernel.links().get(interface)
+        if link is None or not (link.up and can_probe(link)):
+            return
+        if (sources := self._sources(interface, request)) is None:
+            return
+        # The control is last, so that a rate limit or a full queue drops it before any VIP.
+        asked = (
+            self._kernel.resolve(Address(interface, ip, 128 if ":" in ip else 32), source)
+            for ip, source in sources
+        )
+        results = await DeferredList(list(asked), consumeErrors=True)
+        if all(sent for sent, _ in results):  # the conflict probes log why nothing can be sent
+            macs = tuple(bytes.fromhex((mac or "").replace(":", "")) for _, mac in results)
+            self._send(owner, ProbeReport(0, 0, request.nonce, link.mac, macs))
+
+    def _interface(self, request: ProbeRequest) -> str:
+        system = self._systems().get(request.system)
+        if system is None or not is_probed(system) or request.place >= len(system.data):
+            return ""
+        try:
+            return assignment(*self._configured(system.name, system.data[request.place])).interface
+        except HookFailed:
+            return ""
+
+    def _sources(
+        self, interface: str, request: ProbeRequest
+    ) -> list[tuple[str, str | None]] | None:
+        """Return each IP to ask for, with the source to ask from; None if that is impossible."""
+        packed = (*request.vips, request.control) if request.control else request.vips
+        if any(len(one) not in (4, 16) for one in packed):
+            return None
+        ips, own = [str(ip_address(one)) for one in packed], self._own(interface)
+        source = source_for(ips[: len(request.vips)], own)
+        # A control of the same IP version is asked for in exactly the same way.
+        same = len(packed[0])
+        found = [
+            (ip, source if len(one) == same else source_for([ip], own))
+            for ip, one in zip(ips, packed, strict=True)
+        ]
+        # A solicitation without a source is duplicate address detection, and could fail another's.
+        return None if any(":" in ip and not source for ip, source in found) else found

@@ -1,0 +1,392 @@
+"""Peers verify that VIPs answer, in the simulator."""
+
+from itertools import count, islice
+
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    greater_than,
+    is_,
+    is_not,
+    less_than,
+    less_than_or_equal_to,
+)
+
+from flip.addresses.conflicts import AT_ONCE
+from flip.addresses.duplicates import SWEEP
+from flip.alarms import AlarmCode
+from flip.kernel.interface import Address
+from flip.membership import service
+from flip.monitoring.status import status
+from flip.simulation import kernel
+from flip.simulation.faults import read, schedule_faults
+from flip.simulation.schedules.generator import generate
+from flip.simulation.schedules.play import play
+from flip.simulation.world import World
+from flip.wire.messages import ProbeReport, ProbeRequest
+from tests.cluster.case import ClusterTestCase, larger
+from tests.samples import sampled
+
+VIP, OTHER, SIX = "192.168.0.101", "192.168.0.102", "fe80::101"
+CODE = AlarmCode.ADDRESS_UNANSWERED
+FOUND = 16  # seconds from an acquisition to the alarm
+
+
+def described(data=(VIP, OTHER, SIX), kind="failover", serving=2, **config):
+    """Return a trio in which n0 is the default owner, and the last node may be an arbiter."""
+    description = larger(3, 0)
+    for id in list(description["servers"])[serving:]:
+        description["servers"][id]["systems"] = []
+    config = {"interface": "eth0", **config}
+    system = {"provider": "address", "type": kind, "data": list(data), "config": config}
+    return description | {"cluster": {"system": {"ip": system}}}
+
+
+def give_addresses(world, interfaces=("eth0",)):
+    """Give each host addresses of its own, on a link that is not the one for gossip."""
+    for number, machine in enumerate(world.machines.values(), 1):
+        for name in interfaces:
+            own = Address(name, f"192.168.0.{number}", 24), Address(name, f"fe80::{number}", 64)
+            machine.stack.configure(*own)
+
+
+def unanswered(machine):
+    addresses = machine.node and machine.node.parts.addresses
+    return addresses.unanswered() if addresses else {}
+
+
+class PeerProbeCase(ClusterTestCase):
+    def begin(self, description=None, seed=1, dead=(), prepare=give_addresses):
+        self.world = world = World(description or described(), seed)
+        self.addCleanup(world.close)
+        self.asked = []
+        resolve = kernel.SimulatedKernel.resolve
+
+        def recorded(kernel, address, source):
+            self.asked.append((kernel._machine.id, address.ip, source))
+            return resolve(kernel, address, source)
+
+        self.patch(kernel.SimulatedKernel, "resolve", recorded)
+        prepare(world)
+        world["n0"].stack.filtered.update(dead)
+        world.start()
+        world.run_until(world["n0"].held, 10)
+        return world
+
+    def alarmed(self, description=None, **options):
+        world = self.begin(description, dead=[VIP], **options)
+        world.run_until(lambda: unanswered(world["n0"]), FOUND)
+        return world
+
+    def alarms(self, id):
+        troubles = status(self.world[id].running_node.parts)["troubles"]
+        return [one for one in troubles if one["code"] == CODE]
+
+    def verified(self, id="n0"):
+        kept = status(self.world[id].running_node.parts)["systems"]["ip"]["addresses"]
+        return {ip for one in kept.values() for ip in one["verified"]}
+
+    def events(self, id="n0"):
+        events = self.world[id].running_node.journal.events_after(0, 1000)
+        return [event.kind for event in events if f"[{CODE}]" in event.text]
+
+    def stay_silent(self, seconds=45):
+        for _ in range(seconds):
+            self.world.run(1)
+            assert_that([*filter(unanswered, self.world.machines.values())], empty())
+
+    def inject(self, fault):
+        schedule_faults(self.world, [read(f"{fault}@{self.world.now + 0.01:.3f}")])
+
+    def change(self, description):
+        base = self.world.configure(description)
+        for id in self.world.machines:
+            self.world.offer(id, base)
+
+
+class AlarmTests(PeerProbeCase):
+    def test_verified(self):
+        """The peer asks from its own addresses soon after the acquisition, and then rarely."""
+        world = self.begin()
+        world.run(4)
+        assert_that(self.verified(), equal_to({VIP, OTHER, SIX}))
+        four = [("n1", ip, "192.168.0.2") for ip in (VIP, OTHER, "192.168.0.1")]
+        once = [*four, *(("n1", ip, "fe80::2") for ip in (SIX, "fe80::1"))]
+        assert_that(sorted(self.asked), equal_to(sorted(once)))
+        order = [ip for _, ip, _ in self.asked]
+        assert_that(order.index("192.168.0.1"), greater_than(order.index(OTHER)))
+        world.run(60)
+        assert_that(sorted(self.asked), equal_to(sorted(3 * once)))
+        assert_that(world["n2"].running_node.parts.addresses, is_(None))
+
+    def test_life(self):
+        """Every node reports the alarm within a minute, nothing moves, and an answer clears it."""
+        for vip in (VIP, SIX):
+            world = self.begin()
+            world.run(31)  # just after a pass
+            world["n0"].stack.filtered.add(vip)
+            world.run(46)
+            for id in world.machines:
+                [alarm] = self.alarms(id)
+                assert_that(alarm["text"], contains_string(f"n0 holds {vip},"))
+                assert_that(alarm["severity"], equal_to("critical"))
+            assert_that(self.verified(), equal_to({VIP, OTHER, SIX} - {vip}))
+            assert_that(world["n0"].held(), equal_to({VIP, OTHER, SIX}))
+            world["n0"].stack.filtered.clear()
+            world.run(SWEEP + 2)
+            assert_that([id for id in world.machines if self.alarms(id)], empty())
+
+    def test_virtual_mac(self):
+        self.alarmed(described(virtual_mac="02:00:00:00:00:33"))
+        assert_that(self.verified(), equal_to({OTHER, SIX}))
+
+    def test_no_ipv4_of_their_own(self):
+        def prepare(world):
+            for number, machine in enumerate(world.machines.values(), 1):
+                machine.stack.configure(Address("eth0", f"fe80::{number}", 64))
+
+        self.alarmed(prepare=prepare)
+        assert_that({source for _, ip, source in self.asked if ip == VIP}, equal_to({None}))
+
+    def test_source_is_never_a_vip(self):
+        """Not even the unmarked address of a hook, which the kernel lists first."""
+        description = described()
+        hooks = {"alive": "ip_up", "down": "ip_down", "data": ["192.168.0.50/24"]}
+        description["cluster"]["system"]["hooked"] = {"type": "failover", **hooks}
+        description["servers"]["n1"]["systems"].append("hooked")
+
+        def prepare(world):
+            world["n1"].stack.configure(Address("eth0", "192.168.0.50", 24))
+            give_addresses(world)
+
+        self.begin(description, prepare=prepare).run(4)
+        assert_that({one[2] for one in self.asked}, equal_to({"192.168.0.2", "fe80::2"}))
+
+    @sampled(range(5))
+    def test_found_under_loss(self, seeds):
+        for seed in seeds:
+            world = self.begin(seed=seed, dead=[VIP])
+            world.network.loss = 0.2
+            world.run_until(lambda world=world: unanswered(world["n0"]), 120)
+            assert_that(unanswered(world["n0"]), equal_to({"ip": [VIP]}))
+
+    def test_large_system(self):
+        """The rate is bounded, and the sweep reaches every VIP."""
+        data = [f"192.168.0.{number}" for number in range(100, 200)]
+        world = self.begin(described(data))
+        world.run(29)
+        assert_that(self.verified(), equal_to(set(data)))
+        self.asked.clear()
+        world["n0"].stack.filtered.add(data[-1])
+        world.run(4 * SWEEP)
+        assert_that(len(self.asked), less_than_or_equal_to(4 * (AT_ONCE + 1)))
+        world.run_until(lambda: unanswered(world["n0"]), 45)
+
+    def test_many_clear_together(self):
+        data = [f"192.168.0.{number}" for number in range(100, 130)]
+        world = self.begin(described(data), dead=data)
+        world.run_until(lambda: len(unanswered(world["n0"]).get("ip", ())) == len(data), 40)
+        world["n0"].stack.filtered.clear()
+        world.run_until(lambda: not unanswered(world["n0"]), SWEEP + 2)
+
+    def test_next_peer(self):
+        """A peer that is not on the link gives way to one that is."""
+
+        def prepare(world):
+            give_addresses(world)
+            world["n1"].stack.set_link("eth0", up=False)
+
+        self.alarmed(described(serving=3), prepare=prepare)
+
+
+class EndTests(PeerProbeCase):
+    def assert_cleared(self):
+        self.world.run(2)
+        assert_that([id for id in self.world.machines if self.alarms(id)], empty())
+
+    def test_moved(self):
+        world = self.alarmed()
+        self.inject("drain n0")
+        world.await_served("n1", {VIP, OTHER, SIX}, 5)
+        self.assert_cleared()
+        world.run(2)
+        assert_that(self.verified("n1"), equal_to({VIP, OTHER, SIX}))
+
+    def test_changes(self):
+        for after in (
+            described([OTHER]),
+            described(peer_probes=False),
+            described(kind="replicate"),
+            described(serving=1),
+            described(interface="lo"),
+        ):
+            world = self.alarmed()
+            for machine in world.machines.values():
+                machine.stack.plug_in("lo")
+            self.change(after)
+            world.run(3)
+            self.assert_cleared()
+
+    def test_arp_turned_off(self):
+        world = self.alarmed()
+        stack = world["n0"].stack
+        stack.links["eth0"] = stack.links["eth0"]._replace(announces=False)
+        stack._notify_link("eth0")
+        world.run(SWEEP)
+        self.assert_cleared()
+
+    def test_kept(self):
+        """A restart and an unrelated change neither lose nor repeat the alarm."""
+        world = self.alarmed()
+        before = world["n0"].running_node
+        self.inject("upgrade n0")
+        world.run_until(lambda: world["n0"].node not in (None, before), 10)
+        for changed in (False, True):
+            if changed:
+                self.change(described([VIP, OTHER, SIX, "192.168.0.103"], on_conflict="wait"))
+            for _ in range(30):
+                assert_that(unanswered(world["n0"]), equal_to({"ip": [VIP]}))
+                world.run(0.5)
+        assert_that(self.events(), equal_to(["alarm"]))
+        world["n0"].stack.filtered.clear()
+        world.run(SWEEP)
+        self.assert_cleared()
+
+    def test_turned_on(self):
+        world = self.begin(described(peer_probes=False), dead=[VIP])
+        self.stay_silent(20)
+        assert_that(self.asked, empty())
+        self.change(described())
+        world.run_until(lambda: unanswered(world["n0"]), 45)
+
+
+class SilenceTests(PeerProbeCase):
+    """The VIP gets no reply, but that proves nothing."""
+
+    def test_host_does_not_answer(self):
+        self.begin(dead=[VIP, "192.168.0.1"])
+        self.stay_silent()
+        assert_that(sum(ip == VIP for _, ip, _ in self.asked), less_than(10))
+
+    def test_hypervisor(self):
+        """It answers for the owner's own address, with the owner's MAC, and forwards nothing."""
+
+        def replies(asker, address):
+            if address.ip in ("192.168.0.1", "fe80::1"):
+                yield 0.001, asker.world["n0"].stack.links["eth0"].mac.hex(":")
+
+        self.patch(kernel, "replies", replies)
+        self.begin()
+        self.stay_silent()
+        assert_that(self.asked, is_not(empty()))
+
+    def test_control_answered_by_another_host(self):
+        world = self.begin(dead=[VIP, "192.168.0.1"])
+        world.strangers["192.168.0.1"] = "02:99:99:99:99:99"
+        self.stay_silent(FOUND)
+
+    def test_proxy_arp(self):
+        """A router answers a client's request, but not a conflict probe."""
+        original, router = kernel.replies, [(0.001, "02:99:99:99:99:99")]
+        self.patch(
+            kernel, "replies", lambda by, to: [*original(by, to), *(router if to.ip == VIP else ())]
+        )
+        self.begin(dead=[VIP])
+        self.stay_silent(FOUND)
+        assert_that(self.verified(), equal_to({OTHER, SIX}))
+
+    def test_conflict(self):
+        """A request would make the other host answer, and draw traffic."""
+        world = self.begin()
+        world.strangers[VIP] = "02:99:99:99:99:99"
+        world.run(10)
+        self.asked.clear()
+        world.run(30)
+        assert_that({VIP, OTHER} & {ip for _, ip, _ in self.asked}, equal_to({OTHER}))
+
+    def test_link_without_arp_probes(self):
+        """The control is IPv6, and the switch drops ARP without a sender address."""
+        original = kernel.replies
+        self.patch(kernel, "replies", lambda by, to: original(by, to) if to.version == 6 else ())
+
+        def prepare(world):
+            for number, machine in enumerate(world.machines.values(), 1):
+                machine.stack.configure(Address("eth0", f"fe80::{number}", 64))
+
+        self.begin(prepare=prepare)
+        self.stay_silent(FOUND)
+
+    def test_fault_of_one_peer(self):
+        original = kernel.replies
+
+        def replies(asker, address):
+            return [
+                one for one in original(asker, address) if (asker.id, address.ip) != ("n1", VIP)
+            ]
+
+        self.patch(kernel, "replies", replies)
+        self.begin(described(serving=3))
+        self.stay_silent(FOUND)
+        assert_that(self.verified(), equal_to({VIP, OTHER, SIX}))
+
+    def test_not_asked(self):
+        """Replicated VIPs and those on `lo` are never probed."""
+        for description in (described(kind="replicate"), described(interface="lo")):
+            self.begin(description, prepare=lambda world: give_addresses(world, ("eth0", "lo")))
+            self.world.run(35)
+            assert_that(self.asked, empty())
+
+    def test_owner_without_quorum(self):
+        """It still reaches the peer, which is not enough."""
+        world = self.begin(described() | {"quorum": 3}, dead=[VIP])
+        world["n2"].kill()
+        self.stay_silent()
+        assert_that(world["n0"].held(), equal_to({VIP, OTHER, SIX}))
+
+    def test_older_peer(self):
+        """It is sent no message that it does not know."""
+        self.patch(service, "PEER_PROBES", 0)
+        self.begin().run(35)
+        assert_that(self.asked, empty())
+
+    def test_invalid_messages(self):
+        world = self.begin()
+        protocol, vip = world["n0"].running_node.parts.membership.protocol, bytes(4)
+        for message in (
+            ProbeRequest(0, 0, 1, "unknown", 0, (vip,)),
+            ProbeRequest(0, 0, 1, "ip", 3, (vip,)),
+            ProbeRequest(0, 0, 1, "ip", 0, (b"short",)),
+            ProbeRequest(0, 0, 1, "ip", 0, (vip,), b"short"),
+            ProbeReport(0, 0, 1, b"", ()),
+        ):
+            protocol.send("n1", message)
+        world.run(1)
+        assert_that(self.asked, empty())
+
+
+class ScheduleTests(PeerProbeCase):
+    @sampled(range(10))
+    def test_no_false_alarm(self, sample):
+        """No fault of a random schedule filters ARP for a VIP, so none may raise the alarm."""
+        schedules = (one for one in map(generate, count()) if "provider" in str(one.config))
+        verified = set()
+
+        def watch(world):
+            def check():
+                for machine in world.machines.values():
+                    assert_that(unanswered(machine), empty(), "\n".join(world.history))
+                    if machine.node and (addresses := machine.node.parts.addresses):
+                        verified.update(addresses.remembering()["peer probes"].verified)
+                world.schedule(1.0, check)
+
+            for number, machine in enumerate(world.machines.values(), 1):
+                for name in machine.stack.links:  # single addresses, which detection ignores
+                    machine.stack.configure(Address(name, f"172.31.0.{number}", 32))
+                    machine.stack.configure(Address(name, f"fe80::{number}", 128))
+            world.schedule(1.0, check)
+
+        for schedule in islice(schedules, len(sample)):
+            play(schedule, watch)
+        assert_that(len(verified), greater_than(0))
