@@ -295,7 +295,7 @@ def _place(config: str) -> _Place:
     return _Place(
         interface,
         int(prefix) if isinstance(prefix, int | float) else None,
-        name if label_fits(interface, name) else None,
+        name if label is not False and label_fits(interface, name) else None,
         read.get("reset_connections") is not False,
         macvlan,
     )

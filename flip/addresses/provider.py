@@ -17,6 +17,7 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from flip.addresses.announcer import Announcer
+from flip.addresses.detection import NOWHERE
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.managed import (
     Assignment,
@@ -24,9 +25,11 @@ from flip.addresses.managed import (
     ManagedAddresses,
     ManagedPoint,
     assignment,
+    default_label,
 )
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
+from flip.kernel.capabilities import marks
 from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
 from flip.log import Logger
 from flip.programs.call import HookCall, HookResult, no_executable
@@ -102,6 +105,7 @@ class AddressProvider:
         self._lifetimes = lifetimes
         self._announcer = announcer
         self._ours = set(recorded)
+        self._added: set[Address] = set()  # by this run; there is no mark before Linux 5.18
         self._together = together
         self._refusal: str | None = None
         self._jobs: list[_Job] = []
@@ -237,7 +241,7 @@ class AddressProvider:
             if job.call.undo is not None:
                 job.before = [one for one in addresses if one in there]
             puts = job.assignment.puts(valid, *self._lifetimes.bounds(job.point))
-            job.changes = [*puts, *self._stale_copies(job)]
+            job.changes = [*self._labelled(job), *puts, *self._stale_copies(job)]
             self._ours.add(job.point)
             return
         # If this run never held the data point, its clients have already moved elsewhere.
@@ -263,9 +267,20 @@ class AddressProvider:
         return ours
 
     def _is_marked(self, job: _Job, address: Address) -> bool:
-        """Return whether a present address has flip's mark or label."""
-        found = self._kernel.addresses()[address]
-        return found.marked or (found.label is not None and found.label == job.assignment.label)
+        """Return whether a present address has flip's mark or label, or is known to be flip's."""
+        found, what = self._kernel.addresses()[address], job.assignment
+        label = what.label or default_label(address.interface)
+        if found.marked or address in self._added or (found.label and found.label == label):
+            return True
+        # The state database has no detected interface, so a previous run may have used any.
+        recorded = job.point in self._ours and address._replace(interface=NOWHERE) in what.probed
+        return recorded and address.interface != "lo" and not marks()
+
+    def _labelled(self, job: _Job) -> list[RemoveAddress]:
+        """Return removals for addresses with an unwanted label, which Linux cannot take off."""
+        there, what = self._kernel.addresses(), job.assignment
+        unlabelled = what.addresses if what.label is None else ()
+        return [RemoveAddress(one) for one in unlabelled if one in there and there[one].label]
 
     def _stale_copies(self, job: _Job) -> list[RemoveAddress]:
         """Return removals for flip's stale copies of a job's addresses that no data point holds.
@@ -289,6 +304,7 @@ class AddressProvider:
         with self._together():
             for job in jobs:
                 own, at = errors[at : at + len(job.changes)], at + len(job.changes)
+                self._note_added(job.changes, own)
                 if any(own) and self._has_failed(job, own):
                     continue
                 if job.call.event == "down":
@@ -301,6 +317,14 @@ class AddressProvider:
             for job in done:
                 job.batch.end(job.place, HookResult(now - job.batch.began))
         self._taken([kept.point for kept in taken])
+
+    def _note_added(
+        self, changes: Sequence[AddAddress | RemoveAddress], errors: Sequence[AddressError | None]
+    ) -> None:
+        for change, error in zip(changes, errors, strict=True):
+            if error is None:
+                note = self._added.add if isinstance(change, AddAddress) else self._added.discard
+                note(change.address)
 
     def _has_failed(self, job: _Job, errors: Sequence[AddressError | None]) -> bool:
         """Fail and roll back a job if any of its errors matters; return whether it failed."""
@@ -323,6 +347,7 @@ class AddressProvider:
     def _remove(self, addresses: Iterable[Address]) -> None:
         """Remove addresses as a rollback, independently of any job."""
         undone = [RemoveAddress(address) for address in addresses]
+        self._added.difference_update(one.address for one in undone)
         if undone:
             self._kernel.apply(undone).addErrback(
                 lambda failure: _log.failure(

@@ -141,6 +141,13 @@ def is_identical(address: Address, named: Named) -> bool:
     return place is not None and place.address == address and not on_macvlan
 
 
+def _has_label(address: Address, named: Named) -> bool:
+    """Return whether flip would give an address a label."""
+    system, datum, _ = named
+    label = system.points[datum].config.get("label", default_label(address.interface))
+    return address.version == 4 and bool(label)
+
+
 def _is_unmanaged(address: Address, assigned: Assigned, place: AddressLocation | None) -> bool:
     return place is not None and is_strange(address, assigned, place.address.interface, place.label)
 
@@ -148,9 +155,9 @@ def _is_unmanaged(address: Address, assigned: Assigned, place: AddressLocation |
 def strangers_here(system: System) -> list[Address]:
     """Return a system's addresses that are on this host but were not added by flip.
 
-    flip recognizes its own addresses by their mark, which IPv6 addresses only have since Linux 5.18
-    and which the `ip_up` hook never sets. In those cases, an address that matches the configuration
-    exactly is assumed to be flip's.
+    flip recognizes its own addresses by their label, or by their mark, which exists since Linux
+    5.18 and which the `ip_up` hook never sets. Where they have neither, an address that matches the
+    configuration exactly is assumed to be flip's.
 
     :raises AddressError: the addresses cannot be listed.
     """
@@ -161,7 +168,7 @@ def strangers_here(system: System) -> list[Address]:
         place = place_of(named) if here else None
         for address in here:
             assigned = table.addresses[address]
-            unmarked = system.provider is None or (address.version == 6 and not marks())
+            unmarked = system.provider is None or not (marks() or _has_label(address, named))
             own = unmarked and place is not None and address == place.address
             if not own and _is_unmanaged(address, assigned, place):
                 found.append(address)

@@ -87,9 +87,13 @@ def _addresses(
     for setting in CONFIG:
         if setting.name in config.values and setting.name not in ADDRESSES:
             yield Addition(config.places[setting.name])
+    if config.values.get("label") is False:
+        yield Addition(config.places["label"], "the value false")
     for at, written in enumerate(system["data"]):
         own = written.get("config", {}) if isinstance(written, dict) else {}
         yield from _unknown((*path, "data", at, "config"), own, ADDRESSES)
+        if own.get("label") is False:
+            yield Addition((*path, "data", at, "config", "label"), "the value false")
         if "interface" not in own and "interface" not in config.values:
             yield Addition((*path, "config", "interface"), "omitting this setting")
     for name, at, words in routes.extensions(system, config.values):

@@ -24,14 +24,14 @@ INTERFACE = {
     "not": {"pattern": r"^\.{1,2}$"},
     "description": "an interface name of 1 to 15 characters, without whitespace or slashes",
 }
-LABEL = {
-    "type": "string",
-    "minLength": 1,
-    "maxLength": LONGEST_LABEL - 2,
-    "pattern": _WORD,
-    "description": "a string of 1 to 13 characters, without whitespace or slashes",
-}
 NEVER = {"enum": [False]}
+LABEL = {
+    "anyOf": [
+        NEVER,
+        {"type": "string", "minLength": 1, "maxLength": LONGEST_LABEL - 2, "pattern": _WORD},
+    ],
+    "description": "false, or a string of 1 to 13 characters, without whitespace or slashes",
+}
 KERNEL_LEASE = {
     "anyOf": [NEVER, milliseconds(2000)],
     "description": "false, or a number of milliseconds from 2000 to 86400000",
@@ -92,7 +92,8 @@ OWN = (
         LABEL,
         DEFAULT_LABEL,
         "Sets the label of IPv4 addresses to `INTERFACE:LABEL`, which must not exceed 15 bytes in"
-        " total. IPv6 addresses have no labels.",
+        " total. With false they have none, for programs such as dnsmasq that take a label for a"
+        " different interface. IPv6 addresses have no labels.",
         f"`{DEFAULT_LABEL}`, truncated if the interface name is long",
     ),
     Setting(

@@ -15,7 +15,7 @@ from itertools import count
 from typing import NamedTuple
 
 from flip.kernel.rtnetlink import HOST, SECONDARY, UNIVERSE, AddressMessage
-from flip.kernel.sources import SourceRule
+from flip.kernel.sources import SourceRule, is_virtual
 
 
 class _Position(NamedTuple):
@@ -69,8 +69,7 @@ class AddressOrder:
         own, virtual = self._own[news.number], self._virtual[news.number]
         if (news.ip, news.prefix) in own or (news.prefix == 32 and news.ip in virtual):
             return False
-        flips = news.marked or ":" in news.label or news.ip in self._claimed
-        if news.prefix == 32 and (flips or news.scope != UNIVERSE):
+        if news.prefix == 32 and (is_virtual(news, self._claimed) or news.scope != UNIVERSE):
             virtual[news.ip] = _Position(news.scope, next(self._serials))
             return news.scope != self.scope(news.number, hideable=True)
         if news.scope == UNIVERSE:

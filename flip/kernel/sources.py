@@ -9,7 +9,7 @@ because a connection from a VIP breaks at the next failover. Each IP version is 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, NamedTuple
 
 from flip.kernel.frames import BROADCAST
@@ -104,7 +104,7 @@ class SourceRule:
         if news.prefix == (32 if version == 4 else 128):
             usable = usable and not (version == 6 and news.flags & DEPRECATED)
             self._usable[news.number][news.ip] = usable
-            virtual = news.marked or ":" in news.label or news.ip in self._claimed
+            virtual = is_virtual(news, self._claimed)
         own = self._own[news.number, version]
         if usable and not virtual and (news.ip, news.prefix) not in own:
             own.add((news.ip, news.prefix))
@@ -166,6 +166,11 @@ class SourceRule:
         if not any(link.name == key[0] and not link.up for link in self._links.values()):
             del self._waits[key]
             self._changed()
+
+
+def is_virtual(news: AddressMessage, claimed: Container[str]) -> bool:
+    """Return whether a single address is a VIP or an anchor, and so not the host's own."""
+    return news.marked or ":" in news.label or news.ip in claimed or news.ip.startswith("127.")
 
 
 def _leads_nowhere(link: Link) -> bool:

@@ -101,14 +101,16 @@ class StrangersTests(SynchronousTestCase):
 class CheckTests(SynchronousTestCase):
     """The same before a node starts, or beside one."""
 
-    def here(self, *places: tuple[Address, Assigned], hooks: bool = False) -> list[Address]:
+    def here(
+        self, *places: tuple[Address, Assigned], hooks: bool = False, **config: object
+    ) -> list[Address]:
         """What is found on a host that has these."""
         table = Table(lambda: 0.0, lambda what: None)
         table._names.update({1: "lo", 2: "eth0"})
         for address, assigned in places:
             table.put(2 if address.interface == "eth0" else 1, *address[1:], assigned)
         self.patch(unmanaged, "listed", lambda: table)
-        system = addresses(DATA)
+        system = addresses(DATA, config={"interface": "eth0", **config})
         return strangers_here(replace(system, provider=None) if hooks else system)
 
     def test_found(self) -> None:
@@ -127,6 +129,8 @@ class CheckTests(SynchronousTestCase):
         assert_that(self.here((on("10.0.0.1", 24), Assigned()), hooks=True), has_length(1))
         self.patch(unmanaged, "marks", lambda: False)
         assert_that(self.here((on("fd00::1"), Assigned())), empty())
+        assert_that(self.here((on("10.0.0.1"), Assigned()), label=False), empty())
+        assert_that(self.here((on("10.0.0.1"), Assigned())), has_length(1))
 
 
 class FormerTests(ProviderCase):

@@ -33,6 +33,8 @@ NEW = (  # the place within the system, and the system
     ("check.penalty", HOOKS | {"check": URL | {"penalty": 1}}),
     ("check.verify", HOOKS | {"check": URL | {"verify": False}}),
     ("config.interface", PROVIDER | {"config": {}}),
+    ("config.label", provider(label=False)),
+    ("data[0].config.label", PROVIDER | {"data": [{"id": VIP, "config": {"label": False}}]}),
     ("config.virtual_mac", provider(**MAC)),
     ("data[0].config.virtual_mac", PROVIDER | {"data": [{"id": VIP, "config": MAC}]}),
     ("config.routes[0]", provider(routes=["blackhole 10.0.0.0/8"])),

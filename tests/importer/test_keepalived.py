@@ -239,6 +239,13 @@ class AddressTests(ConversionCase):
             "2001:db8::1/64",
         )
         assert_that(settings, has_entries(data=data, config=has_entries(interface="eth0")))
+        assert_that(settings["config"], has_entries(label=False))
+
+    def test_labelled_on_one_node(self):
+        first, second = halves(vips="192.0.2.10 label eth0:web")
+        (system,) = self.convert(first, second.replace(" label eth0:web", "")).systems.values()
+        labels = [own["label"] for own in system.overrides.values()]
+        assert_that(labels, contains_exactly("web", False))
 
     def test_an_option_that_is_lost(self):
         self.system(instance(vips="192.0.2.10/24 brd 192.0.2.7 scope global"))

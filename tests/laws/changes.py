@@ -318,7 +318,7 @@ GENERATORS = {
     "addresses": {
         "interface": one_of("eth0", "eth1"),
         "prefix": one_of(24, 32),
-        "label": one_of("flip", "vip"),
+        "label": one_of("flip", "vip", False),
         "virtual_mac": one_of(False, "00:00:5e:00:01:33"),
         "kernel_lease": one_of(False, 3000, 12_000),
         "wait_for_lease": one_of(True, False, kernel_lease=3000),

@@ -24,8 +24,12 @@ def add_addresses(ledger: Ledger, plan: SystemPlan, system: ImportedSystem) -> N
             for ip, address in instance.addresses.items():
                 vips.setdefault(ip, {})[node] = address
     points: dict[str, dict[str, Any]] = {ip: {} for ip in vips}
+    # Only IPv4 has labels. The first address sets the system's, so prefer one without any.
+    ipv4 = [(ip, by_node) for ip, by_node in vips.items() if ":" not in ip]
+    ipv4.sort(key=lambda item: any(address.label for address in item[1].values()))
     for setting in ("interface", "label", "virtual_mac", "prefix"):
-        _place(ledger, system, setting, vips, points)
+        if concerned := dict(ipv4) if setting == "label" else vips:
+            _place(ledger, system, setting, concerned, points)
     data: list[Any] = []
     for ip, config in points.items():
         id = f"{ip}/{config.pop('prefix')}" if "prefix" in config else ip
@@ -84,9 +88,9 @@ def _set(system: ImportedSystem, setting: str, values: ByNode) -> None:
     first = next(iter(values.values()), None)
     if any(value != first for value in values.values()):
         for node, value in values.items():
-            if value:
+            if value or value is False:
                 system.overrides.setdefault(node, {})[setting] = value
-    elif first:
+    elif first or first is False:
         system.settings["config"][setting] = first
 
 

@@ -249,8 +249,7 @@ def _describe_cluster(ledger: Ledger, count: int) -> None:
     )
     ledger.difference(
         "addresses",
-        "IPv4 addresses without a label get the label INTERFACE:flip. A handover resets their TCP"
-        " connections, so that clients reconnect at once.",
+        "A handover resets the TCP connections to an address, so that clients reconnect at once.",
     )
     ledger.action(
         "firewall",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from ipaddress import ip_address
+from typing import Literal
 
 from flip.config.address_provider import label_fits
 from flip.config.hosts import host, never_of_one
@@ -21,14 +22,14 @@ class VirtualAddress:
     """A VIP.
 
     :ivar prefix: None for a single address.
-    :ivar label: what follows "INTERFACE:".
+    :ivar label: what follows "INTERFACE:", or False.
     """
 
     directive: Directive
     ip: str
     prefix: int | None
     interface: str
-    label: str | None
+    label: str | Literal[False]
     virtual_mac: str | None
 
 
@@ -90,13 +91,13 @@ def _address(
         # An excluded address of the other IP version shares the macvlan of the instance.
         version = ip_address(first).version if first and not link.everywhere else ip.version
         mac = link.mac or f"00:00:5e:00:0{1 if version == 4 else 2}:{link.router:02x}"
-    label = None
+    label: str | Literal[False] = False
     if ip.version == 4 and "label" in options:
         owner, _, label = options["label"].partition(":")
         if label and link.real(owner) == interface and label_fits(interface, label):
             del options["label"]
         else:
-            label = None
+            label = False
     if lost := [word for word, value in options.items() if (word, value) not in _HARMLESS]:
         advice = 'If you need that, use "alive" and "down" hooks instead of the address provider.'
         if lost == ["label"]:

@@ -1,0 +1,56 @@
+"""Addresses without a label, also on a kernel that does not mark them."""
+
+from hamcrest import assert_that, empty, equal_to
+
+from flip.addresses import provider
+from flip.addresses.detection import NOWHERE
+from flip.kernel.interface import AddAddress, Assigned, RemoveAddress
+from tests.addresses.case import ProviderCase
+from tests.kernel.fake import on
+
+VIP, RECORDED = "10.0.0.1", "10.0.0.2"
+
+
+class UnlabelledTests(ProviderCase):
+    recorded = (("ip", RECORDED),)
+
+    def setUp(self):
+        super().setUp()
+        self.patch(provider, "marks", lambda: False)
+
+    def test_added(self):
+        self.run_call("alive", VIP, label=False)
+        assert_that(self.kernel.news(), equal_to([AddAddress(on(VIP))]))
+
+    def test_label_taken_off(self):
+        """Linux keeps the label of an address that is adopted, for example from `ip_up`."""
+        self.kernel.add(on(VIP), Assigned(label="flip"))
+        self.run_call("alive", VIP, label=False)
+        assert_that(self.kernel.news(), equal_to([RemoveAddress(on(VIP)), AddAddress(on(VIP))]))
+
+    def test_not_flips(self):
+        self.kernel.add(on(VIP))
+        self.run_call("down", VIP, label=False)
+        assert_that(self.kernel.ips(), equal_to([VIP]))
+
+    def test_left_with_the_default_label(self):
+        self.kernel.add(on(VIP), Assigned(label="flip"))
+        self.run_call("down", VIP, label=False)
+        assert_that(self.kernel.ips(), empty())
+
+    def test_moved(self):
+        """A VIP that follows its subnet does not stay on the former interface."""
+        self.kernel.link("eth1", self.kernel.links()["eth0"]._replace(name="eth1", number=3))
+        self.run_call("alive", VIP, label=False)
+        self.kernel.add(on(VIP), Assigned())
+        self.keeping.forget(("ip", VIP))
+        self.run_call("alive", VIP, label=False, interface="eth1")
+        assert_that(list(self.kernel.places(VIP)), equal_to([on(VIP, interface="eth1")]))
+
+    def test_recorded_without_interface(self):
+        """After a crash, a VIP is released although its interface cannot be detected."""
+        others = {on(RECORDED, interface="lo"), on(RECORDED, 24)}
+        for address in (on(RECORDED), *others):
+            self.kernel.add(address)
+        self.run_call("down", RECORDED, label=False, interface=NOWHERE)
+        assert_that(set(self.kernel.places(RECORDED)), equal_to(others))
