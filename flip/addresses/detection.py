@@ -21,8 +21,8 @@ from flip.config import System, values
 from flip.config.address_settings import UNDETECTED
 from flip.errors import HookFailed, InterfaceUndetected
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Assigned, Kernel, Link
-from flip.kernel.subnets import Subnets, attaches, attachments
+from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem
+from flip.kernel.subnets import Subnets, attaches, subnets_of
 from flip.log import Logger, few
 from flip.process.memories import Memory
 from flip.programs.call import HookCall
@@ -137,6 +137,7 @@ class InterfaceDetector:
         self._changed = changed
         self._subnets: Subnets | None = None  # None until the kernel is available
         self._detected: dict[Point, str] = {}
+        self._relied_on: set[str] = set()  # detected interfaces that have been up
         self._named: dict[Point, str] = {}  # what the last change gave held, detected data points
         self._configured: Mapping[str, System] = {}
         self._check: IDelayedCall | None = None
@@ -193,17 +194,20 @@ class InterfaceDetector:
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Schedule a detection if the address may add a subnet."""
-        if attaches(address, assigned, self._vips):
+        if attaches(address, assigned, self._vips) or self._breaks_tie(address):
             self._check_soon()
 
     def vanished(self, address: Address) -> None:
         """Schedule a detection if the address stood for a subnet."""
-        if self._subnets is not None and address in self._subnets.addresses:
+        if (self._subnets and address in self._subnets.addresses) or self._breaks_tie(address):
             self._check_soon()
 
     def link_changed(self, name: str, link: Link | None) -> None:
-        """Schedule a detection, because the interface may have a new name or MAC address."""
+        """Schedule a detection, because the interface may have a new name, MAC address or state."""
         self._check_soon()
+
+    def _breaks_tie(self, address: Address) -> bool:
+        return bool(self._subnets and self._subnets.shared) and address.ip in self._vips
 
     def _interface(self, point: Point) -> str | None:
         kept = self._managed.by_point.get(point)
@@ -216,12 +220,13 @@ class InterfaceDetector:
     def _current(self) -> Subnets:
         if not self._vips:
             return Subnets()
-        return Subnets(attachments(self._kernel.addresses(), self._kernel.links(), self._vips))
+        kernel = self._kernel
+        return subnets_of(kernel.addresses(), kernel.links(), self._vips, self._relied_on)
 
     def _update(self, *, patient: bool) -> None:
         """Follow the network; if `patient`, give it `GRACE` to resolve a new problem by itself."""
         subnets = self._current()
-        same = self._subnets is not None and subnets.addresses == self._subnets.addresses
+        same = subnets == self._subnets
         if patient and not same and self._has_new_problem(subnets):
             if not (self._grace and self._grace.active()):
                 self._grace = self._clock.callLater(GRACE, self._update, patient=False)
@@ -251,6 +256,11 @@ class InterfaceDetector:
             if found.problem is not None:
                 problems[name] = found.problem
         self.systems, self.problems = systems, problems
+        self._relied_on = {
+            name
+            for name in set(self._detected.values())
+            if name in self._relied_on or not link_problem(name, self._kernel.links().get(name))
+        }
         _log_detected({at: on for at, on in self._detected.items() if before.get(at) != on})
 
 

@@ -13,7 +13,7 @@ from flip.config.identity import DISCARD, is_local
 from flip.config.loading import from_document, read_document
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
-from flip.kernel.subnets import Subnets, attachments
+from flip.kernel.subnets import Subnets, subnets_of
 from flip.programs.hooks import Hook, find_hooks, find_notified, search_hooks
 
 
@@ -141,7 +141,7 @@ class LocalHost:
             table = listed()
         except AddressError:
             return None
-        return Subnets(attachments(table.addresses, table.links, vips))
+        return subnets_of(table.addresses, table.links, vips)
 
     def address_error(self) -> str | None:
         from flip.kernel import capabilities

@@ -196,6 +196,7 @@ class Link(NamedTuple):
     :ivar mtu: in bytes; 0 if unknown.
     :ivar vrf: the index of the VRF that it is a member of, or 0.
     :ivar table: the routing table of that VRF, or its own if it is a VRF; otherwise 0.
+    :ivar enabled: whether it is administratively up, with or without a carrier.
     """
 
     number: int
@@ -209,6 +210,7 @@ class Link(NamedTuple):
     mtu: int = 0
     vrf: int = 0
     table: int = 0
+    enabled: bool = True
 
 
 def link_problem(name: str, link: Link | None) -> str | None:

@@ -9,6 +9,7 @@ from flip.config.routes import companions
 from flip.journal.journal import Held
 from flip.kernel.interface import Assigned
 from flip.wire.claims import Phase
+from flip.wire.eligibility import ExclusionCause
 from tests.addresses.case import ADDRESS, addresses
 from tests.addresses.test_service import ONE, AddressesCase
 from tests.kernel.fake import ETH0, on
@@ -106,3 +107,64 @@ class DetectionTests(AddressesCase):
         present = HOST, on("fd00:1::200", 64, "eth1")
         self.start(*present, data=(ONE, FAR), routes=["default via 10.0.0.254"])
         self.assert_refused("the route to 0.0.0.0/0 needs dev")
+
+    def set_link(self, name, **state):
+        """Change a link; by default, bring it up."""
+        state = {"up": True, "enabled": True, "port": None} | state
+        self.kernel.link(name, self.kernel.links()[name]._replace(**state))
+
+    def assert_serves_on(self, name):
+        self.settle(GRACE + 1)
+        assert_that(self.vips(), equal_to({on(ONE, interface=name)}))
+        assert_that(self.reconciler.eligibility.reasons("ip"), none())
+
+    def test_spare(self):
+        """A spare that is down, lacks carrier or is a port does not count."""
+        self.set_link("eth1", up=False, enabled=False)
+        self.start(HOST, ELSEWHERE._replace(prefix=16))
+        self.assert_serves_on("eth0")
+        for state in ({"up": False}, {"port": "bridge"}):
+            self.set_link("eth1", **state)
+            self.assert_serves_on("eth0")
+        self.set_link("eth1")  # a different subnet may be the right one
+        self.settle(GRACE + 1)
+        self.assert_refused("eth0 and eth1 each have")
+
+    def test_spare_flaps(self):
+        """A spare in the same subnet does not disturb the owner, but it cannot acquire again."""
+        self.set_link("eth1", up=False)
+        self.start(HOST, ELSEWHERE)
+        for up in (True, False, True):
+            self.set_link("eth1", up=up)
+            self.assert_serves_on("eth0")
+        assert_that(any(self.troubles), equal_to(False))
+        self.reconciler.eligibility.add(ExclusionCause.KERNEL, ("ip",))
+        self.settle(GRACE + 1)
+        self.assert_refused("eth0 and eth1 each have")
+
+    def test_only_match_down(self):
+        """It is reported as down, and has no precedence over an interface that comes up later."""
+        self.set_link("eth1", up=False)
+        self.start(ELSEWHERE)
+        assert_that(self.reconciler.eligibility.reasons("ip"), equal_to("link down: eth1"))
+        self.kernel.add(HOST)
+        self.assert_serves_on("eth0")
+
+    def test_all_down(self):
+        for name in ("eth0", "eth1"):
+            self.set_link(name, up=False)
+        self.start(HOST, ELSEWHERE)
+        self.assert_refused("but none is usable")
+        self.set_link("eth1")
+        self.assert_serves_on("eth1")
+
+    def test_carrier_lost(self):
+        """Linux would send the replies to the dead link, until that is set down."""
+        self.set_link("eth1", up=False)
+        self.start(HOST, ELSEWHERE)
+        self.set_link("eth0", up=False)
+        self.set_link("eth1")
+        self.settle(GRACE + 1)
+        assert_that(self.reconciler.eligibility.reasons("ip"), equal_to("link down: eth0"))
+        self.set_link("eth0", up=False, enabled=False)
+        self.assert_serves_on("eth1")
