@@ -13,9 +13,11 @@ import socket
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice, repeat
 
+from flip.errors import AddressError
 from flip.kernel import frames
-from flip.kernel.interface import Address, AnnouncementKind, Link
+from flip.kernel.interface import Address, AnnouncementKind, Link, parent_of
 from flip.kernel.rtnetlink import pack
+from flip.kernel.vrf_gateways import gateways_in
 
 MOMENT = 5.0  # seconds for which gateways are cached; later announcements pick up changes
 ROUTES = 1000  # most lines read from a routing table: a router may have a million routes
@@ -36,12 +38,19 @@ class Gateways:
         self._now = now
         self._known: dict[tuple[str, int], tuple[float, list[bytes], bool]] = {}
 
-    def of(self, interface: str, version: int) -> tuple[list[bytes], bool]:
-        """Return an interface's gateways, and whether this host is an IPv6 router on it."""
+    def of(
+        self, interface: str, version: int, link: Link | None = None
+    ) -> tuple[list[bytes], bool]:
+        """Return an interface's gateways, and whether this host is an IPv6 router on it.
+
+        :param link: the interface's attributes, which tell its VRF.
+        """
         now, key = self._now(), (interface, version)
         read, gateways, routing = self._known.get(key, (-math.inf, [], False))
         if now - read >= MOMENT:
-            if version == 4:
+            if version == 4 and link is not None and link.table:
+                gateways, routing = _in_vrf(link), False
+            elif version == 4:
                 gateways, routing = gateways4(interface), False
             else:
                 gateways, routing = gateways6(interface), forwards(interface)
@@ -66,7 +75,10 @@ def announcement(
         for (interface, version), packed in places.items():
             link = links.get(interface)
             if link is not None and link.up and link.announces:
-                built = _frames(notice, version, packed, link, *known.of(interface, version))
+                gateways, routing = known.of(interface, version, link)
+                if (parent := parent_of(interface, links)) != interface:  # it has the routes
+                    gateways = [*gateways, *known.of(parent, version, links[parent])[0]]
+                built = _frames(notice, version, packed, link, [*dict.fromkeys(gateways)], routing)
                 yield from zip(repeat(interface), built)
 
 
@@ -101,6 +113,13 @@ def gateways4(interface: str) -> list[bytes]:
             # /proc prints the address as an integer in host byte order.
             found.append(socket.htonl(int(fields[2], 16)).to_bytes(4, "big"))
     return list(dict.fromkeys(found))
+
+
+def _in_vrf(link: Link) -> list[bytes]:
+    try:
+        return gateways_in(link.table, link.number, ROUTES)
+    except AddressError:
+        return []  # the gratuitous packets must still leave
 
 
 def gateways6(interface: str) -> list[bytes]:

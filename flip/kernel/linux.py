@@ -218,7 +218,7 @@ class LinuxKernel:
             str(ip_address(gateway))
             for name in family
             for version in (4, 6)
-            for gateway in self._gateways.of(name, version)[0]
+            for gateway in self._gateways.of(name, version, links[name])[0]
         ]
         return gateways + await cached_on(self._exchange, family.values())
 

@@ -52,6 +52,7 @@ class Macvlans:
         self._exchange = exchange
         self._configured: dict[Macvlan, int] = {}  # the interface index that has the settings
         self._added: set[Address] = set()  # before Linux 5.18, addresses have no mark
+        self._generating: set[int] = set()  # interfaces that may have got a link-local address
         self._refused: dict[Macvlan, str] = {}  # why the last reconciliation failed
         self._lost_ipv6: dict[Macvlan, list[float]] = {}  # the last two times
 
@@ -178,11 +179,12 @@ class Macvlans:
         if read(6, link.name, "disable_ipv6"):
             return
         if read(6, link.name, "addr_gen_mode") not in (macvlan_requests.NO_GENERATION, None):
-            self._watch.drain()
-            await self._send(
-                macvlan_requests.stop_generating(link.number),
-                *(delete_address(one, link.number) for one in self._generated(link)),
-            )
+            self._generating.add(link.number)
+            await self._send(macvlan_requests.stop_generating(link.number))
+        # Linux reports the address only after duplicate address detection.
+        if link.number in self._generating and (generated := [*self._generated(link)]):
+            self._generating.discard(link.number)
+            await self._send(*(delete_address(one, link.number) for one in generated))
         if link.up and any(one.version == 6 for one in addresses):
             (result,) = await self._send(
                 macvlan_requests.route_link_local(link.number, parent.table)
@@ -269,6 +271,7 @@ class Macvlans:
             changes.insert(0, macvlan_requests.set_mac(link.number, macvlan.mac))
         await self._require(f"set up {macvlan}", *changes)
         self._configured[macvlan] = link.number
+        self._watch.reconfigured(link.number)  # Linux may not report an adopted one
         # Linux accepts a route only on an interface that is up.
         await self._adjust(macvlan, self._table.links.get(link.name, link), sysctl)
 

@@ -6,14 +6,18 @@ import json
 from dataclasses import replace
 
 from hamcrest import assert_that, empty, equal_to, has_item, is_not, only_contains
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.dry_run import AddressDryRun
-from flip.addresses.virtual_macs import INTERVAL
+from flip.addresses.managed import LifetimeTerm, ManagedAddresses, ManagedPoint, assignment
+from flip.addresses.virtual_macs import INTERVAL, VirtualMacRefresh
 from flip.config.values import RouteOrRule
 from flip.kernel.interface import AddAddress, Macvlan
+from flip.wire.claims import Phase
 from tests.addresses.case import addresses
 from tests.addresses.test_service import ONE, TWO, AddressesCase
-from tests.kernel.fake import ETH0, on
+from tests.kernel.fake import ETH0, FakeKernel, on
 
 CONFIG = {"interface": "eth0", "virtual_mac": "00:00:5E:00:01:33"}
 MACVLAN = Macvlan("eth0", bytes.fromhex("00005e000133"))
@@ -60,6 +64,15 @@ class VirtualMacTests(AddressesCase):
         """The MAC is refreshed once per interval, however many addresses share it."""
         self.settle(3 * INTERVAL)
         assert_that(self.kernel.refreshed, equal_to([MACVLAN] * 3))
+
+    def test_disputed(self) -> None:
+        """While a peer serves the addresses too, a frame would draw their traffic away from it."""
+        self.others.say("flip1", {"ip": dict.fromkeys((ONE, TWO), Phase.HELD)})
+        self.settle(3 * INTERVAL)
+        assert_that((self.kernel.ips(), self.kernel.refreshed), equal_to(([ONE, TWO], [])))
+        self.others.say("flip1", {"ip": {}})
+        self.settle(INTERVAL)
+        assert_that(self.kernel.refreshed, has_item(MACVLAN))
 
     def test_second_owner_without_quorum(self) -> None:
         """Neither the timer nor the defence against a conflict sends a frame (R10)."""
@@ -132,3 +145,14 @@ class VirtualMacTests(AddressesCase):
             (put.macvlan.parent, put.macvlan.name), equal_to(("eth0", put.address.interface))
         )
         assert_that(put.macvlan.mac, is_not(MACVLAN.mac))
+
+
+class ExpiryTests(SynchronousTestCase):
+    def test_expired(self) -> None:
+        """After a stall that outlasts the lease, a peer may have the MAC address."""
+        clock, managed, point = Clock(), ManagedAddresses(), ("ip", ONE)
+        kernel, term = FakeKernel(clock), LifetimeTerm(ends=2.5 * INTERVAL)
+        managed.keep(ManagedPoint(point, assignment((ONE,), json.dumps(CONFIG)), term))
+        VirtualMacRefresh(clock, kernel, managed, lambda address: False).taken([point])
+        clock.pump([INTERVAL] * 5)
+        assert_that(kernel.refreshed, equal_to([MACVLAN] * 2))

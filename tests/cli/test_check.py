@@ -10,6 +10,7 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, equal_to, starts_with
 
+from flip.kernel import obstacles
 from flip.membership import ping as ping_socket
 from flip.process import realtime
 from tests.cli.case import CommandCase
@@ -153,6 +154,14 @@ class CheckTests(CommandCase):
         self.out.truncate(0)
         assert_that(self.check(), equal_to(0))
         assert_that(self.out.getvalue(), is_not(contains_string("ip_up")))
+
+    def test_host_setting(self) -> None:
+        """A setting that would keep the VIPs dead is named."""
+        self.description["cluster"]["system"]["ip"]["data"] = ["2001:db8::1"]
+        self.patch(obstacles, "sysctl", lambda version, interface, name: 1)
+        assert_that(self.check(), equal_to(0))
+        expected = "cannot serve 2001:db8::1: IPv6 is disabled by the sysctl net.ipv6.conf.lo."
+        assert_that(self.out.getvalue(), contains_string(expected))
 
     def test_foreign_address(self) -> None:
         """An address that is not this host's can only be right elsewhere."""

@@ -31,6 +31,7 @@ from flip.kernel.interface import (
     AddAddress,
     Address,
     Assigned,
+    InterfaceVips,
     Link,
     Macvlan,
     RemoveAddress,
@@ -124,6 +125,13 @@ class Session(LineOnlyReceiver):
         macvlan = Macvlan(parent, bytes.fromhex(mac.replace(":", "")))
         changes = [AddAddress(Address(*address), valid, macvlan=macvlan) for address in addresses]
         return texts(await self.kernel.apply(changes))
+
+    async def do_obstacle(
+        self, addresses: list[list[Any]], interface: str, mac: str | None
+    ) -> str | None:
+        macvlan = mac and Macvlan(interface, bytes.fromhex(mac.replace(":", "")))
+        vips = InterfaceVips(interface, macvlan, (Address(*address) for address in addresses))
+        return self.kernel.setting_obstacle(vips)
 
     async def do_remove_and_list(self, addresses: list[list[Any]]) -> list[str]:
         """Return the interfaces that exist at the moment when the removal is reported."""

@@ -57,7 +57,7 @@ def unavailable() -> str | None:
     if shutil.which("ip") is None or shutil.which("bridge") is None:
         return "needs ip and bridge (iproute2)"
     try:
-        with Lan(1):
+        with Lan(1, alone=False):
             return None
     except subprocess.CalledProcessError as error:
         return f"cannot make network namespaces here: {error.stderr.strip()}"

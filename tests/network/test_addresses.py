@@ -95,9 +95,10 @@ class LayerTestCase(SynchronousTestCase):
     """Two hosts on an Ethernet."""
 
     skip = unavailable()
+    alone = True  # see `Lan`
 
     def setUp(self) -> None:
-        self.lan = Lan(2)
+        self.lan = Lan(2, alone=self.alone)
         self.addCleanup(self.lan.close)
         self.lan.__enter__()
         self.one, self.two = self.lan.hosts

@@ -1,0 +1,104 @@
+"""The rule for host settings; tests.network.test_host_settings compares it with a real kernel."""
+
+from hamcrest import assert_that, contains_string, equal_to, has_entries, none
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.adapters import macvlans as released
+from flip.kernel.host_settings import MEDIA, for_macvlan, for_parent, obstacle
+from flip.kernel.interface import Address, InterfaceVips, Macvlan
+from tests.kernel.fake import ETH0
+
+MACVLAN = Macvlan("eth0", bytes.fromhex("00005e000133"))
+OWN = [Address("eth0", "192.0.2.1", 24), Address("eth1", "198.51.100.1", 24)]
+ON_LINK, WIDE, ROUTED, APART = "192.0.2.10/32", "192.0.2.11/24", "198.51.100.9/32", "10.0.0.1/24"
+SIX, WIDE6, GATEWAY = "fd00::10/128", "fd00::11/64", "fe80::1/128"
+
+
+def host(settings):
+    """Return a reader of settings such as "4.all.arp_ignore=2". The others are 0."""
+    values = dict(one.split("=") for one in settings.split())
+
+    def read(version, interface, name):
+        value = values.get(
+            f"{version}.{interface}.{name}", None if interface == MACVLAN.name else 0
+        )
+        return None if value in (None, "") else int(value)
+
+    return read
+
+
+def addresses(*vips):
+    return [Address("any", ip, int(prefix)) for ip, prefix in (one.split("/") for one in vips)]
+
+
+def found(settings, vips, macvlan=None, link=ETH0):
+    return obstacle(host(settings), InterfaceVips("eth0", macvlan, addresses(*vips)), link, OWN)
+
+
+class ObstacleTests(SynchronousTestCase):
+    def test_named(self):
+        for settings, vips, macvlan, name in (
+            ("4.eth0.arp_ignore=8", [ON_LINK], None, "ipv4.conf.eth0.arp_ignore is 8"),
+            ("4.all.arp_ignore=8", [APART], None, "ipv4.conf.all.arp_ignore is 8"),
+            ("6.eth0.disable_ipv6=1", [ON_LINK, SIX], None, "ipv6.conf.eth0.disable_ipv6"),
+            ("6.eth0.disable_ipv6=", [SIX], MACVLAN, "eth0 has no IPv6"),
+            ("4.all.arp_ignore=8", [WIDE], MACVLAN, "all.arp_ignore is 8"),
+            ("4.all.arp_ignore=3", [WIDE], MACVLAN, "all.arp_ignore is 3"),
+            ("4.all.arp_ignore=2", [ON_LINK, APART], MACVLAN, "all.arp_ignore is 2"),
+            ("4.all.arp_filter=1", [WIDE], MACVLAN, "all.arp_filter is 1"),
+            ("4.all.arp_filter=1", [ROUTED], MACVLAN, "all.arp_filter is 1"),
+            ("6.default.disable_ipv6=1", [SIX], MACVLAN, "default.disable_ipv6"),
+            ("6.eth0.disable_ipv6=1", [SIX], MACVLAN, "eth0.disable_ipv6"),
+            ("6.all.forwarding=1 6.eth0.forwarding=1", [GATEWAY], MACVLAN, "default.forwarding"),
+        ):
+            assert_that(found(settings, vips, macvlan), contains_string(name), settings)
+
+    def test_working(self):
+        """Neither what flip can set nor what may work in spite of a setting is an obstacle."""
+        router = "6.all.forwarding=1 6.eth0.forwarding=1"
+        for settings, vips, macvlan in (
+            ("4.all.arp_ignore=2 4.all.arp_filter=1 4.all.rp_filter=1", [ON_LINK, ROUTED], None),
+            ("4.all.arp_ignore=8", [ROUTED, SIX], None),
+            ("4.all.arp_ignore=8 4.all.arp_filter=1", [SIX], MACVLAN),
+            ("6.eth0.disable_ipv6=1 6.default.disable_ipv6=1", [ON_LINK], MACVLAN),
+            ("6.all.disable_ipv6=1 6.default.disable_ipv6=1", [SIX], None),
+            ("4.eth0.arp_ignore=8 4.default.arp_ignore=8 4.eth0.arp_filter=1", [ON_LINK], MACVLAN),
+            ("4.all.arp_ignore=2", [ON_LINK, WIDE], MACVLAN),
+            ("4.all.arp_filter=1", [APART], MACVLAN),
+            ("6.eth0.disable_ipv6=1", [SIX, WIDE6, GATEWAY], MACVLAN),
+            (router, [SIX], MACVLAN),
+            (f"{router} 6.default.forwarding=1", [GATEWAY], MACVLAN),
+            ("6.eth0.forwarding=1", [GATEWAY], MACVLAN),
+        ):
+            assert_that(found(settings, vips, macvlan), none(), settings)
+
+    def test_link_without_arp(self):
+        """That covers `lo`, dummies and tunnels."""
+        link = ETH0._replace(announces=False)
+        assert_that(found("4.all.arp_ignore=8", [WIDE], link=link), none())
+
+
+class SettingsTests(SynchronousTestCase):
+    def test_macvlan(self):
+        for settings, vips, expected in (
+            ("", [ON_LINK], {"rp_filter": 0, "forwarding": 0, "promote_secondaries": 0}),
+            ("", [ON_LINK], {"arp_ignore": 1, "arp_filter": 0, "medium_id": -1, "arp_announce": 0}),
+            ("", [WIDE], {"promote_secondaries": 1, "arp_announce": 2}),
+            ("4.all.rp_filter=1", [ON_LINK], {"rp_filter": 2}),
+            ("4.eth0.rp_filter=1 4.eth0.forwarding=1", [SIX], {"rp_filter": 2, "forwarding": 1}),
+        ):
+            wanted = for_macvlan(host(settings), "eth0", addresses(*vips))
+            assert_that(wanted, has_entries(expected))
+
+    def test_parent(self):
+        for settings, expected in (
+            ("", {"arp_ignore": 1, "arp_announce": 2}),
+            ("4.eth0.arp_ignore=4 4.eth0.arp_announce=2", {"arp_ignore": 1}),
+            ("4.eth0.arp_ignore=8 4.eth0.arp_announce=2", {}),
+            ("4.eth0.arp_ignore=2 4.all.proxy_arp=1", {"arp_announce": 2, "medium_id": MEDIA + 2}),
+        ):
+            assert_that(for_parent(host(settings), "eth0", 2), equal_to(expected))
+
+    def test_released_name(self):
+        self.patch(released, "sysctl", host("4.eth0.arp_ignore=1 4.eth0.proxy_arp=1"))
+        assert_that(released.lacking_for_macvlan("eth0"), equal_to({"arp_announce": 2}))

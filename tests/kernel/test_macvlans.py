@@ -1,0 +1,147 @@
+"""The life and the settings of a macvlan that already exists, over a scripted kernel."""
+
+import errno
+import struct
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_length, none
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.kernel import macvlan_requests, macvlans, scope
+from flip.kernel.interface import AddAddress, Address, InterfaceVips, RemoveAddress
+from flip.kernel.link_messages import NEW_SETTINGS, LinkMessage
+from flip.kernel.macvlan_deletion import DELAY
+from flip.kernel.rtnetlink import RUNNING, UP, RequestResult
+from flip.kernel.settings_watch import LONGEST, SHORTEST
+from tests.kernel.scripted import MACS, Bench, Interface, attribute
+from tests.kernel.test_host_settings import MACVLAN, host
+
+NUMBER = 9
+FOUR, SIX = Address(MACVLAN.name, "192.0.2.10", 32), Address(MACVLAN.name, "fd00::10", 128)
+RIGHT = f"4.eth0.arp_ignore=1 4.eth0.arp_announce=2 4.{MACVLAN.name}.rp_filter=0"
+STRICT = f"4.{MACVLAN.name}.rp_filter=1"
+RELAX = macvlan_requests.set_ipv4(NUMBER, {"rp_filter": 0})
+
+
+class MacvlanTests(SynchronousTestCase):
+    """The scripted kernel gets the addresses; all other requests are only recorded."""
+
+    def setUp(self):
+        self.bench = bench = Bench()
+        self.kernel, self.requests, self.result, self.settings = bench.kernel, [], 0, RIGHT
+        bench.host.set_link(NUMBER, Interface(MACVLAN.name))
+        self.successResultOf(self.kernel.start())
+        self.describe()
+        for module in (macvlans, scope):
+            self.patch(module, "sysctl", lambda *name: host(self.settings)(*name))
+        self.kernel._macvlans._send = self.record
+        self.deleted = []
+        self.kernel._deleter._delete = self.deleted.append
+        self.put(FOUR)
+        self.addCleanup(self.stop)
+        self.elapse(60)
+        self.requests.clear()
+
+    def stop(self):
+        self.kernel.stop()
+        self.bench.turn()
+        assert_that(self.bench.reactor.getDelayedCalls(), empty())
+
+    def describe(self, **parent):
+        """Add what the scripted kernel does not report."""
+        ethernet = UP | RUNNING, 1, None
+        table = self.kernel._table
+        table.link_there(LinkMessage(2, "eth0", MACS["eth0"], *ethernet, **parent))
+        table.link_there(LinkMessage(NUMBER, MACVLAN.name, MACVLAN.mac, *ethernet, lower=2))
+
+    async def record(self, *batch):
+        self.requests += batch
+        return [RequestResult(self.result)] * len(batch)
+
+    def apply(self, change):
+        done = self.kernel.apply([change])
+        self.bench.turn()
+        assert_that(self.successResultOf(done), equal_to([None]))
+
+    def put(self, address):
+        self.apply(AddAddress(address, macvlan=MACVLAN))
+
+    def elapse(self, seconds):
+        for _ in range(40):
+            self.bench.turn(seconds / 40)
+
+    def report(self, number):
+        self.bench.host.tell(NEW_SETTINGS, b"\2\0\0\0" + attribute(1, struct.pack("=i", number)))
+        self.bench.turn()
+
+    def obstacle(self):
+        return self.kernel.setting_obstacle(InterfaceVips("eth0", MACVLAN, ()))
+
+    def test_deletion_is_cancelled(self):
+        """A macvlan is not deleted under an address that has returned."""
+        self.bench.reactor.getThreadPool = lambda: self.fail("the deletion has begun")
+        self.apply(RemoveAddress(FOUR))
+        self.put(FOUR)
+        self.elapse(2 * DELAY)
+        self.kernel.stop()
+        assert_that(self.deleted, empty())
+
+    def test_deleted_after_last_address(self):
+        self.apply(RemoveAddress(FOUR))
+        self.kernel.stop()
+        assert_that(self.deleted, has_length(1))
+
+    def test_idle(self):
+        self.elapse(10)
+        assert_that(self.requests, empty())
+
+    def test_reported_change(self):
+        """A change of the macvlan, its parent or "all" is corrected at once; others are ignored."""
+        for number, expected in ((3, []), (NUMBER, [RELAX]), (2, [RELAX]), (-1, [RELAX])):
+            self.settings = RIGHT
+            self.elapse(0.1)
+            self.requests.clear()
+            self.settings += f" {STRICT}"
+            self.report(number)
+            self.bench.turn(SHORTEST)
+            assert_that(self.requests[:1], equal_to(expected))
+            self.settings = RIGHT
+            self.elapse(60)
+
+    def test_silent_change(self):
+        """It is found within milliseconds just after an event, as with udev, and else in time."""
+        self.report(NUMBER)
+        self.elapse(0.1)
+        for limit in (0.02, LONGEST * 1.1):
+            self.requests.clear()
+            self.settings = f"{RIGHT} {STRICT} 4.eth0.arp_announce=0"
+            self.elapse(limit)
+            assert_that(self.requests, has_item(RELAX))
+            assert_that(self.requests, has_item(macvlan_requests.set_ipv4(2, {"arp_announce": 2})))
+            self.settings = RIGHT
+            self.elapse(60)
+
+    def test_follows_parent(self):
+        self.describe(mtu=9000, vrf=7, table=10)
+        self.put(SIX)
+        for request in (
+            macvlan_requests.set_mtu(NUMBER, 9000),
+            macvlan_requests.set_vrf(NUMBER, 7),
+            macvlan_requests.route_link_local(NUMBER, 10),
+        ):
+            assert_that(self.requests, has_item(request))
+
+    def test_refused(self):
+        """A setting that the kernel refuses is an obstacle for as long as that lasts."""
+        self.settings, self.result = f"{RIGHT} {STRICT}", errno.EPERM
+        self.elapse(2 * LONGEST)
+        assert_that(self.obstacle(), contains_string("cannot set rp_filter on macvlan"))
+        self.result = 0
+        self.elapse(2 * LONGEST)
+        assert_that(self.obstacle(), none())
+
+    def test_standby_is_told(self):
+        """The settings are also checked on a node without a macvlan."""
+        bench, calls = Bench(), []
+        bench.kernel.watch_settings(lambda: calls.append(None))
+        bench.reactor.pump([LONGEST] * 3)
+        assert_that(calls, has_length(3))
