@@ -145,8 +145,8 @@ class TcpConnections:
         if not self._warned:
             self._warned = True
             _log.warn(
-                "cannot reset {which}TCP connections to released addresses: {refused}",
-                which="some " if self._supported else "",
+                "cannot reset TCP connections to released addresses{scope}: {refused}",
+                scope=" in some cases" if self._supported else "",
                 refused=refused,
             )
 

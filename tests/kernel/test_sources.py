@@ -1,5 +1,7 @@
 """A VIP is a source address only on an interface that has none, and does not briefly lack one."""
 
+from random import Random
+
 from hamcrest import assert_that, contains_string, empty, equal_to, none
 
 from flip.kernel import linux, plans, scope
@@ -30,8 +32,9 @@ class SourceTests(ChangesTestCase):
         if self.due:
             self.due = False
             self.apply(*map(AddAddress, self.kernel.misplaced()))
-        ipv4, ipv6 = self.host.addresses[PLACE], self.host.addresses[PLACE6]
-        assert_that([ipv4.scope == UNIVERSE, ipv6.preferred > 0], equal_to(expected))
+        there = self.host.addresses  # oldest first
+        ipv4 = [one for one in there if len(one[1]) == 4 and there[one].scope == UNIVERSE]
+        assert_that([ipv4[:1] == [PLACE], there[PLACE6].preferred > 0], equal_to(expected))
         assert_that(self.kernel.misplaced(), empty())
 
     def lose_own(self):
@@ -66,6 +69,18 @@ class SourceTests(ChangesTestCase):
         self.acquire()
         self.assert_sources([False, False], after=PATIENCE - 1)
         self.assert_sources([True, True], after=1)
+
+    def test_any_history(self):
+        """A VIP is a source exactly if the host's address has been absent for `PATIENCE`."""
+        rng, absent = Random(0), [PATIENCE, PATIENCE]  # seconds; None: it is present
+        self.acquire()
+        for _ in range(200):
+            at, seconds = rng.randrange(2), rng.choice((0, 0, PATIENCE / 4, PATIENCE / 2))
+            if rng.random() < 0.3:
+                (self.host.remove if absent[at] is None else self.host.put)(OWN[at])
+                absent[at] = 0 if absent[at] is None else None
+            absent = [None if one is None else one + seconds for one in absent]
+            self.assert_sources([(one or 0) >= PATIENCE for one in absent], after=seconds)
 
     def test_restart_while_waiting(self):
         self.host.put(PLACE, Entry(scope=HOST))
