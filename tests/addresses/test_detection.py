@@ -142,6 +142,14 @@ class DetectionTests(AddressesCase):
         self.settle(GRACE + 1)
         self.assert_refused("eth0 and eth1 each have")
 
+    def test_different_subnet_while_held(self):
+        """A held VIP decides between interfaces in one subnet only."""
+        self.start(HOST)
+        self.kernel.add(ELSEWHERE)
+        self.kernel.add(ELSEWHERE._replace(prefix=16))
+        self.settle(GRACE + 1)
+        self.assert_refused("eth0 and eth1 each have")
+
     def test_only_match_down(self):
         """It is reported as down, and has no precedence over an interface that comes up later."""
         self.set_link("eth1", up=False)

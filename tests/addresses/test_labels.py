@@ -49,8 +49,16 @@ class UnlabelledTests(ProviderCase):
 
     def test_recorded_without_interface(self):
         """After a crash, a VIP is released although its interface cannot be detected."""
+        self.kernel.link("lo", self.kernel.links()["eth0"]._replace(name="lo", number=1))
         others = {on(RECORDED, interface="lo"), on(RECORDED, 24)}
         for address in (on(RECORDED), *others):
             self.kernel.add(address)
         self.run_call("down", RECORDED, label=False, interface=NOWHERE)
         assert_that(set(self.kernel.places(RECORDED)), equal_to(others))
+
+    def test_recorded_but_unmarked(self):
+        """On a kernel with marks, such an address is not flip's."""
+        self.patch(provider, "marks", lambda: True)
+        self.kernel.add(on(RECORDED))
+        self.run_call("down", RECORDED, label=False, interface=NOWHERE)
+        assert_that(self.kernel.ips(), equal_to([RECORDED]))

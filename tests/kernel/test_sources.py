@@ -6,8 +6,9 @@ from hamcrest import assert_that, contains_string, empty, equal_to, none
 
 from flip.kernel import linux, plans, scope
 from flip.kernel.interface import AddAddress, Address, RemoveAddress
-from flip.kernel.rtnetlink import HOST, UNIVERSE, pack
-from flip.kernel.sources import PATIENCE
+from flip.kernel.rtnetlink import HOST, UNIVERSE, AddressMessage, pack
+from flip.kernel.sources import PATIENCE, SourceRule
+from tests.kernel.fake import ETH0
 from tests.kernel.scripted import NO_ARP, RUNNING, UP, Entry, Interface
 from tests.kernel.test_changes import ADDRESS, ADDRESS6, PLACE, PLACE6, ChangesTestCase
 
@@ -104,6 +105,20 @@ class SourceTests(ChangesTestCase):
             self.host.put(place)
         self.acquire()
         self.assert_sources([True, True])
+
+    def test_link_local(self):
+        self.apply(AddAddress(Address("eth0", "fe80::7", 128)))
+        assert_that(self.host.addresses[2, pack("fe80::7"), 128].preferred, equal_to(0))
+
+    def test_virtual_mac(self):
+        """A macvlan never has an address of its own, so its parent decides."""
+        rule = SourceRule(lambda: None)
+        rule.supervise(self.bench.reactor)
+        rule.link_there(ETH0)
+        rule.link_there(ETH0._replace(number=9, name="flip0a0b0c", lower=ETH0.number))
+        assert_that(rule.needs_vip(9, 4), equal_to(True))
+        rule.add(AddressMessage(ETH0.number, "10.0.0.200", 24, 0, None, "eth0", False, UNIVERSE))
+        assert_that(rule.needs_vip(9, 4), equal_to(False))
 
     def test_dummy(self):
         self.host.set_link(2, Interface("eth0", flags=UP | RUNNING | NO_ARP))
