@@ -12,6 +12,7 @@ from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
+from flip.kernel.subnet_routes import has_route
 from flip.log import few
 
 FIRST_PAUSE, LONGEST_PAUSE = 0.1, 10.0  # backoff in seconds for an address that keeps vanishing
@@ -80,7 +81,11 @@ class Repair:
             return
         here = self._on(name)
         whole = [kept for kept in here if not kept.missing]
-        self._maintainer.renew([kept.point for kept in here if kept.missing])
+        # With keep_addr_on_down, an IPv6 address outlives the route to its subnet.
+        due = [
+            kept for kept in here if kept.missing or any(map(has_route, kept.assignment.addresses))
+        ]
+        self._maintainer.renew([kept.point for kept in due])
         self._restored(whole)
 
     def _repair_macvlan(self, link: Link) -> bool:

@@ -6,8 +6,8 @@ import socket
 from ipaddress import ip_address, ip_network
 
 from flip.kernel.blocking import BlockingRequests
-from flip.kernel.connection_reset import ROUTE_HEADER
-from flip.kernel.routes import GATEWAY, GET_ROUTE, INTERFACE, METRIC
+from flip.kernel.route_messages import GET_ROUTE, INTERFACE, METRIC, ROUTE_HEADER
+from flip.kernel.routes import GATEWAY
 from flip.kernel.routing import MAIN
 from flip.kernel.rtnetlink import (
     DUMP,

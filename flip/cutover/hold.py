@@ -19,7 +19,7 @@ from flip.cutover.responder import NeighbourResponder
 from flip.cutover.routes import add_copies, remove_copies
 from flip.errors import CutoverFailed
 from flip.kernel.blocking import BlockingRequests, listed
-from flip.kernel.interface import Address, Link
+from flip.kernel.interface import Address, Link, RemoveAddress
 from flip.kernel.link_messages import read_new_link
 from flip.kernel.rtnetlink import (
     ACK,
@@ -33,6 +33,7 @@ from flip.kernel.rtnetlink import (
     attributes,
     delete_address,
     new_address,
+    one_link,
     pack,
     promote_secondaries,
 )
@@ -64,6 +65,8 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourRespond
     by_number = {link.number: link for link in table.links.values()}
     links = {table.links[address.interface] for address in addresses}
     below = {link.name: by_number[parents.get(link.number, link.number)] for link in links}
+    for number in {table.links[one.interface].number for one in addresses if one.prefix < 32}:
+        kernel.carry_out([promote_secondaries(number)])  # the host's address may be a secondary
     for link in set(below.values()):
         _keep_ipv4(kernel, table, link, addresses, cleanup)
     cleanup.callback(remove_copies, kernel)
@@ -88,12 +91,11 @@ def remove(addresses: Collection[Address]) -> None:
 
     :raises AddressError: netlink fails.
     """
-    links = listed().links
     with BlockingRequests(HostSockets()) as kernel:
         for address in addresses:
-            number = links[address.interface].number
-            kernel.carry_out([promote_secondaries(number)] if address.prefix < 32 else [])
-            _change(kernel, delete_address(address, number), f"remove {address}")
+            (link,) = kernel.listing(one_link(address.interface), read_new_link)
+            if (result := kernel.change(RemoveAddress(address), link)).errno:
+                raise CutoverFailed(f"Cannot remove {address}: {result}.")
 
 
 def _add_to_device(

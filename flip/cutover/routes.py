@@ -13,9 +13,17 @@ from ipaddress import ip_interface
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
-from flip.kernel.connection_reset import DESTINATION, ROUTE_HEADER
 from flip.kernel.interface import PROTOCOL, Address
-from flip.kernel.routes import GET_ROUTE, GET_RULE, INTERFACE, METRIC, ON_LINK, ORIGIN
+from flip.kernel.route_messages import (
+    DESTINATION,
+    GET_ROUTE,
+    INTERFACE,
+    KERNEL,
+    METRIC,
+    ON_LINK,
+    ROUTE_HEADER,
+)
+from flip.kernel.routes import GET_RULE, ORIGIN
 from flip.kernel.rtnetlink import (
     ACK,
     CREATE,
@@ -31,7 +39,6 @@ from flip.kernel.rtnetlink import (
 from flip.kernel.sockets import DELETE_ROUTE, DELETE_RULE, NEW_ROUTE, NEW_RULE
 
 COPY = PROTOCOL + 1  # the protocol number of the copies
-KERNEL = 2  # the protocol number of the route to an address's subnet
 DAEMONS = (18, 112, PROTOCOL)  # keepalived, its earlier versions, and flip
 BEHIND = 2  # added to the metric; flip itself installs a route of metric 0 with metric 1
 CACHE_INFO = 12  # an attribute that only the kernel sets

@@ -15,7 +15,7 @@ from flip.hooks.failure import FAILED, REFUSED, HookError
 from flip.hooks.handover import handed_over
 from flip.hooks.reannounce import announce_again
 from flip.kernel.announcement import Gateways, announcement
-from flip.kernel.blocking import BlockingRequests, table_of
+from flip.kernel.blocking import BlockingRequests
 from flip.kernel.capabilities import CAPABILITIES, refusal
 from flip.kernel.interface import (
     AddAddress,
@@ -25,9 +25,7 @@ from flip.kernel.interface import (
     room_for_label,
 )
 from flip.kernel.link_messages import LinkMessage, read_new_link
-from flip.kernel.plans import plan
-from flip.kernel.rtnetlink import RUNNING, UP, RequestResult, one_link
-from flip.kernel.scope import answers_for_host
+from flip.kernel.rtnetlink import RUNNING, UP, one_link
 from flip.kernel.sockets import FrameSockets, HostSockets
 from flip.kernel.table import Table
 
@@ -50,13 +48,13 @@ def up(asked: request.Address, interface: str) -> list[str]:
                 f"{link.name} is a {link.port} port, where IPv6 addresses do not answer: set"
                 f" config.interface to the {link.port} device"
             )
-        table = kernel.around(link, address.ip)
         # A /32 comes first in the address list. Without its own label, programs that look up "the"
         # address of the interface would get the VIP.
         label = "flip"[: room_for_label(address.interface)] if address.prefix == 32 else ""
-        ended = _make(kernel, AddAddress(address, label=label or None, marked=False), table)
+        ended = kernel.change(AddAddress(address, label=label or None, marked=False), link)
         if ended.errno:
             raise refusal(address, ended)
+        table = kernel.around(link, address.ip)
     return _announced(address, table) + _others(address, table)
 
 
@@ -72,7 +70,7 @@ def down(asked: request.Address, interface: str) -> list[str]:
             # The address disappeared with its interface.
             return [f"no such interface: {interface}, so {asked.ip} is not on it"]
         address = _placed(asked, link)
-        ended = _make(kernel, RemoveAddress(address), table_of([link], []))
+        ended = kernel.change(RemoveAddress(address), link)
         table = kernel.around(link, address.ip)
         if address in table.addresses:
             if ended.errno:
@@ -123,13 +121,6 @@ def _serving(kernel: BlockingRequests, interface: str) -> LinkMessage:
 
 def _placed(asked: request.Address, link: LinkMessage) -> Address:
     return Address(link.name or "", str(asked.ip), asked.network.prefixlen)
-
-
-def _make(
-    kernel: BlockingRequests, change: AddAddress | RemoveAddress, table: Table
-) -> RequestResult:
-    planned = plan(change, table, answers_for_host)
-    return planned.ended(kernel.carry_out(planned.requests))
 
 
 def _others(address: Address, table: Table) -> list[str]:

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from types import TracebackType
 from typing import TypeVar
 
 from flip.errors import AddressError, MalformedMessage
+from flip.kernel.device_routes import emptied, read_route, restoring, routes_through
+from flip.kernel.interface import AddAddress, RemoveAddress
 from flip.kernel.link_messages import LinkMessage, read_new_link
+from flip.kernel.plans import plan
 from flip.kernel.queries import Batch, Listing, NetlinkQuery
 from flip.kernel.rtnetlink import (
+    ADDRESS_HEADER,
     AddressMessage,
     Message,
     Request,
@@ -21,7 +26,9 @@ from flip.kernel.rtnetlink import (
     pack,
     read_new_address,
     split,
+    unpack,
 )
+from flip.kernel.scope import answers_for_host
 from flip.kernel.sockets import LARGEST, HostSockets, Sockets
 from flip.kernel.table import Table
 
@@ -92,6 +99,32 @@ class BlockingRequests:
         return table_of(
             self.listing(all_links(), read_new_link) if elsewhere else [link], addresses
         )
+
+    def change(self, change: AddAddress | RemoveAddress, link: LinkMessage) -> RequestResult:
+        """Add or remove an address as the daemon does, without harm to the host's routes.
+
+        :raises AddressError: also if the change is impossible.
+        """
+        address = change.address
+        table = self.around(link, address.ip)
+        if table.subnet_routes.owns(link.number, address):
+            table = table_of([link], self.listing(all_addresses(), read_new_address))
+        saved = []
+        if emptied([change], table) and not self._has_other(link, address.ip):
+            saved = self.listing(routes_through(link.number), partial(read_route, link.number))
+        planned = plan(change, table, answers_for_host)
+        results = self.carry_out([*planned.requests, *restoring(saved)])
+        return planned.ended(results[: len(planned.requests)])
+
+    def _has_other(self, link: LinkMessage, ip: str) -> bool:
+        """Return whether an interface has another IPv4 address, without parsing the addresses."""
+        packed = pack(ip)
+
+        def is_other(entry: Message) -> bool:
+            number = unpack(ADDRESS_HEADER, entry.payload)[-1]
+            return number == link.number and packed not in bytes(entry.payload)
+
+        return any(self.listing(all_addresses(socket.AF_INET), is_other))
 
     def _finish(self, query: NetlinkQuery, data: bytes) -> None:
         try:

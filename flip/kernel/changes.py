@@ -15,6 +15,7 @@ from flip.errors import AddressError
 from flip.kernel.bulk import FEWEST, Bulk, alike, bulk
 from flip.kernel.capabilities import refusal, too_late
 from flip.kernel.connection_reset import ConnectionResetter
+from flip.kernel.device_routes import SavedRoute, emptied, read_route, restoring, routes_through
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import AddAddress, Address, Assigned, RemoveAddress, Renewal
 from flip.kernel.macvlans import Macvlans
@@ -92,18 +93,40 @@ class Changes:
         with suppress(AddressError):  # if netlink is down, the removal fails too
             await self._resetter.bid(changes)
         unusable = await self._macvlans.prepare(changes)
+        saved = await self._routes_at_risk(changes)
         results: _Results = []
         while len(results) < len(changes):
             results += await self._next(changes, len(results))
         if any(results):
             await self._roll_back(changes, results)
         await self._retire_anchors()
+        await self._restore(saved)
         with suppress(AddressError):  # the addresses are gone, and the next start deletes the rest
             await self._macvlans.retire({change.address.interface for change in changes})
         for at, change in enumerate(changes if unusable else ()):
             if isinstance(change, AddAddress):
                 results[at] = _worse(results[at], unusable.get(change.address.interface))
         return results
+
+    async def _routes_at_risk(
+        self, changes: Sequence[AddAddress | RemoveAddress]
+    ) -> list[SavedRoute]:
+        """Return the host's routes that Linux may delete; see `flip.kernel.device_routes`."""
+        saved: list[SavedRoute] = []
+        self._watch.drain()
+        for number in emptied(changes, self._table):
+            with suppress(AddressError):  # the interface is gone, or netlink is down
+                saved += await self._exchange.listing(
+                    routes_through(number), partial(read_route, number)
+                )
+        return saved
+
+    async def _restore(self, saved: Sequence[SavedRoute]) -> None:
+        requests = restoring(saved)
+        while requests:
+            some, requests = requests[: self._exchange.batch], requests[self._exchange.batch :]
+            with suppress(AddressError):  # netlink is down
+                await self._exchange.carry_out(partial(tuple, some))
 
     async def _next(self, changes: Sequence[AddAddress | RemoveAddress], at: int) -> _Results:
         """Apply the next batch of changes, starting at index `at`."""

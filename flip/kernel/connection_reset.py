@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 import socket
-import struct
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from functools import partial
 
 from flip.kernel.connections import TcpConnection, TcpConnections
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import AddAddress, Address, RemoveAddress, Renewal
+from flip.kernel.plans import routing
 from flip.kernel.readers import TimeSlicer
+from flip.kernel.route_messages import DESTINATION, INTERFACE, ROUTE_HEADER, TABLE
 from flip.kernel.rtnetlink import ACK, NUMBER, Request, attribute, new_address, pack
+from flip.kernel.sockets import DELETE_ROUTE
 from flip.kernel.table import Table
 from flip.log import Logger, few
 
-DELETE_ROUTE = 25
-# Family, destination and source prefix lengths, TOS, table, protocol, scope, type, flags.
-ROUTE_HEADER = struct.Struct("=BBBBBBBBI")
-DESTINATION, TABLE = 1, 15
 LOCAL_TABLE, LOCAL = 255, 2  # RT_TABLE_LOCAL, RTN_LOCAL
 ANY_SCOPE = 255  # RT_SCOPE_NOWHERE
 LAST = 1  # seconds; the valid lifetime of an address that has stopped receiving
@@ -76,8 +74,9 @@ class ConnectionResetter:
         table = self._table
         deaf = [one for one in addresses if one in table.addresses and one not in table.deaf]
         table.deaf.update(deaf)
+        batch: set[Hashable] = set()
         requests = [
-            request for address in deaf for request in self._stop_receiving_requests(address)
+            one for address in deaf for one in self._stop_receiving_requests(address, batch)
         ]
         while requests:
             some, requests = requests[: self._exchange.batch], requests[self._exchange.batch :]
@@ -99,16 +98,17 @@ class ConnectionResetter:
             and removed.issuperset(self._table.places(change.address.ip))
         ]
 
-    def _stop_receiving_requests(self, address: Address) -> tuple[Request, Request]:
+    def _stop_receiving_requests(self, address: Address, batch: set[Hashable]) -> list[Request]:
         """Return the requests that stop an address from receiving packets."""
         number = self._table.links[address.interface].number
         packed = pack(address.ip)
         family = socket.AF_INET6 if address.version == 6 else socket.AF_INET
         header = (family, 8 * len(packed), 0, 0, LOCAL_TABLE, 0, ANY_SCOPE, LOCAL, 0)
         route = ROUTE_HEADER.pack(*header) + attribute(DESTINATION, packed)
+        route += attribute(INTERFACE, NUMBER.pack(number))  # the IP may be on other links too
         if table := self._table.links[address.interface].table:  # a VRF has its own local routes
             route += attribute(TABLE, NUMBER.pack(table))
         anchor = self._table.anchors(number, address.ip, address.prefix)[0]
-        return new_address(address, number, LAST, None, anchor=anchor), Request(
-            DELETE_ROUTE, ACK, route
-        )
+        before, after = routing(address, LAST, self._table, batch)
+        ending = new_address(address, number, LAST, None, anchor=anchor)
+        return [*before, ending, *after, Request(DELETE_ROUTE, ACK, route)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import cache, partial
 from typing import NamedTuple
 
@@ -18,6 +18,7 @@ from flip.kernel.rtnetlink import (
     twin,
 )
 from flip.kernel.scope import answers_for_host, promotes
+from flip.kernel.subnet_routes import Surrounding
 from flip.kernel.table import Table
 
 SUCCESS = RequestResult(0)
@@ -48,7 +49,8 @@ class Plan(NamedTuple):
 
 def planner(table: Table) -> Callable[[AddAddress | RemoveAddress], Plan]:
     """Return `plan` bound to a table for one batch, reading each interface's sysctls once."""
-    return partial(plan, table=table, answers=cache(answers_for_host), promoting=cache(promotes))
+    answers, promoting = cache(answers_for_host), cache(promotes)
+    return partial(plan, table=table, answers=answers, promoting=promoting, batch=set())
 
 
 def plan(
@@ -56,26 +58,53 @@ def plan(
     table: Table,
     answers: Callable[[str], bool],
     promoting: Callable[[str], bool] = promotes,
+    batch: set[Hashable] | None = None,
 ) -> Plan:
     """Return the plan for a change.
 
     :param answers: `flip.kernel.scope.answers_for_host`.
+    :param batch: what the earlier plans of the same batch do, which the table does not show yet.
     :raises AddressError: the change is impossible, or its deadline is too close.
     """
-    numbers = _numbers(change, table)
+    address, numbers = change.address, _numbers(change, table)
+    batch = set() if batch is None else batch
     if isinstance(change, AddAddress):
         if not numbers:
-            raise no_interface(change.address, table.links)
-        return _plan_add(change, numbers[-1], table, answers, promoting)
-    requests: list[Request] = []
+            raise no_interface(address, table.links)
+        made = _plan_add(change, numbers[-1], table, answers, promoting, batch)
+        before, after = routing(address, change.valid, table, batch)
+        requests = [*_promoting(address, made.number, table, promoting, batch), *before]
+        return made._replace(
+            requests=[*requests, *made.requests, *after], after=made.after + len(after)
+        )
+    requests, after = [], []
     for number in numbers:
-        requests += _promoting(change.address, number, table)
-        requests += _deleting(change.address, number, table)
-    return Plan(change, numbers[-1] if numbers else 0, requests)
+        requests += _promoting(address, number, table, promoting, batch)
+        before, after = _unrouting(address, number, table, batch)
+        requests += [*before, *_deleting(address, number, table), *after]
+    return Plan(change, numbers[-1] if numbers else 0, requests, len(after))
+
+
+def routing(address: Address, valid: int | None, table: Table, batch: set[Hashable]) -> Surrounding:
+    """Return the requests that must surround each one that sets the lifetime of an address."""
+    link, borrow = table.links[address.interface], table.order.supervised
+    return table.subnet_routes.adding(address, link, valid, batch, borrow=borrow)
+
+
+def _unrouting(address: Address, number: int, table: Table, batch: set[Hashable]) -> Surrounding:
+    link = table.links.get(table.name(number) or "")
+    return (
+        Surrounding([], []) if link is None else table.subnet_routes.removing(address, link, batch)
+    )
 
 
 def misplaced(table: Table) -> Iterator[Address]:
-    """Yield the addresses that an `AddAddress` would correct; see `flip.kernel.order`."""
+    """Yield the addresses that an `AddAddress` would correct.
+
+    See `flip.kernel.order` and `flip.kernel.subnet_routes`.
+    """
+    for number, ip, prefix in table.subnet_routes.unrouted():
+        yield Address(table.name(number) or "", ip, prefix)
     order = table.order
     for link in table.links.values():
         yield from (Address(link.name, ip, 128) for ip in order.sources.misjudged(link.number))
@@ -100,6 +129,7 @@ def _plan_add(
     table: Table,
     answers: Callable[[str], bool],
     promoting: Callable[[str], bool],
+    batch: set[Hashable],
 ) -> Plan:
     address = change.address
     there = table.other_prefix(address)
@@ -120,7 +150,8 @@ def _plan_add(
     valid = None if anchor else change.valid
     add = new_address(address, number, valid, change.label, scope, change.marked, anchor, source)
     if there:  # from an earlier configuration; an interface can have an IPv6 address only once
-        return Plan(change, number, [delete_address(there, number), add])
+        first, then = _unrouting(there, number, table, batch)
+        return Plan(change, number, [*first, delete_address(there, number), *then, add])
     requests, after = _replacing(change, number, table, add, anchor, scope)
     if anchor is None:
         return Plan(change, number, requests, after, scope=scope)
@@ -163,7 +194,7 @@ def _replacing(
     ):
         begin, end = twin(address, number, change.marked)
         return [begin, delete_address(address, number), add, end], 1
-    return [*_promoting(address, number, table), add], 0
+    return [add], 0
 
 
 def _deleting(address: Address, number: int, table: Table) -> list[Request]:
@@ -171,9 +202,21 @@ def _deleting(address: Address, number: int, table: Table) -> list[Request]:
     return [delete_address(address, number, anchor) for anchor in anchors]
 
 
-def _promoting(address: Address, number: int, table: Table) -> list[Request]:
-    """Return a request, once per interface, to keep secondaries when their primary is deleted."""
-    if address.version == 6 or address.prefix == 32 or number not in table.unpromoted:
+def _promoting(
+    address: Address,
+    number: int,
+    table: Table,
+    promoting: Callable[[str], bool],
+    batch: set[Hashable],
+) -> list[Request]:
+    """Return a request to keep secondaries, such as the host's address, when their primary goes.
+
+    The table alone does not tell, because Linux sends no notification when the sysctl is written.
+    """
+    if address.version == 6 or address.prefix == 32 or number in batch:
+        return []
+    batch.add(number)
+    if number not in table.unpromoted and promoting(table.name(number) or ""):
         return []
     table.unpromoted.discard(number)
     return [promote_secondaries(number)]

@@ -28,7 +28,8 @@ class _Packed:
     """A renewal's packed messages, valid while the table has this revision and these addresses.
 
     :ivar losses: the table's `losses` when all addresses were last confirmed present.
-    :ivar promoting: the result of `promotes` for each interface where an anchor was requested.
+    :ivar promoting: the result of `promotes` for each interface where an anchor was requested, or
+        where an IPv4 address has a subnet.
     """
 
     revision: int
@@ -103,8 +104,8 @@ class BulkRenewer:
         for at in range(0, len(renewal), AT_ONCE):
             await self._pace.turn()
             puts = renewal[at : at + AT_ONCE]
-            anchored = {put.address.interface for put in puts if put.anchor}
-            packed.promoting |= {one: promotes(one) for one in anchored - packed.promoting.keys()}
+            names = {put.address.interface for put in puts if put.anchor or put.address.prefix < 32}
+            packed.promoting |= {one: promotes(one) for one in names - packed.promoting.keys()}
             many = bulk(puts, table, planned) if alike(puts) == len(puts) else None
             plans = [many.plan] if many else [planned(put) for put in puts]
             if not all(map(self._only_renews, plans)):
@@ -121,7 +122,7 @@ class BulkRenewer:
 
     def _only_renews(self, plan: Plan) -> bool:
         removes = any(request.kind == DELETE_ADDRESS for request in plan.requests)
-        return not removes and plan.change.address in self._table.addresses
+        return not (removes or plan.after) and plan.change.address in self._table.addresses
 
 
 def _latest(renewal: Renewal) -> float:

@@ -16,10 +16,20 @@ from typing import Any, TypeVar
 from twisted.internet.defer import Deferred
 
 from flip.errors import AddressError
-from flip.kernel.connection_reset import DESTINATION, ROUTE_HEADER
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.interface import PROTOCOL, Link
 from flip.kernel.readers import NetlinkReader, TimeSlicer
+from flip.kernel.route_messages import (
+    APPEND,
+    DESTINATION,
+    GET_ROUTE,
+    INTERFACE,
+    METRIC,
+    ON_LINK,
+    ROUTE_HEADER,
+    TABLE,
+    UNICAST,
+)
 from flip.kernel.routing import ANYWHERE, FORWARDS, Reroute, Route, RoutingState, Rule
 from flip.kernel.rtnetlink import (
     ACK,
@@ -46,21 +56,19 @@ from flip.kernel.sockets import (
 )
 from flip.kernel.table_names import table_number
 
-GET_ROUTE, GET_RULE = 26, 34
-APPEND = 0x800  # NLM_F_APPEND
+GET_RULE = 34
 EXCLUSIVE = 0x200  # NLM_F_EXCL: fail if the entry exists
 # Multicast groups for IPv4 and IPv6 routes and rules.
 GROUPS = 0x40 | 0x400 | 0x80 | 0x40000
 # Attributes of routes and rules; destination, table and priority have the same number in both.
-SOURCE_NETWORK, INTERFACE, GATEWAY, METRIC, SOURCE, TABLE, ORIGIN = 2, 4, 5, 6, 7, 15, 21
+SOURCE_NETWORK, GATEWAY, SOURCE, ORIGIN = 2, 5, 7, 21
 METRICS, LOCKED, MTU = 8, 1, 2  # RTA_METRICS, which nests RTAX_LOCK and RTAX_MTU
 INPUT, OUTPUT, FWMARK, FWMASK = 3, 17, 10, 16  # attributes of rules
-UNICAST, BLACKHOLE = 1, 6
+BLACKHOLE = 6
 # Route types, which are also the numbers of the corresponding rule actions.
 KINDS = {FORWARDS: UNICAST, "blackhole": BLACKHOLE, "unreachable": 7, "prohibit": 8}
 KIND_NAMES = {number: name for name, number in KINDS.items()}
 SUPPRESS_PREFIX, UNSET = 14, 0xFFFFFFFF  # FRA_SUPPRESS_PREFIXLEN, and its default
-ON_LINK = 4  # RTNH_F_ONLINK: use the gateway even though no route leads to it
 MARK = bytes((PROTOCOL,))
 ABSENT = {errno.ESRCH, errno.ENOENT, errno.ENODEV, errno.EAFNOSUPPORT}
 

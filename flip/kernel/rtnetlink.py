@@ -75,6 +75,7 @@ class AddressMessage(NamedTuple):
     :ivar label: the whole label, including the interface name; empty for IPv6.
     :ivar scope: `UNIVERSE`, `HOST` or a value in between.
     :ivar anchor: see `flip.kernel.anchors`.
+    :ivar metric: of the route to its subnet; 0 for the default.
     """
 
     number: int
@@ -86,6 +87,7 @@ class AddressMessage(NamedTuple):
     marked: bool
     scope: int = UNIVERSE
     anchor: str | None = None
+    metric: int = 0
 
 
 def new_address(
@@ -113,9 +115,9 @@ def new_address(
         )
     preferred, flags = lifetime, NO_PREFIX_ROUTE if anchor else 0
     if address.version == 6:
-        flags = NO_DUPLICATE_DETECTION
-        if address.prefix == 128:  # a prefix route would be useless
-            preferred, flags = lifetime if source else 0, flags | NO_PREFIX_ROUTE
+        flags = NO_DUPLICATE_DETECTION | NO_PREFIX_ROUTE  # see `flip.kernel.subnet_routes`
+        if address.prefix == 128 and not source:
+            preferred = 0
     payload = _described(address, number, flags, (preferred, lifetime), scope, marked, anchor)
     if label is not None and address.version == 4:
         if not label_fits(address.interface, label):
@@ -131,13 +133,18 @@ def new_address(
 
 
 def twin(address: Address, number: int, marked: bool) -> tuple[Request, Request]:
-    """Return requests to add and delete a copy of an IPv4 address, to answer during a re-add.
+    """Return requests to add and delete a copy of an IPv4 address, to answer during a re-add."""
+    return stand_in(address._replace(prefix=31), number, marked)
 
-    The copy has a different prefix length and no prefix route, and expires if it is left behind.
+
+def stand_in(address: Address, number: int, marked: bool) -> tuple[Request, Request]:
+    """Return requests to add and delete an address that is needed only within one batch.
+
+    It has no prefix route, is never a source address, and expires if it is left behind.
     """
-    other, lifetimes = address._replace(prefix=31), (TWIN_LIFE, TWIN_LIFE)
-    payload = _described(other, number, NO_PREFIX_ROUTE, lifetimes, HOST, marked)
-    return Request(NEW_ADDRESS, ACK | CREATE, payload), delete_address(other, number)
+    lifetimes = 0 if address.version == 6 else TWIN_LIFE, TWIN_LIFE
+    payload = _described(address, number, NO_PREFIX_ROUTE, lifetimes, HOST, marked)
+    return Request(NEW_ADDRESS, ACK | CREATE, payload), delete_address(address, number)
 
 
 def delete_address(address: Address, number: int, anchor: str | None = None) -> Request:
@@ -201,7 +208,8 @@ def read_address(payload: memoryview) -> AddressMessage | None:
     peer = bytes(found.get(PREFIX_ADDRESS, packed))
     tied = prefix == 32 and len(peer) == size == 4 and peer[0] == 127 and peer != packed
     anchor = spelling(family, peer) if tied else None
-    return AddressMessage(number, ip, prefix, flags, valid, label, marked, scope, anchor)
+    metric = unpack(NUMBER, found[METRIC])[0] if METRIC in found else 0
+    return AddressMessage(number, ip, prefix, flags, valid, label, marked, scope, anchor, metric)
 
 
 def read_new_address(message: Message) -> AddressMessage | None:

@@ -21,6 +21,7 @@ from flip.kernel.rtnetlink import (
     UP,
     AddressMessage,
 )
+from flip.kernel.subnet_routes import SubnetRoutes
 
 Content = dict[tuple[str, int], Assigned]  # one interface's addresses, by (ip, prefix)
 
@@ -32,7 +33,8 @@ class Table:
     :ivar links: a read-only view of the interfaces, by name.
     :ivar unpromoted: the indexes of interfaces that delete secondary IPv4 addresses together with
         their primary.
-    :ivar order_changed: called when addresses may have become misplaced in `order`.
+    :ivar order_changed: called when addresses may have become misplaced in `order`, or unrouted in
+        `subnet_routes`.
     :ivar deaf: addresses that have stopped receiving in preparation for their removal.
     :ivar revision: incremented by each change that may alter the plan for an address that stays
         present. Lifetime changes do not count.
@@ -54,6 +56,7 @@ class Table:
         self.links: Mapping[str, Link] = MappingProxyType(self._links)
         self.unpromoted: set[int] = set()
         self.order = AddressOrder(self._reordered)
+        self.subnet_routes = SubnetRoutes(now, self._reordered, self._has_ip)
         self.order_changed: Callable[[], None] = lambda: None
         self.deaf: set[Address] = set()
         self.moved: dict[Address, int] = {}
@@ -65,6 +68,9 @@ class Table:
         self.revision += 1
         self.order_changed()
 
+    def _has_ip(self, number: int, ip: str) -> bool:
+        return any(place.interface == self._names.get(number) for place in self.places(ip))
+
     def replace(self, links: Iterable[LinkMessage], addresses: Iterable[AddressMessage]) -> None:
         """Replace the whole table with the result of a dump."""
         for address in list(self._addresses):
@@ -74,6 +80,7 @@ class Table:
             self.order.forget(link.number)
         self._orphans.clear()
         self.anchor_index.clear()
+        self.subnet_routes.clear()
         for link_message in links:
             self.link_there(link_message)
         for address_message in addresses:
@@ -119,9 +126,11 @@ class Table:
             self._record_anchor(news)
         self.put(news.number, news.ip, news.prefix, Assigned(until, label, news.marked, serving))
         self.revision += self.order.add(news)
+        self.subnet_routes.there(news)
 
     def address_gone(self, news: AddressMessage) -> None:
         """Record a deletion; the address stays if it is still present with a different anchor."""
+        self.subnet_routes.gone(news)
         anchors = self.anchors(news.number, news.ip, news.prefix)
         if others := tuple(anchor for anchor in anchors if anchor != news.anchor):
             if news.anchor is None:

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.hooks import linux
 from flip.hooks.command import main
+from flip.kernel import blocking
 from flip.kernel.interface import Address
 from tests.kernel.scripted import FOR_EVER, RUNNING, UP, Entry, Interface, ScriptedKernel, attribute
 from tests.matchers import all_of
@@ -29,7 +30,7 @@ class LinuxTests(SynchronousTestCase):
         self.host = ScriptedKernel()
         self.again: list[Address] = []
         self.patch(linux, "HostSockets", lambda: self.host)
-        self.patch(linux, "answers_for_host", lambda interface: True)
+        self.patch(blocking, "answers_for_host", lambda interface: True)
         self.patch(linux, "announce_again", lambda address, announce: self.again.append(address))
 
     def run_hook(self, event: str, datum: str, config: str = CONFIG) -> tuple[int, str]:
@@ -54,7 +55,7 @@ class LinuxTests(SynchronousTestCase):
             ("192.0.2.1", (2, OWN, 32), Entry(label=b"eth0:flip", scope=254)),
             ("192.0.2.1/24", (2, OWN, 24), Entry()),
             ("2001:db8::1", (2, OWN6, 128), Entry(FOR_EVER, 0, 0x202)),
-            ("2001:db8::1/64", (2, OWN6, 64), Entry(flags=0x2)),
+            ("2001:db8::1/64", (2, OWN6, 64), Entry(flags=0x202)),
         ):
             self.host.addresses.clear()
             for _ in range(2):
@@ -141,4 +142,4 @@ class LinuxTests(SynchronousTestCase):
         self.host.interruptions = 2
         self.run_hook("up", "192.0.2.1")
         asked = [kind for kind, _, _ in self.host.requests]
-        assert_that(asked.count(22), equal_to(3))
+        assert_that(asked.count(22), equal_to(2 + 2))  # before and after the change

@@ -25,7 +25,7 @@ HEADER = struct.Struct("=IHHII")
 UP, RUNNING, LOOPBACK, NO_ARP = 0x1, 0x40, 0x8, 0x80
 NEW_LINK, DELETE_LINK, GET_LINK, SET_LINK = 16, 17, 18, 19
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
-NEW_ROUTE, DELETE_ROUTE, NEW_RULE, DELETE_RULE = 24, 25, 32, 33
+NEW_ROUTE, DELETE_ROUTE, GET_ROUTE, NEW_RULE, DELETE_RULE = 24, 25, 26, 32, 33
 LOCAL_TABLE = 255
 ERROR, DONE, MULTIPART = 2, 3, 2
 LINKS, ADDRESSES4, ADDRESSES6 = 0x1, 0x10, 0x100
@@ -97,6 +97,7 @@ class ScriptedKernel:
     :ivar working: called for each request, when it was carried out.
     :ivar interruptions: how many more listings are marked as interrupted.
     :ivar routed: how the next changes of routes and rules end, as errors.
+    :ivar routes: the payloads that a dump of routes returns.
     :ivar requests: (kind, flags, payload) of everything that was asked for.
     :ivar diagnosed: the connections, which have sockets of their own.
     """
@@ -113,6 +114,7 @@ class ScriptedKernel:
         self.answers: Callable[[bytes], list[bytes]] = lambda datagram: [datagram]
         self.working: Callable[[], None] = lambda: None
         self.routed: deque[int] = deque()
+        self.routes: list[bytes] = []
         self.interruptions = 0
         self.requests: list[tuple[int, int, bytes]] = []
         self.diagnosed = ScriptedDiagnosis()
@@ -266,6 +268,8 @@ class ScriptedKernel:
         if kind == GET_ADDRESS:
             entries = [message(NEW_ADDRESS, self.describe(p), sequence, 2) for p in self.addresses]
             return self._listed(entries, sequence)
+        if kind == GET_ROUTE:
+            return self._listed([message(NEW_ROUTE, r, sequence, 2) for r in self.routes], sequence)
         number, text = self._changed(kind, payload)
         if not (flags & ACK or number):
             return []
@@ -287,7 +291,7 @@ class ScriptedKernel:
             self.links[number] = self.links[number]._replace(promotes=True)
             return 0, ""
         if kind in (NEW_ROUTE, DELETE_ROUTE, NEW_RULE, DELETE_RULE) and payload[4] != LOCAL_TABLE:
-            return self.routed.popleft(), ""
+            return self.routed.popleft() if self.routed else 0, ""
         if kind == DELETE_ROUTE:
             return (0, "") if self.diagnosed.deafened(payload) else (errno.ESRCH, "")
         _, prefix, flags, scope, number = struct.unpack_from("=BBBBI", payload)

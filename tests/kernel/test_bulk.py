@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 
-from hamcrest import assert_that, empty, equal_to
+from hamcrest import assert_that, equal_to
 
 from flip.kernel import plans
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
@@ -28,6 +28,9 @@ class BulkTests(ChangesTestCase):
 
     def test_as_one_by_one(self) -> None:
         """The kernel is asked for the same, but for no answers."""
+        self.host.put((2, bytes((10, 1, 0, 99)), 24))
+        self.bench.turn()
+        own = [*self.kernel.addresses()]
         puts = [AddAddress(one, 5, "flip") for one in self.addresses]
         removals = [RemoveAddress(one) for one in self.addresses]
         for change in (*puts, *removals):
@@ -35,9 +38,9 @@ class BulkTests(ChangesTestCase):
         expected = [(kind, flags & ~ACK, payload) for kind, flags, payload in self.host.requests]
         self.host.requests.clear()
         self.apply(*puts)
-        assert_that([*self.kernel.addresses()], equal_to(self.addresses))
+        assert_that([*self.kernel.addresses()], equal_to(own + self.addresses))
         self.apply(*removals)
-        assert_that(self.kernel.addresses(), empty())
+        assert_that([*self.kernel.addresses()], equal_to(own))
         assert_that(self.host.requests, equal_to(expected))
 
     def test_meanwhile(self) -> None:

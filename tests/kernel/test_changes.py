@@ -20,6 +20,7 @@ from tests.kernel.scripted import (
     FOR_EVER,
     GET_ADDRESS,
     GET_LINK,
+    GET_ROUTE,
     HEADER,
     NEW_ADDRESS,
     SET_LINK,
@@ -45,6 +46,7 @@ class ChangesTestCase(SynchronousTestCase):
         self.bench = Bench()
         self.host = self.bench.host
         self.kernel = self.bench.kernel
+        self.patch(plans, "promotes", lambda interface: True)
         self.successResultOf(self.kernel.start())
         self.host.requests.clear()
         self.addCleanup(self.finish)
@@ -63,8 +65,8 @@ class ChangesTestCase(SynchronousTestCase):
         return self.successResultOf(self.kernel.apply(changes))
 
     def kinds(self) -> list[int]:
-        """The kinds of the requests, in order."""
-        return [kind for kind, _, _ in self.host.requests]
+        """The kinds of the requests, in order, except dumps of routes."""
+        return [kind for kind, _, _ in self.host.requests if kind != GET_ROUTE]
 
     def one_error(self, change: AddAddress | RemoveAddress) -> AddressError:
         """The error of a change that is refused."""
@@ -122,7 +124,7 @@ class PutTests(ChangesTestCase):
         assert_that(entry, equal_to(Entry(3, 0, 0x02 | 0x200, b"", PROTOCOL)))
         self.apply(AddAddress(Address("eth0", "fd00::2", 64), 3))
         entry = self.host.addresses[2, PLACE6[1][:-1] + b"\2", 64]
-        assert_that(entry, equal_to(Entry(3, 3, 0x02, b"", PROTOCOL)))
+        assert_that(entry, equal_to(Entry(3, 3, 0x02 | 0x200, b"", PROTOCOL)))
 
     def test_never_a_source(self) -> None:
         """A /32 is of the host's scope, whoever put it before; it answers while that changes."""
@@ -593,5 +595,7 @@ class UnreliableTests(ChangesTestCase):
     def test_flags(self) -> None:
         """Every change asks for an answer."""
         self.apply(AddAddress(ADDRESS), RemoveAddress(ADDRESS))
-        flags = [flags & (REQUEST | ACK) for _, flags, _ in self.host.requests]
+        flags = [
+            flags & (REQUEST | ACK) for kind, flags, _ in self.host.requests if kind != GET_ROUTE
+        ]
         assert_that(flags, contains_exactly(REQUEST | ACK, REQUEST | ACK))

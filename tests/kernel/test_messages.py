@@ -194,7 +194,7 @@ class LawTests(SynchronousTestCase):
         assert news is not None
         assert_that(
             news._replace(flags=0, scope=0),
-            equal_to((number, *address[1:], 0, valid, whole, True, 0, None)),
+            equal_to((number, *address[1:], 0, valid, whole, True, 0, None, 0)),
         )
 
     @settings(max_examples=examples(300), deadline=None)

@@ -26,6 +26,7 @@ from twisted.internet.task import react
 from twisted.protocols.basic import LineOnlyReceiver
 
 from flip.errors import AddressError
+from flip.kernel.blocking import BlockingRequests
 from flip.kernel.capabilities import missing
 from flip.kernel.interface import (
     AddAddress,
@@ -37,9 +38,12 @@ from flip.kernel.interface import (
     RemoveAddress,
     Renewal,
 )
+from flip.kernel.link_messages import read_new_link
 from flip.kernel.linux import LinuxKernel
 from flip.kernel.route_plan import plan_changes
 from flip.kernel.routing import Route, Rule
+from flip.kernel.rtnetlink import one_link, pack
+from flip.kernel.sockets import HostSockets
 
 NOBODY = 65534
 PR_SET_KEEPCAPS = 8
@@ -73,6 +77,7 @@ class Session(LineOnlyReceiver):
     delimiter = b"\n"
 
     def __init__(self, reactor: Any) -> None:
+        self.reactor = reactor
         self.kernel = LinuxKernel(reactor)
         self.kernel.observe(self)
         self.ended: Deferred[None] = Deferred()
@@ -154,6 +159,52 @@ class Session(LineOnlyReceiver):
     async def do_remove(self, addresses: list[list[Any]]) -> list[str | None]:
         changes = [RemoveAddress(Address(*address)) for address in addresses]
         return texts(await self.kernel.apply(changes))
+
+    async def do_supervise(self) -> None:
+        """Start again with no memory, as the daemon does."""
+        self.kernel.stop()
+        self.kernel, self.renewal = LinuxKernel(self.reactor), None
+        self.kernel.observe(self)
+        self.kernel.supervise_order(lambda: None)
+        await self.kernel.start()
+
+    async def do_misplaced(self) -> list[Address]:
+        await self.kernel.apply([])  # reads the pending notifications
+        return list(self.kernel.misplaced())
+
+    async def do_renew_twice(self, addresses: list[list[Any]], valid: int) -> list[str | None]:
+        """The second renewal reuses the packed messages."""
+        renewal = Renewal(AddAddress(Address(*address), valid) for address in addresses)
+        return texts([*await self.kernel.apply(renewal), *await self.kernel.apply(renewal)])
+
+    async def do_hand_over(self, address: list[Any]) -> list[str | None]:
+        """Remove an address to which a local client is connected."""
+        interface, ip, _ = address
+        family, *_, place = socket.getaddrinfo(f"{ip}%{interface}" if "fe80" in ip else ip, 0)[0]
+        with socket.socket(family) as server, socket.socket(family) as client:
+            server.bind(place)
+            server.listen()
+            client.connect(server.getsockname())
+            return texts(await self.kernel.apply([RemoveAddress(Address(*address), resets=True)]))
+
+    async def do_hook(self, up: bool, address: list[Any]) -> int:
+        """Change an address as ip_up or ip_down does."""
+        change = (
+            AddAddress(Address(*address), marked=False) if up else RemoveAddress(Address(*address))
+        )
+        with BlockingRequests(HostSockets()) as kernel:
+            return kernel.change(
+                change, kernel.listing(one_link(address[0]), read_new_link)[0]
+            ).errno
+
+    async def do_advertise(self, interface: str, prefix: str, flags: int, valid: int) -> None:
+        """Send a router advertisement for a /64."""
+        option = struct.pack("!BBBBIII", 3, 4, 64, flags, valid, valid, 0) + pack(prefix)
+        with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as sock:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_LOOP, 0)
+            everyone = "ff02::1", 0, 0, socket.if_nametoindex(interface)
+            sock.sendto(struct.pack("!BBHBBHII", 134, 0, 0, 64, 0, 0, 0, 0) + option, everyone)
 
     async def do_addresses(self) -> dict[str, Any]:
         now = time.monotonic()
