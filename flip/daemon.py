@@ -27,6 +27,7 @@ from flip.addresses.hooked import HookedAddresses
 from flip.alarms import AlarmCode
 from flip.checks.probes import Probes
 from flip.config import Config
+from flip.config.identity import is_local
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
 from flip.consensus.active_config import ActiveConfig
 from flip.consensus.history import REVISIONS, RevisionHistory
@@ -137,6 +138,7 @@ class Daemon(MultiService):
             hooks=hooks,
             failed=self._fail,
             guard=self._guard,
+            is_local=is_local,
             kernel=lambda: _kernel(reactor),
             echo=_echo(config, reactor),
             prober=self._prober(loaded),

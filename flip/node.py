@@ -78,6 +78,7 @@ class Node(OrderedService):
     :param agreed: the stored consensus state, and the object that applies revisions. Without it,
         the node takes no part in consensus.
     :param ticket: from the previous run, if it ended in a graceful restart.
+    :param is_local: returns whether this host has an IP address.
     :ivar restart: prepares a graceful restart; available once the node has started.
     :ivar shutdown: takes the node out of the cluster; available once the node has started.
     :ivar next_ticket: set after the node has stopped for a restart.
@@ -102,6 +103,7 @@ class Node(OrderedService):
         ciphers: Ciphers = Cipher,
         agreed: tuple[AcceptorStore, Configurable] | None = None,
         ticket: RestartTicket | None = None,
+        is_local: Callable[[str], bool] = lambda ip: False,
     ) -> None:
         super().__init__()
         self.setName("flip")
@@ -119,7 +121,7 @@ class Node(OrderedService):
         self._agreed = agreed
         self._guard = guard
         self._prober = prober
-        self._kernel = kernel
+        self._kernel, self._is_local = kernel, is_local
         self._ticket, self._muted = ticket, ticket.muted if ticket else None
         self.next_ticket: RestartTicket | None = None
         self._previous = config
@@ -330,9 +332,8 @@ class Node(OrderedService):
         leases = LeaseClient(
             config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
         )
-        reconciler = Reconciler(
-            config, reactor, membership, journal, self._dispatcher, self._hooks, leases
-        )
+        acting = self._dispatcher, self._hooks, leases
+        reconciler = Reconciler(config, reactor, membership, journal, *acting, self._is_local)
         self.shutdown = Shutdown(reactor, membership, reconciler)
         view, eligibility = reconciler.cluster_view, reconciler.eligibility
         return NodeParts(

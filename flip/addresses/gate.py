@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.addresses.neighbours import NeighbourCheck
 from flip.addresses.passive_link import PassiveLink
-from flip.addresses.unmanaged import data_of
+from flip.addresses.unmanaged import Named, data_of, listed_as, listings
 from flip.config import Config, System
 from flip.errors import AddressError
 from flip.kernel.interface import (
@@ -27,6 +27,7 @@ from flip.kernel.interface import (
     Link,
     Macvlan,
     can_probe,
+    is_link_local,
     parent_of,
 )
 from flip.log import Logger
@@ -73,12 +74,14 @@ class AnnouncementGate:
         self._muted: tuple[list[Address], list[Address]] = [], []
         self._refusal: str | None = None
         self._stopped = False
+        self._link_local: Mapping[str, list[Named]] = {}
         self.vips: Collection[str] = ()
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; call `look` afterwards."""
         self._peers = [server.ip for id, server in config.servers.items() if id != config.id]
         self.vips = {ip for system in systems.values() for ip, _ in data_of(system)}
+        self._link_local = listings(systems.values(), is_link_local)
 
     def look(self) -> None:
         """Start or stop checking links, after a change of quorum or configuration."""
@@ -120,7 +123,7 @@ class AnnouncementGate:
         except AddressError as error:
             self._report_refusal(str(error))
             return None
-        ips = frozenset(address.ip for address in entirely)
+        ips = frozenset(map(_zoned, entirely))
         deaf = frozenset(name for name, link in self._links.items() if link.deaf)
         return MutedVips(descriptor, ips if len(ips) <= LISTED else None, deaf)
 
@@ -131,7 +134,7 @@ class AnnouncementGate:
             if name in left.deaf:
                 link.deafen()
             for address in self._present(name):
-                if left.contested is None or address.ip in left.contested:
+                if left.contested is None or left.contested & {address.ip, _zoned(address)}:
                     link.contest(address)
         self._mute()
         self._kernel.end_muting(left.descriptor)
@@ -177,6 +180,8 @@ class AnnouncementGate:
         for address in self._kernel.places(ip):
             if parent_of(address.interface, self._kernel.links()) != interface:
                 continue
+            if not self._is_vip(address):
+                continue
             if claimed:
                 link.contest(address)
             else:
@@ -184,7 +189,7 @@ class AnnouncementGate:
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Check a VIP that was added while this node has no quorum."""
-        if address.ip in self.vips and not self._has_quorum() and (link := self._link_of(address)):
+        if self._is_vip(address) and not self._has_quorum() and (link := self._link_of(address)):
             link.hasten((address,))
             self._mute_soon()
 
@@ -204,7 +209,12 @@ class AnnouncementGate:
         links = self._kernel.links()
         names = {name for name in links if interface in (None, parent_of(name, links))}
         there = self._kernel.addresses()
-        return [one for one in there if one.ip in self.vips and one.interface in names]
+        return [one for one in there if one.interface in names and self._is_vip(one)]
+
+    def _is_vip(self, address: Address) -> bool:
+        if address.ip not in self._link_local:
+            return address.ip in self.vips
+        return listed_as(address, self._link_local[address.ip], self._kernel.links()) is not None
 
     def _link_of(self, address: Address) -> PassiveLink | None:
         """Return the checks of an address's link, or None if that link cannot be probed."""
@@ -242,7 +252,7 @@ class AnnouncementGate:
         """Return the addresses to mute entirely, and those whose requests to mute."""
         entirely, requests = [], []
         for name, link in self._links.items():
-            entirely += [address for address in link.contested if address.ip in self.vips]
+            entirely += [address for address in link.contested if self._is_vip(address)]
             requests += self._present(name) if link.deaf else []
         return entirely, requests
 
@@ -276,3 +286,8 @@ class AnnouncementGate:
                 " node instead of a VIP's other owner (needs nf_tables and Linux 5.12): {error}",
                 error=refusal,
             )
+
+
+def _zoned(address: Address) -> str:
+    """Return the IP of an address, with its interface if it is link-local."""
+    return f"{address.ip}%{address.interface}" if is_link_local(address.ip) else address.ip

@@ -6,8 +6,9 @@ addresses fail over at once.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
-from contextlib import AbstractContextManager
+import json
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from errno import ENODEV, ETIME
 
@@ -30,7 +31,7 @@ from flip.addresses.managed import (
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
 from flip.kernel.capabilities import marks
-from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
+from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress, is_copy, is_link_local
 from flip.log import Logger
 from flip.programs.call import HookCall, HookResult, no_executable
 from flip.programs.runner import HookProcesses, Provider
@@ -81,6 +82,7 @@ class AddressProvider:
     :param taken: called with newly acquired data points.
     :param config_of: returns the config of a call, with the detected interface if it names none.
     :ivar ready: whether the kernel is available. Calls are queued until `open`.
+    :ivar cohosts: `flip.reconciler.cohosts.Cohosts.configs`.
     """
 
     def __init__(
@@ -97,6 +99,7 @@ class AddressProvider:
         config_of: Callable[[HookCall], str] = lambda call: call.config,
     ) -> None:
         self.ready = False
+        self.cohosts: Callable[[str, str], Mapping[str, object]] = lambda system, datum: {}
         self._taken = taken
         self._config_of = config_of
         self._clock = clock
@@ -106,6 +109,7 @@ class AddressProvider:
         self._announcer = announcer
         self._ours = set(recorded)
         self._added: set[Address] = set()  # by this run; there is no mark before Linux 5.18
+        self._link_local: dict[Address, Point] = {}  # every one that this run has added
         self._together = together
         self._refusal: str | None = None
         self._jobs: list[_Job] = []
@@ -243,6 +247,7 @@ class AddressProvider:
             puts = job.assignment.puts(valid, *self._lifetimes.bounds(job.point))
             job.changes = [*self._labelled(job), *puts, *self._stale_copies(job)]
             self._ours.add(job.point)
+            self._link_local |= {one: job.point for one in addresses if is_link_local(one.ip)}
             return
         # If this run never held the data point, its clients have already moved elsewhere.
         resets = job.assignment.resets and job.point in self._managed
@@ -286,16 +291,29 @@ class AddressProvider:
         """Return removals for flip's stale copies of a job's addresses that no data point holds.
 
         These remain when an earlier configuration had a different prefix length or interface, or
-        when the interface was renamed while flip was not running.
+        when the interface was renamed while flip was not running. A link-local address on another
+        link is a different VIP, unless this data point was last added there.
         """
-        return [
-            RemoveAddress(place)
+        links, interface = self._kernel.links(), job.assignment.interface
+        copies = [
+            place
             for address in job.assignment.addresses
             for place in self._kernel.places(address.ip)
             if place not in job.assignment.addresses
             and self._managed.owner(place) is None
             and self._is_marked(job, place)
+            and (is_copy(place, interface, links) or self._link_local.get(place) == job.point)
         ]
+        theirs = self._of_cohosts(job.call) if copies else ()
+        return [RemoveAddress(place) for place in copies if place not in theirs]
+
+    def _of_cohosts(self, call: HookCall) -> set[Address]:
+        """Return a call's addresses as the other nodes on this host add them."""
+        found: set[Address] = set()
+        for config in self.cohosts(call.system, call.datum).values():
+            with suppress(HookFailed):  # its interface is not detected
+                found.update(self._assignment(call._replace(config=json.dumps(config))).addresses)
+        return found
 
     def _applied(self, jobs: list[_Job], errors: list[AddressError | None]) -> None:
         now, at = self._clock.seconds(), 0

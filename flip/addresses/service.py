@@ -228,6 +228,8 @@ class AddressService:
         self._cluster = ClusterParts(
             reconciler, links, lease_wait, conflicts, duplicates, report, probes
         )
+        self.provider.cohosts = reconciler.cluster_view.cohosts.configs
+        self._unmanaged.served_by_cohost = reconciler.cluster_view.cohosts.serve
         roster.subscribe(lease_wait.learn)
         roster.subscribe(conflicts.learn)
         reconciler.cluster_view.hinder(lease_wait.obstacle, lease_wait.concerns)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from typing import NamedTuple
@@ -15,7 +15,7 @@ from flip.config import System
 from flip.errors import HookFailed
 from flip.kernel.blocking import listed
 from flip.kernel.capabilities import marks
-from flip.kernel.interface import Address, Assigned, Kernel, Link
+from flip.kernel.interface import Address, Assigned, Kernel, Link, is_copy
 from flip.kernel.unmanaged import complaint, is_strange
 
 SETTLED = 1.0  # seconds before a new address is checked; by then flip has recorded its own
@@ -37,6 +37,8 @@ class UnmanagedAddressCheck:
     :param systems: the systems that use this provider, by name.
     :param trouble: called with a warning about unmanaged addresses, or None when there are none.
     :ivar points: the systems and data points to which those addresses belong.
+    :ivar served_by_cohost: returns whether another node on this host serves a data point. Old
+        kernels do not mark its addresses.
     """
 
     def __init__(
@@ -48,6 +50,7 @@ class UnmanagedAddressCheck:
         trouble: Callable[[str | None], None],
     ) -> None:
         self.points: frozenset[tuple[str, str]] = frozenset()
+        self.served_by_cohost: Callable[[str, str], bool] = lambda system, datum: False
         self._clock = clock
         self._kernel = kernel
         self._managed = keeping
@@ -58,7 +61,7 @@ class UnmanagedAddressCheck:
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the caller must call `look` afterwards."""
-        self._data = {ip: named for system in systems.values() for ip, named in data_of(system)}
+        self._data = listings(systems.values())
         self._suspected = {one for one in self._suspected if one.ip in self._data}
 
     def look(self) -> None:
@@ -94,16 +97,19 @@ class UnmanagedAddressCheck:
         self._call = None
         there = self._kernel.addresses()
         self._suspected &= there.keys()
-        unmanaged = [
-            address
+        unmanaged = {
+            address: named
             for address in sorted(self._suspected)
             if self._managed.owner(address) is None
-            and _is_unmanaged(address, there[address], place_of(self._data[address.ip]))
-        ]
-        named = (self._data[one.ip] for one in unmanaged)
-        self.points = frozenset((system.name, datum) for system, datum, _ in named)
-        identical = {one for one in unmanaged if is_identical(one, self._data[one.ip])}
-        self._trouble(complaint(unmanaged, identical=identical) if unmanaged else None)
+            and (named := _answers_for(address, self._data[address.ip], self._kernel.links()))
+            and _is_unmanaged(address, there[address], place_of(named))
+            and not (
+                is_identical(address, named) and self.served_by_cohost(named[0].name, named[1])
+            )
+        }
+        self.points = frozenset((system.name, datum) for system, datum, _ in unmanaged.values())
+        identical = {one for one, named in unmanaged.items() if is_identical(one, named)}
+        self._trouble(complaint([*unmanaged], identical=identical) if unmanaged else None)
 
 
 def data_of(system: System) -> Iterator[tuple[str, Named]]:
@@ -116,6 +122,34 @@ def data_of(system: System) -> Iterator[tuple[str, Named]]:
             ip = member.partition("/")[0]
             with suppress(ValueError):  # a hook's data point need not be an address
                 yield str(ip_address(ip)) if ":" in ip else ip, (system, datum, member)
+
+
+def listings(
+    systems: Iterable[System], wanted: Callable[[str], object] = bool
+) -> dict[str, list[Named]]:
+    """Return where each `wanted` IP is configured; a link-local one may be on several links."""
+    found: dict[str, list[Named]] = {}
+    for system in systems:
+        for ip, named in data_of(system):
+            if wanted(ip):
+                found.setdefault(ip, []).append(named)
+    return found
+
+
+def listed_as(address: Address, among: Iterable[Named], links: Mapping[str, Link]) -> Named | None:
+    """Return the configured address, among those with the same IP, that a present one is."""
+    for named in among:
+        place = place_of(named)
+        if place is None or is_copy(address, place.address.interface, links):
+            return named
+    return None
+
+
+def _answers_for(
+    address: Address, among: Sequence[Named], links: Mapping[str, Link]
+) -> Named | None:
+    """Like `listed_as`, but Linux may answer for an IPv4 address on any link."""
+    return listed_as(address, among, links) or (among[0] if address.version == 4 else None)
 
 
 def place_of(named: Named) -> AddressLocation | None:
@@ -167,6 +201,8 @@ def strangers_here(system: System) -> list[Address]:
         here = table.places(ip)
         place = place_of(named) if here else None
         for address in here:
+            if _answers_for(address, [named], table.links) is None:
+                continue
             assigned = table.addresses[address]
             unmarked = system.provider is None or not (marks() or _has_label(address, named))
             own = unmarked and place is not None and address == place.address

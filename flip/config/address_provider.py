@@ -244,7 +244,8 @@ def _member(
         yield ValidationIssue(path, message)
     before = first.setdefault(found.packed, path)
     if before is not path:
-        yield ValidationIssue(path, f"{shown(text)} is already listed at {place(before)}")
+        advice = "; use a separate system for each link" if found.is_link_local else ""
+        yield ValidationIssue(path, f"{shown(text)} is already listed at {place(before)}{advice}")
 
 
 def label_fits(interface: str, label: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from flip.config.hosts import host
 from flip.config.values import System
@@ -31,6 +31,27 @@ def slots(system: System) -> Iterator[ResourceSlot]:
         point = system.special.get(datum)
         for member in (datum,) if point is None else point.members:
             yield ResourceSlot(resource_of(member), system.name, datum)
+
+
+def linked_resource(member: str, config: Mapping[str, Any]) -> str:
+    """Like `resource_of`, but an IPv6 link-local address is a different resource on each link.
+
+    The rules that make a node wait must use `resource_of`: hosts may name one link differently.
+    """
+    address = host(member) if member[:2].lower() == "fe" else None
+    local = address is not None and address.is_link_local
+    return resource_of(member) + (f"%{config.get('interface')}" if local else "")
+
+
+def linked_slots(system: System) -> Iterator[ResourceSlot]:
+    """Like `slots`, but with `linked_resource`."""
+    for datum in system.data:
+        point = system.special.get(datum)
+        members, config = (
+            ((datum,), system.config) if point is None else (point.members, point.config)
+        )
+        for member in members:
+            yield ResourceSlot(linked_resource(member, config), system.name, datum)
 
 
 def changed_slots(

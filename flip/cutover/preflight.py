@@ -8,13 +8,13 @@ import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 
-from flip.addresses.unmanaged import data_of
+from flip.addresses.unmanaged import listings
 from flip.allocation.plan import plan
 from flip.config import Config
 from flip.errors import CutoverFailed
 from flip.guard.interface import Point
 from flip.kernel.blocking import listed
-from flip.kernel.interface import Address
+from flip.kernel.interface import Address, Link, is_copy
 from flip.kernel.unmanaged import CUTOVER_INTERFACE
 from flip.log import few
 from flip.programs.hooks import Hook
@@ -43,11 +43,9 @@ class CutoverScope:
         ]
         serving = {id for system in systems for id in cluster.servers_of(system.name)}
         self.hosts = [id for id in cluster.servers if id in serving and id not in without]
+        self._listings = listings(one for one in systems if me in cluster.servers_of(one.name))
         self.vips: Mapping[str, Point] = {
-            ip: (system.name, datum)
-            for system in systems
-            if me in cluster.servers_of(system.name)
-            for ip, (_, datum, _) in data_of(system)
+            ip: (system.name, datum) for ip, [*_, (system, datum, _)] in self._listings.items()
         }
         if unknown := [id for id in without if id not in cluster.servers or id == me]:
             raise CutoverFailed(f"--without {unknown[0]} does not name another server.")
@@ -59,17 +57,27 @@ class CutoverScope:
 
     def present(self) -> list[Address]:
         """Return the VIPs on this host, except the cutover's copies and LVS addresses on `lo`."""
+        table = listed()
         return [
             address
-            for address in listed().addresses
-            if address.ip in self.vips
+            for address in table.addresses
+            if self._point(address, table.links) is not None
             and address.interface != CUTOVER_INTERFACE
             and (address.interface != "lo" or self._interface(address.ip) == "lo")
         ]
 
     def points(self, addresses: Iterable[Address]) -> set[Point]:
         """Return the data points of VIPs."""
-        return {self.vips[address.ip] for address in addresses}
+        links = listed().links
+        return {point for address in addresses if (point := self._point(address, links))}
+
+    def _point(self, address: Address, links: Mapping[str, Link]) -> Point | None:
+        """Return the data point of a VIP; a link-local IP on another link is not that VIP."""
+        for system, datum, _ in reversed(self._listings.get(address.ip, ())):
+            interface = self.cluster.config_on(self.me, system.name, datum).get("interface")
+            if not interface or is_copy(address, interface, links):
+                return system.name, datum
+        return None
 
     def check_absent_servers(self) -> None:
         """Check that no server outside the cutover would acquire the VIPs.

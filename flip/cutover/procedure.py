@@ -215,7 +215,9 @@ class Cutover:
         """Return why a daemon does not serve this host's VIPs yet, or None if it does."""
         if not daemon.is_running():
             raise CutoverFailed(f"{daemon.name} has exited. Check its log.")
-        missing = {one.ip for one in self._addresses} - {one.ip for one in self._scope.present()}
+        present = self._scope.present()
+        missing = {one.ip for one in self._addresses} - {one.ip for one in present}
+        missing |= {datum for _, datum in self._points - self._scope.points(present)}
         absent = f"{daemon.name} has not added {few(sorted(missing))}" if missing else None
         return daemon.awaited(self._points) or absent
 

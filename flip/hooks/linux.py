@@ -22,6 +22,7 @@ from flip.kernel.interface import (
     Address,
     AnnouncementKind,
     RemoveAddress,
+    is_copy,
     room_for_label,
 )
 from flip.kernel.link_messages import LinkMessage, read_new_link
@@ -124,7 +125,8 @@ def _placed(asked: request.Address, link: LinkMessage) -> Address:
 
 
 def _others(address: Address, table: Table) -> list[str]:
-    others = [str(place) for place in table.places(address.ip) if place != address]
+    places = (one for one in table.places(address.ip) if one != address)
+    others = [str(one) for one in places if is_copy(one, address.interface, table.links)]
     if not others:
         return []
     return [f"{address.ip} is also on this host as {', '.join(others)}; leaving that in place"]

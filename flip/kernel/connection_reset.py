@@ -8,7 +8,7 @@ from functools import partial
 
 from flip.kernel.connections import TcpConnection, TcpConnections
 from flip.kernel.exchange import KernelRequests
-from flip.kernel.interface import AddAddress, Address, RemoveAddress, Renewal
+from flip.kernel.interface import AddAddress, Address, RemoveAddress, Renewal, is_link_local
 from flip.kernel.plans import routing
 from flip.kernel.readers import TimeSlicer
 from flip.kernel.route_messages import DESTINATION, INTERFACE, ROUTE_HEADER, TABLE
@@ -54,7 +54,11 @@ class ConnectionResetter:
         leaving = [] if isinstance(changes, Renewal) else self._leaving(changes)
         ips, deadline = [address.ip for address in leaving], self._table.now() + TIME_LIMIT
         handled: set[TcpConnection] = set()  # a connection whose reset fails is listed again
-        while connections := self._connections.to(ips, handled):
+        links = {(one.ip, self._table.links[one.interface].number) for one in leaving}
+        while listed := self._connections.to(ips, handled):
+            connections = [
+                one for one in listed if not _is_bound(one.ip) or (one.ip, one.number) in links
+            ]
             connected = {connection.ip for connection in connections}
             if handled and self._table.now() >= deadline:
                 _log.warn(
@@ -65,8 +69,9 @@ class ConnectionResetter:
                 )
                 return
             await self._stop_receiving([address for address in leaving if address.ip in connected])
-            self._connections.reset(connections)
-            handled.update(connections)
+            if connections:
+                self._connections.reset(connections)
+            handled.update(listed)
             if self._pace is not None:
                 await self._pace.turn()
 
@@ -83,7 +88,7 @@ class ConnectionResetter:
             await self._exchange.carry_out(partial(tuple, some))
 
     def _leaving(self, changes: Sequence[AddAddress | RemoveAddress]) -> list[Address]:
-        """Return the addresses to reset: those present, whose IP leaves this host entirely."""
+        """Return the addresses to reset: those present, whose connections no other one serves."""
         removed = {change.address for change in changes if isinstance(change, RemoveAddress)}
         if not removed:
             return []
@@ -94,8 +99,13 @@ class ConnectionResetter:
             if isinstance(change, RemoveAddress)
             and change.resets
             and change.address in self._table.addresses
-            and change.address.ip not in added
-            and removed.issuperset(self._table.places(change.address.ip))
+            and (
+                _is_bound(change.address.ip)
+                or (
+                    change.address.ip not in added
+                    and removed.issuperset(self._table.places(change.address.ip))
+                )
+            )
         ]
 
     def _stop_receiving_requests(self, address: Address, batch: set[Hashable]) -> list[Request]:
@@ -112,3 +122,8 @@ class ConnectionResetter:
         before, after = routing(address, LAST, self._table, batch)
         ending = new_address(address, number, LAST, None, anchor=anchor)
         return [*before, ending, *after, Request(DELETE_ROUTE, ACK, route)]
+
+
+def _is_bound(ip: str) -> bool:
+    """Return whether the connections to an IP are bound to one interface."""
+    return ":" in ip and is_link_local(ip)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import socket
 import struct
+import sys
 from collections.abc import Callable, Container, Sequence
 from contextlib import closing
 from typing import NamedTuple
@@ -47,6 +48,7 @@ NO_SOCKET = bytes(48)  # an identity with port 0
 # and fails with EOPNOTSUPP before Linux 6.0.
 TIME_WAIT = 3
 OWN_ADDRESS = slice(4, 20)  # within an identity: ports, addresses, interface, cookie
+INTERFACE = slice(36, 40)
 MAPPED = bytes(10) + b"\xff\xff"  # prefix of an IPv4-mapped address on a dual-stack socket
 # States in which a reset notifies the remote end: ESTABLISHED, SYN_RECV, FIN_WAIT1, FIN_WAIT2 and
 # CLOSE_WAIT. Never LISTEN, because the service must keep running.
@@ -72,6 +74,11 @@ class TcpConnection(NamedTuple):
     ip: str
     family: int
     identity: bytes
+
+    @property
+    def number(self) -> int:
+        """The index of the interface to which it is bound, or 0."""
+        return int.from_bytes(self.identity[INTERFACE], sys.byteorder)
 
 
 class TcpConnections:

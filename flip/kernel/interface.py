@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 PROTOCOL = 0xF1
 LONGEST_LABEL = 15  # bytes of "INTERFACE:LABEL" (IFNAMSIZ without the terminating NUL)
 
+_LINK_LOCAL = re.compile(r"fe[89ab][0-9a-f]:|169\.254\.")
 _MACVLAN_NAME = re.compile("flip[0-9a-f]{6}")
 
 
@@ -140,7 +141,7 @@ class RemoveAddress(NamedTuple):
 
     :ivar resets: whether to reset TCP connections to the address first, so that clients reconnect
         to the next owner. Ignored if the IP stays on a different interface or with a different
-        prefix length.
+        prefix length, unless it is IPv6 link-local.
     """
 
     address: Address
@@ -380,6 +381,24 @@ class Kernel(Protocol):
 def is_macvlan(interface: str) -> bool:
     """Return whether a name has the form of `Macvlan.name`."""
     return _MACVLAN_NAME.fullmatch(interface) is not None
+
+
+def is_link_local(ip: str) -> bool:
+    """Return whether an IP is in fe80::/10 or 169.254.0.0/16, and so unique only on its link."""
+    return _LINK_LOCAL.match(ip) is not None
+
+
+def is_copy(address: Address, interface: str, links: Mapping[str, Link]) -> bool:
+    """Return whether an address stands for the same thing as its IP does on `interface`.
+
+    Only a link-local one on a different link does not. A macvlan is on the link of its parent.
+    """
+    if address.interface == interface or not is_link_local(address.ip):
+        return True
+    one, other = links.get(address.interface), links.get(interface)
+    if one is None or other is None:
+        return False
+    return (one.lower or one.number) == (other.lower or other.number)
 
 
 def parent_of(interface: str, links: Mapping[str, Link]) -> str:

@@ -78,8 +78,13 @@ class LinuxKernel:
         self._watch = KernelWatch(reactor, pace, self._table, self._exchange, self._sockets.netlink)
         connections = TcpConnections(self._sockets.diagnosis)
         resetter = ConnectionResetter(self._table, self._exchange, connections, pace)
-        self._deleter = MacvlanDeleter(reactor, self._table.links, lambda: self._sockets.netlink(0))
-        self._macvlans = Macvlans(self._table, self._watch, self._exchange, self._deleter)
+        self._deleter = MacvlanDeleter(
+            reactor,
+            self._table.links,
+            lambda: self._sockets.netlink(0),
+            lambda name: self._macvlans.is_taken(name),
+        )
+        self._macvlans: Macvlans = Macvlans(self._table, self._watch, self._exchange, self._deleter)
         self._settings = SettingsWatch(reactor, self._macvlans)
         self._watch.reconfigured = self._settings.heard
         self._changes = Changes(

@@ -30,9 +30,17 @@ class MacvlanDeleter:
     """Deletes macvlans after a delay, in a thread, one at a time.
 
     :param opened: opens a netlink socket; it is called in that thread.
+    :param taken: returns whether another node on this host has begun to use a macvlan.
     """
 
-    def __init__(self, reactor: Any, links: Mapping[str, Link], opened: Callable[[], Sock]) -> None:
+    def __init__(
+        self,
+        reactor: Any,
+        links: Mapping[str, Link],
+        opened: Callable[[], Sock],
+        taken: Callable[[str], bool] = lambda name: False,
+    ) -> None:
+        self._taken = taken
         self._reactor = reactor
         self._links = links
         self._opened = opened
@@ -60,7 +68,7 @@ class MacvlanDeleter:
             self._call = None
         names, self._due = [*self._deleting, *self._due], {}
         for name in names:
-            _report(self._delete(self._links.get(name)), name)
+            _report(self._delete(self._unused(name)), name)
 
     def _plan(self) -> None:
         if self._due and self._call is None and not self._deleting:
@@ -76,7 +84,7 @@ class MacvlanDeleter:
         del self._due[name]
         self._deleting[name] = []
         pool = self._reactor.getThreadPool()
-        deleted = deferToThreadPool(self._reactor, pool, self._delete, self._links.get(name))
+        deleted = deferToThreadPool(self._reactor, pool, self._delete, self._unused(name))
         deleted.addErrback(lambda failure: failure.getErrorMessage()).addCallback(self._end, name)
 
     def _end(self, error: str | None, name: str) -> None:
@@ -84,6 +92,9 @@ class MacvlanDeleter:
         for ended in self._deleting.pop(name):
             ended.callback(None)
         self._plan()
+
+    def _unused(self, name: str) -> Link | None:
+        return None if self._taken(name) else self._links.get(name)
 
     def _delete(self, link: Link | None) -> str | None:
         """Block until a macvlan is deleted; return the error, if any."""

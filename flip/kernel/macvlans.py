@@ -114,6 +114,12 @@ class Macvlans:
                 self._deleter.schedule(name)
             await self._delete((names & occupied) - used)
 
+    def is_taken(self, name: str) -> bool:
+        """Return whether a macvlan has a VIP of another node on this host."""
+        there = self._table.addresses
+        others = (one for one in there if one.interface == name and one not in self._added)
+        return any(there[one].marked for one in others)
+
     async def remove_leftovers(self) -> None:
         """Delete flip's macvlans that have no address at all, such as those of a killed process."""
         if names := set(filter(is_macvlan, self._table.links)):

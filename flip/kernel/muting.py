@@ -18,7 +18,7 @@ from contextlib import suppress
 
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel import frames
-from flip.kernel.interface import Address, Link, is_macvlan
+from flip.kernel.interface import Address, Link, is_link_local, is_macvlan
 from flip.kernel.rtnetlink import (
     CREATE,
     ERROR,
@@ -44,6 +44,7 @@ NETWORK, TRANSPORT = 1, 2  # the headers that a rule can read
 OUTPUT_INTERFACE, TRANSPORT_PROTOCOL = 5, 16  # NFT_META_*
 VERDICT, FIRST, SECOND = 0, 8, 9  # registers; a long value continues in the following ones
 IPV4, INDEX, INDEX_AND_IPV6 = 7, 20, 20 << 6 | 8  # key types, which only `nft list` reads
+INDEX_AND_IPV4 = INDEX << 6 | IPV4
 AT_ONCE = 1000  # elements per message, because an attribute holds at most 64 kB
 CHAIN = "muted"
 
@@ -136,8 +137,13 @@ def _transaction(
         return NUMBER.pack(links[interface].number)
 
     # Linux answers ARP for an address on every interface, but neighbour discovery only on its own.
+    # A link-local address is a different one on each link.
     def four(addresses: Collection[Address]) -> list[bytes]:
-        return [pack(one.ip) for one in addresses if one.version == 4]
+        return [pack(one.ip) for one in addresses if one.version == 4 and not is_link_local(one.ip)]
+
+    def local(addresses: Collection[Address]) -> list[bytes]:
+        here = (one for one in addresses if one.version == 4 and one.interface in links)
+        return [index(one.interface) + pack(one.ip) for one in here if is_link_local(one.ip)]
 
     def six(addresses: Collection[Address]) -> list[bytes]:
         here = (one for one in addresses if one.version == 6 and one.interface in links)
@@ -148,6 +154,9 @@ def _transaction(
     is_request = _load(NETWORK, 6, 2) + _equals(frames.REQUEST.to_bytes(2, "big"))
     arp.drop("answers", IPV4, sender, four(entirely))
     arp.drop("requests", IPV4, is_request + sender, four(requests))
+    on_link = interface + _load(NETWORK, 14, 4, SECOND)
+    arp.drop("link-answers", INDEX_AND_IPV4, on_link, local(entirely))
+    arp.drop("link-requests", INDEX_AND_IPV4, is_request + on_link, local(requests))
     target = _icmpv6(frames.NEIGHBOUR_ADVERTISEMENT) + interface + _load(TRANSPORT, 8, 16, SECOND)
     source = _icmpv6(frames.NEIGHBOUR_SOLICITATION) + interface + _load(NETWORK, 8, 16, SECOND)
     inet.drop("answers", INDEX_AND_IPV6, target, six(entirely))

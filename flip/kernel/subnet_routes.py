@@ -1,9 +1,9 @@
 """The route to the subnet of an IPv6 VIP, which must never be the host's route.
 
 Linux keeps one route for all addresses of a subnet, and does not count its users. Adding an address
-or changing its lifetime gives that lifetime to the route. Changing or deleting a permanent address
-rewrites or deletes the subnet's first route on the interface, whoever added it, even if the address
-has a metric of its own. Only an address with IFA_F_NOPREFIXROUTE does none of this.
+or changing its lifetime gives that lifetime to the route. Changing or deleting a permanent address,
+and on recent kernels deleting any, rewrites or deletes the subnet's first route on the interface,
+whoever added it and whatever its metric. An address with IFA_F_NOPREFIXROUTE does none of this.
 
 Every VIP therefore has that flag, and gets a route with its own metric and lifetime, which loses to
 all others. It needs none beside a static address, whose route it borrows: while a subnet has an
@@ -191,9 +191,8 @@ class SubnetRoutes:
         if owner is None:
             return Surrounding([], [])
         batch.add((subnet, address.ip))
-        if not owner.static:  # Linux leaves the route alone, but it has the VIP's lifetime
-            return Surrounding([], self._prolonging(subnet, link, owner.metric, batch))
-        after = self._settling(subnet, link, owner.metric, batch)
+        repair = self._settling if owner.static else self._prolonging
+        after = repair(subnet, link, owner.metric, batch)
         # Another address with the flag keeps Linux from cleaning up after this one.
         for host in reversed(range(1 << 128 - subnet.prefix)[-MOST_ROUTES:]):
             ip = spelling(socket.AF_INET6, (subnet.network | host).to_bytes(16, "big"))

@@ -16,6 +16,7 @@ from flip.config import Config
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
+from flip.reconciler.cohosts import Cohosts
 from flip.wire.claims import Phase, differing
 from flip.wire.eligibility import EligibilityState, penalties, standing
 from flip.wire.messages import Record, Status
@@ -70,7 +71,14 @@ class ClusterView:
     :ivar version: increases with every change to a peer or to the configuration.
     """
 
-    def __init__(self, config: Config, roster: Roster, reachable: Mapping[str, bool]) -> None:
+    def __init__(
+        self,
+        config: Config,
+        roster: Roster,
+        reachable: Mapping[str, bool],
+        is_local: Callable[[str], bool] = lambda ip: False,
+    ) -> None:
+        self.cohosts = Cohosts(config, is_local, self.present_claimants)
         self.divided = False
         self.version = 0
         self._roster = roster
@@ -86,6 +94,7 @@ class ClusterView:
         self.version += 1
         self.own_rank = config.config_version, config.digest
         self._config = config
+        self.cohosts.switch(config)
         self._servers = {name: config.servers_of(name) for name in config.systems}
         # A peer's configuration may list a group member as a separate data point.
         self._members = {

@@ -54,6 +54,7 @@ class Reconciler:
     :param runner: runs the hooks of non-exclusive systems; the guard runs the others.
     :param hooks: the `alive` and `down` hooks of each of this node's systems.
     :param grants: the lease client for exclusive systems.
+    :param is_local: returns whether this host has an IP address.
     """
 
     def __init__(
@@ -65,6 +66,7 @@ class Reconciler:
         runner: Runner,
         hooks: Mapping[str, Mapping[str, Hook]],
         grants: LeaseClient,
+        is_local: Callable[[str], bool] = lambda ip: False,
     ) -> None:
         self._config = config
         self._clock = clock
@@ -80,11 +82,10 @@ class Reconciler:
         self._ticket: RestartTicket | None = None
         self._emptied: list[Deferred[None]] = []
         listed = [config.systems[name] for name in hooks]
+        tracker = membership.quorum_tracker
         self.ownership = LocalOwnership()
         self.replacements = replacements = Replacements(config.systems, hooks)
-        self.cluster_view = ClusterView(
-            config, membership.roster, membership.quorum_tracker.reachable
-        )
+        self.cluster_view = ClusterView(config, membership.roster, tracker.reachable, is_local)
         self.eligibility = Eligibility(clock, self._turn, membership, hooks)
         self.readiness = Readiness(
             clock,
@@ -114,7 +115,7 @@ class Reconciler:
         self.cluster_view.hinder(former.obstacle, former.concerns, always=True)
         self.difference = ConfigMismatchAlarm(config, clock, self.cluster_view, journal)
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
-        answered, monitored = membership.quorum_tracker.last_ack, membership.detector.monitors
+        answered, monitored = tracker.last_ack, membership.detector.monitors
         self._reannouncer = Reannouncer(
             self.systems, self.cluster_view, clock, answered, config, monitored
         )

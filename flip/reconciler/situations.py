@@ -13,7 +13,7 @@ from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import SERVING, ClusterView, RivalClaims
 from flip.reconciler.decision import Situation, Step, decide
 from flip.reconciler.placement import SystemPlacement
-from flip.reconciler.resource_table import Holding
+from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 
 
@@ -71,6 +71,26 @@ class Situations:
             situation = self._situation(datum, holding, rivals, permitted, heard)
             step = self._steps[likeness] = decide(situation)
         return step
+
+    def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
+        """Return whether a pending cleanup may run now."""
+        due = holding.cleaning and datum not in self.division.wanted and self.acting
+        return due and not self.ending and not self.left_to_cohost(datum, holding, table)
+
+    def left_to_cohost(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
+        """Return whether a possible leftover may be the VIP of a peer on this host (R4)."""
+        view, name = self.cluster_view, self.system.name
+        if holding.phase not in (None, Phase.UNSURE) or not view.cohosts.of(name):
+            return False
+        claims = view.claims(name, datum)
+        # A node that releases everything cannot wait, so it goes by its own record.
+        patient = not (self.ending and holding.recorded)
+        for id in view.cohosts.sharing(table.down(datum, holding)):
+            unknown = id in claims and claims[id] is None
+            coming = unknown or self.division.owners.get(datum) == id
+            if claims.get(id) in SERVING or (patient and coming):
+                return True
+        return False
 
     def _waits(self, datum: str, holding: Holding) -> bool:
         """Recognize, without summarizing all rivals, an unsure claim that must wait for readiness.

@@ -314,9 +314,12 @@ class SystemReconciler:
 
     def _consider(self, datum: str, holding: Holding, now: Situations) -> None:
         step, runnable = now.step(datum, holding), now.equipped or holding.outdated is not None
+        table = self._resource_table
+        if step is Step.RELEASE and now.left_to_cohost(datum, holding, table):
+            step, holding.cleaning = Step.WITHDRAW, True
         if step in (Step.CLAIM, Step.ASK, Step.TAKE):
             if holding.phase is not Phase.TAKING:
-                self._resource_table.claim(datum, holding, Phase.TAKING)
+                table.claim(datum, holding, Phase.TAKING)
                 holding.taken = self._clock.seconds()
             if step is Step.ASK:
                 self._permit.pursue(datum)
@@ -332,7 +335,7 @@ class SystemReconciler:
             self.mark((datum,))
         elif self._announcing(datum, holding) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.ALIVE)
-        elif runnable and self._cleanable(datum, holding) and holding.retry is None:
+        elif runnable and now.cleanable(datum, holding, table) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.CLEANING)
 
     def _situations(self) -> Situations:
@@ -347,9 +350,6 @@ class SystemReconciler:
         # this node is ready would leave the resource unreachable.
         keeps = holding.adopted or (self.in_touch and datum in self.wanted)
         return self.acting or keeps or holding.error is not None
-
-    def _cleanable(self, datum: str, holding: Holding) -> bool:
-        return holding.cleaning and datum not in self.wanted and self.acting and not self.ending
 
     def _release(self, datum: str, holding: Holding) -> None:
         if holding.phase is not Phase.RELEASING:
@@ -380,7 +380,7 @@ class SystemReconciler:
             holding = holdings.get(datum)
             if holding is None or holding.running is not None or holding.retry is not None:
                 continue
-            event = self._event(datum, holding, now.step(datum, holding))
+            event = self._event(datum, holding, now)
             if event is None:
                 self.mark((datum,))
             elif provided and holding.outdated is None and holding.error is None:
@@ -394,14 +394,15 @@ class SystemReconciler:
             self._attempts.hook_log.idle(more=more)
         self._verifier.go_on()
 
-    def _event(self, datum: str, holding: Holding, step: Step) -> str | None:
+    def _event(self, datum: str, holding: Holding, now: Situations) -> str | None:
         """Return the hook event that is needed now, which may differ from the one queued."""
+        step = now.step(datum, holding)
         if (step is Step.TAKE and holding.phase is Phase.TAKING) or (
             step is Step.REST and self._announcing(datum, holding)
         ):
             return "alive"
         if (step is Step.RELEASE and holding.phase is Phase.RELEASING) or (
-            holding.phase is None and self._cleanable(datum, holding)
+            holding.phase is None and now.cleanable(datum, holding, self._resource_table)
         ):
             return "down"
         return None

@@ -10,7 +10,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.config import Config, System
-from flip.config.resources import exclusive_slots, resource_of, slots
+from flip.config.resources import exclusive_slots, linked_slots, resource_of, slots
 from flip.config.route_syntax import Network
 from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
@@ -179,7 +179,7 @@ def _shared_addresses(config: Config) -> set[tuple[str, str]]:
     systems = [*filter(sets_addresses, config.systems.values())]
     if not any(system.exclusive for system in systems):
         return set()
-    found = [one for system in systems for one in slots(system)]
+    found = [one for system in systems for one in linked_slots(system)]
     counts = Counter(one.resource for one in found)
     return {
         (one.system, one.datum)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from flip.allocation import Move, Plan, moves
 from flip.config import System
-from flip.config.resources import resource_of, slots
+from flip.config.resources import linked_resource, linked_slots
 from flip.exclusive.lease import kept
 from flip.log import few
 from flip.reconciler.acquisitions import outdated
@@ -95,22 +95,23 @@ def _releases(
                     certain = False
                 else:
                     continue
-                members = points[datum].members
+                members, config = points[datum].members, points[datum].config
+                resources = [linked_resource(member, config) for member in members]
                 yield PredictedRelease(
-                    name, datum, members, id, _sequel(id, members, owners), certain
+                    name, datum, members, id, _sequel(id, resources, owners), certain
                 )
 
 
 def _owners_by_resource(change: Proposal, fates: Mapping[str, Fate]) -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
     for name, system in change.final.systems.items():
-        for one in slots(system):
+        for one in linked_slots(system):
             found.setdefault(one.resource, set()).update(fates[name].serving(one.datum))
     return found
 
 
-def _sequel(id: str, members: tuple[str, ...], owners: Callable[[], Mapping[str, set[str]]]) -> str:
-    remaining = [owners()[one] for one in map(resource_of, members) if one in owners()]
+def _sequel(id: str, resources: list[str], owners: Callable[[], Mapping[str, set[str]]]) -> str:
+    remaining = [owners()[one] for one in resources if one in owners()]
     if not remaining:
         return "removed"
     if not all(remaining):
@@ -127,7 +128,7 @@ def _outages(change: Proposal, forecasts: Forecasts, fates: Mapping[str, Fate]) 
     alike: dict[tuple[str, str], dict[str, None]] = {}
     for name, system in change.final.systems.items():
         unserved = fates[name].unserved
-        for resource, _, datum in slots(system) if unserved else ():
+        for resource, _, datum in linked_slots(system) if unserved else ():
             if datum in unserved and (resource in homeless or (resource, name) in served):
                 alike.setdefault((name, unserved[datum]), {})[datum] = None
     for (name, why), data in alike.items():
@@ -142,7 +143,7 @@ def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]
         states = [standing(change.records.get(id), name) for id in staying]
         able = any(state < EligibilityState.FAILING for state in states)
         able = able and not missing_voters(change, system)
-        for resource, _, datum in slots(system):
+        for resource, _, datum in linked_slots(system):
             claims = change.held.get((name, datum), {})
             working = {id for id in staying if datum not in dormant[id]}
             held = any(claims.get(id) is Phase.HELD for id in working)

@@ -79,6 +79,7 @@ class SimulatedNode(Node):
             ciphers=world.ciphers,
             agreed=None if stored is None else (stored, self._reload),
             ticket=machine.ticket,
+            is_local=host.has_address,
         )
         machine.ticket = None
         self._machine = machine

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import struct
 from dataclasses import dataclass
+from functools import cached_property
 from ipaddress import ip_address
 
 from tests.sockets import FakeSocket
@@ -31,17 +32,18 @@ class Conversation:
     state: int = ESTABLISHED
     timer: int = 0
     error: int = 0
+    interface: int = 0
 
     @property
     def family(self) -> int:
         return INET6 if ":" in self.ip or self.mapped else INET
 
-    @property
+    @cached_property
     def identity(self) -> bytes:
         """What names it."""
         packed = ip_address(self.ip).packed
         own = (bytes(10) + b"\xff\xff" + packed) if self.mapped else packed.ljust(16, b"\0")
-        return struct.pack("=HH16s16sIQ", 80, 50_000, own, bytes(16), 0, self.number)
+        return struct.pack("=HH16s16sIQ", 80, 50_000, own, bytes(16), self.interface, self.number)
 
 
 class ScriptedDiagnosis:

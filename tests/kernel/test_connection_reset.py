@@ -42,6 +42,17 @@ class FarewellTests(ChangesTestCase):
         wanted = [NEW_ADDRESS, DELETE_ROUTE, DELETE_ADDRESS, DELETE_ADDRESS]
         assert_that(self.kinds(), equal_to(wanted))
 
+    def test_link_local(self) -> None:
+        """The same IP on another link is a different address, with its own connections."""
+        here, there = (ADDRESS6._replace(ip="fe80::1", interface=one) for one in ("eth0", "eth1"))
+        self.apply(AddAddress(here), AddAddress(there))
+        for number in (2, 3):
+            self.diagnosed.have("fe80::1", interface=number)
+        self.apply(RemoveAddress(here, True))
+        assert_that([one.interface for one in self.diagnosed.there], equal_to([3]))
+        (route,) = (payload for kind, _, payload in self.host.requests if kind == DELETE_ROUTE)
+        assert_that(parse(route[12:])[4], equal_to(struct.pack("=I", 2)))
+
     def test_both_families(self) -> None:
         """One listing covers all addresses; a second confirms that no connection is left."""
         self.diagnosed.have("fd00::1", "10.0.0.2", "10.0.0.1")

@@ -26,7 +26,7 @@ from tests.kernel.scripted import (
     parse,
 )
 from tests.kernel.test_changes import ADDRESS, ChangesTestCase
-from tests.matchers import not_
+from tests.matchers import has_items, not_
 
 VIP, SECOND = Address("eth0", "fd00::10", 64), Address("eth0", "fd00::11", 64)
 OWN, STAND_IN = "fd00::1", "fd00::ffff:ffff:ffff:ffff"
@@ -138,7 +138,7 @@ class SubnetRouteTests(ChangesTestCase):
         for entry in (STATIC, Entry(5, 5)):
             self.host.put(place(VIP.ip), entry)
             self.apply(RemoveAddress(VIP))
-            assert_that(self.sent(), has_item("+shared 500"))
+            assert_that(self.sent(), has_items(f"+{STAND_IN}", "+shared 500"))
 
     def test_stand_in_is_unused(self):
         self.host.put(place(STAND_IN), DYNAMIC)

@@ -17,6 +17,7 @@ ACKNOWLEDGEMENT = HEADER.pack(36, ERROR, 0, 1, 0) + struct.pack("=i", 0) + HEADE
 class DeleterTests(SynchronousTestCase):
     def setUp(self):
         self.deleted, self.queued, self.clock = [], [], Clock()
+        self.taken = set()
         pool = SimpleNamespace(callInThreadWithCallback=lambda *job: self.queued.append(job))
         self.clock.getThreadPool = lambda: pool
         self.clock.callFromThread = lambda function, *args: function(*args)
@@ -26,7 +27,7 @@ class DeleterTests(SynchronousTestCase):
             close=lambda: None,
         )
         links = {name: SimpleNamespace(number=n, lower=1) for name, n in (("a", 7), ("b", 8))}
-        self.deleter = MacvlanDeleter(self.clock, links, lambda: sock)
+        self.deleter = MacvlanDeleter(self.clock, links, lambda: sock, self.taken.__contains__)
         self.deleter.schedule("a")
         self.deleter.schedule("b")
 
@@ -54,6 +55,13 @@ class DeleterTests(SynchronousTestCase):
         self.run_thread()
         self.successResultOf(kept)
         assert_that((self.deleted, self.queued), equal_to(([7], [])))
+
+    def test_taken_by_another_node(self):
+        self.taken.update("ab")
+        self.clock.advance(DELAY)
+        self.run_thread()
+        self.deleter.flush()
+        assert_that(self.deleted, empty())
 
     def test_flush(self):
         self.deleter.flush()

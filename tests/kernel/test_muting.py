@@ -48,6 +48,13 @@ class MutingTests(SynchronousTestCase):
             close_prolonged(other.fileno())
             os.fstat(other.fileno())
 
+    def test_link_local(self):
+        """An IPv4 link-local address is muted only on its own link."""
+        self.muting().replace([on("169.254.0.1")], [])
+        sent, packed = self.sock.send.call_args[0][0], socket.inet_aton("169.254.0.1")
+        self.assertIn(attribute(1, struct.pack("=I", ETH0.number) + packed), sent)
+        self.assertNotIn(attribute(1, packed), sent)
+
     def test_many(self):
         """Thousands of addresses fit in one datagram, and a missing interface is skipped."""
         addresses = [on(f"2001:db8::{n:x}") for n in range(1, 5000)]

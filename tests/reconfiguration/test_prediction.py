@@ -84,6 +84,18 @@ class PlacementTests(PredictionCase):
             assert_that(self.preview(with_system(added, all_unfit="stay"))["refusals"], empty())
             self.as_older("n0", "n1", "n2")
 
+    def test_link_local_on_two_links(self):
+        """These are two resources, so one can be exclusive, and each is removed by itself."""
+        self.running(with_system(addresses(), exclusive=True, data=["fe80::1"]))
+        both = with_servers(self.file, n0={"systems": ["ip", "web"]})
+        systems = both["cluster"]["system"]
+        systems["web"] = systems["ip"] | {"exclusive": False}
+        self.assert_refused(both, "a second system")
+        systems["web"]["config"] = {"interface": "eth1"}
+        self.assertNotIn("a second system", str(self.preview(both)["refusals"]))
+        systems["ip"] = systems["ip"] | {"data": ["fe80::2"]}
+        assert_that(self.releases(both), equal_to([("fe80::1", "n0", "removed")]))
+
     def test_drain(self):
         """A drained node is no target, under whatever name."""
         self.running()

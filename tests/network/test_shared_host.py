@@ -1,0 +1,91 @@
+"""An address that looks like a leftover may belong to another node, or to another link."""
+
+from __future__ import annotations
+
+import shutil
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.demo.scenario import IDS
+from tests.network.addresses import FOUR, STEADY, AddressLan
+from tests.network.host import NODE, HostTestCase
+from tests.network.namespaces import unavailable
+
+
+class OneHost(AddressLan):
+    """All nodes run on the first host, each with an address of its own."""
+
+    def prepare(self):
+        self.host = self.hosts[NODE]
+        for number, id in enumerate(IDS, 11):
+            self.servers[id]["ip"] = f"10.77.0.{number}"
+            self.host.run("ip", "addr", "add", f"10.77.0.{number}/24", "dev", "eth0")
+
+    def command(self, id, path, *options):
+        return self.host.command(*super(AddressLan, self).command(id, path, *options))
+
+    def is_home(self):
+        statuses = [self.status(id) for id in IDS]
+        if not all(status and status["settled"] for status in statuses):
+            return False
+        systems = [one for status in statuses for one in status["systems"].values()]
+        return (
+            all(set(one["wanted"]) == set(one["held"]) for one in systems)
+            and sorted(datum for one in systems for datum in one["held"]) == sorted(self.data)
+            and self.addresses(NODE) == self.data
+        )
+
+
+class SharedHostTests(SynchronousTestCase):
+    skip = unavailable()
+
+    def check_returns(self, cluster):
+        """A killed owner returns with and without its state, and deletes nothing."""
+        returning = IDS[1]
+        with cluster:
+            for keeps_state in (True, False):
+                cluster.kill(returning)
+                cluster.wait(
+                    lambda: len(cluster.status(NODE)["systems"]["ip"]["held"]) == len(FOUR),
+                    20,
+                    "the peer holds all VIPs",
+                )
+                if not keeps_state:
+                    shutil.rmtree(cluster.root / returning / "state")
+                cluster.start(returning)
+                cluster.await_all()
+            cluster.told()
+            assert_that([event for event in cluster.events() if not event.there], empty())
+
+    def test_provider(self):
+        self.check_returns(OneHost(FOUR, system={"failback": "manual"}, **STEADY))
+
+    def test_hooks(self):
+        hooks = {"alive": "ip_up", "down": "ip_down", "failback": "manual"}
+        cluster = OneHost(FOUR, system=hooks, **STEADY)
+        del cluster.system["provider"]
+        self.check_returns(cluster)
+
+
+class TwoLinkTests(HostTestCase):
+    def test_link_local(self):
+        """Each link keeps its address while a second system acquires and releases the same IP."""
+        self.ip("link add eth1 up type veth peer name other")
+        self.ip("link set other up")
+        ips = ["169.254.0.1", "fe80::1"]
+        systems = self.cluster.configuration["cluster"]["system"]
+        systems["two"] = self.cluster.system | {"data": ips, "config": {"interface": "eth1"}}
+        self.cluster.servers[NODE]["systems"].append("two")
+
+        def on_eth1():
+            return sorted({one.partition("/")[0] for one in self.host.addresses("eth1")} & {*ips})
+
+        self.start(ips)
+        self.eventually(on_eth1, ips)
+        self.cluster.nodes[NODE].close()
+        self.cluster.servers[NODE]["systems"].remove("two")
+        self.start(ips)
+        self.eventually(on_eth1, [])
+        assert_that(set(ips) - set(self.addresses()), empty())
+        assert_that(self.cluster.texts(NODE, "address-removed"), equal_to([]))
