@@ -11,11 +11,10 @@ import socket
 import struct
 from collections.abc import Mapping
 
-from flip.kernel.connection_reset import DESTINATION, ROUTE_HEADER
 from flip.kernel.frames import ETHERTYPE_IPV6, ICMPV6
 from flip.kernel.interface import Macvlan
 from flip.kernel.link_messages import MASTER, MTU
-from flip.kernel.routes import INTERFACE, METRIC, TABLE, UNICAST
+from flip.kernel.route_messages import DESTINATION, INTERFACE, METRIC, ROUTE_HEADER, TABLE, UNICAST
 from flip.kernel.routing import MAIN
 from flip.kernel.rtnetlink import (
     ACK,
