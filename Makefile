@@ -11,6 +11,8 @@ LOWEST := $(VENV)/lowest
 LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
 	tests.config tests.cli
 HOSTS_TESTS ?= tests.hosts.scenarios
+# A command that runs its arguments in a virtual machine with the kernel to test.
+KERNEL_WRAPPER ?=
 COUNT ?= 10000
 RUNS ?= 4
 FUZZ_SECONDS ?= 600
@@ -18,6 +20,7 @@ PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb test-deb test-hosts test-cutover
+.PHONY: test-kernel
 .PHONY: schedules fuzz quiet models lint types format bench failover clean
 
 help:            ## what there is to make
@@ -54,6 +57,10 @@ test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt
 
 test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 5 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios
+
+test-kernel: $(STAMP)  ## a bond, a VLAN and a VRF, on this kernel or through KERNEL_WRAPPER (root)
+	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # a virtual machine may be slow
+	$(KERNEL_WRAPPER) env PYTHONPATH=$(CURDIR) $(BIN)/trial tests.drivers.scenarios
 
 schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts and penalties
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)

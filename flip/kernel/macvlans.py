@@ -128,12 +128,15 @@ class Macvlans:
     async def reconcile(self) -> None:
         """Restore the settings of all macvlans and parents; a failure becomes an `obstacle`."""
         read, refused = cache(sysctl), {}
+        used = {one.interface for one in self._added}
         for macvlan, number in list(self._configured.items()):
             link = self._table.links.get(macvlan.name)
             if link is None or link.number != number:
                 if self._configured.get(macvlan) == number:
                     del self._configured[macvlan]
                 continue
+            if link.name not in used:
+                continue  # it is about to be deleted, or a peer on this host has taken it over
             try:
                 await self._adjust(macvlan, link, read)
             except AddressError as error:

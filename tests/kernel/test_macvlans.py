@@ -90,6 +90,14 @@ class MacvlanTests(SynchronousTestCase):
         self.kernel.stop()
         assert_that(self.deleted, has_length(1))
 
+    def test_left_alone_after_release(self):
+        """A peer on the same host may need different settings."""
+        self.apply(RemoveAddress(FOUR))
+        self.settings += f" {STRICT}"
+        self.report(NUMBER)
+        self.elapse(DELAY / 2)
+        assert_that(self.requests, empty())
+
     def test_idle(self):
         self.elapse(10)
         assert_that(self.requests, empty())
@@ -137,6 +145,15 @@ class MacvlanTests(SynchronousTestCase):
         assert_that(self.obstacle(), contains_string("cannot set rp_filter on macvlan"))
         self.result = 0
         self.elapse(2 * LONGEST)
+        assert_that(self.obstacle(), none())
+
+    def test_ipv6_disabled_repeatedly(self):
+        """Replacing the macvlan does not help then, so the setting is named for a while."""
+        self.settings += f" 6.{MACVLAN.name}.disable_ipv6=1"
+        for expected in (none(), contains_string(f"{MACVLAN.name}.disable_ipv6")):
+            self.put(SIX)
+            assert_that(self.obstacle(), expected)
+        self.elapse(macvlans.REMEMBERED + 1)
         assert_that(self.obstacle(), none())
 
     def test_standby_is_told(self):
