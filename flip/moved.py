@@ -267,6 +267,7 @@ MOVED = {
 # Released path of a class, function or class member: its current name, or its path if it is
 # in a different module.
 RENAMED = {
+    "flip.addresses.lifetimes.LATENESS": "flip.config.kernel_expiry.LATENESS",
     "flip.addresses.links.EligibilityReporter": "flip.adapters.eligibility.EligibilityReporter",
     "flip.addresses.service.UNREACHED": "flip.adapters.eligibility.UNREACHED",
     "flip.checks.health.FAILS": "flip.adapters.eligibility.FAILS",

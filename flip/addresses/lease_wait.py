@@ -10,9 +10,9 @@ from collections.abc import Callable, Mapping
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from flip.addresses.lifetimes import LATENESS
 from flip.config import Config, System
 from flip.config.address_settings import sweep
+from flip.config.kernel_expiry import lateness
 from flip.membership.roster import Change, Roster, State
 from flip.process.memories import Memory
 
@@ -51,7 +51,7 @@ class LeaseWait:
         for name, system in systems.items():
             addressing = system.addressing
             if addressing is not None and addressing.wait_for_lease:
-                self._waits[name] = addressing.kernel_lease + LATENESS
+                self._waits[name] = addressing.kernel_lease + lateness(addressing.kernel_lease)
         self._servers = {name: frozenset(config.servers_of(name)) for name in self._waits}
         self._down = {id: since for id, since in self._down.items() if id in self._roster}
         self.stop()

@@ -13,14 +13,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 
 from flip.config import System
-from flip.config.address_settings import KERNEL_DELAY, sweep
+from flip.config.address_settings import sweep
+from flip.config.kernel_expiry import lateness
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 
-# How late the kernel may expire an address. It checks no sooner than 1 s after its previous check
-# (ADDRCONF_TIMER_FUZZ_MAX), rounded up to a convenient jiffy, and any other address that is added
-# or expires triggers a check. 0.1 s is reserved for sending the request (`AddAddress.by`).
-LATENESS = KERNEL_DELAY / 1000
 LEAD = 0.05  # seconds by which a timer fires early, so as not to miss a whole-second boundary
 SHORTEST = 1  # second; 0 would be invalid
 RENEWALS = 3  # per kernel lease
@@ -58,8 +55,8 @@ class Lifetimes:
         self._pauses = {name: lease / RENEWALS for name, lease in self._leases.items()}
         for name, system in systems.items():
             if system.exclusive:
-                self._pauses[name] = (system.lease - LATENESS) / GRANTED
-        self._exclusive = {name for name, system in systems.items() if system.exclusive}
+                self._pauses[name] = (system.lease - lateness(system.lease)) / GRANTED
+        self._exclusive = {name: one.lease for name, one in systems.items() if one.exclusive}
         self.anchors = {
             name: self.anchors.get(name) or str(ANCHORS[self._rng.randrange(ANCHORS.num_addresses)])
             for name, system in systems.items()
@@ -67,7 +64,7 @@ class Lifetimes:
         }
 
     def arm(self, system: str, data: Iterable[str], deadline: float) -> None:
-        """Set the release deadline of data points; `LATENESS` later a peer may be granted them."""
+        """Set the release deadline of data points; a margin later a peer may be granted them."""
         self._deadlines[system].update(dict.fromkeys(data, deadline))
         self._distinct.pop(system, None)
 
@@ -140,7 +137,8 @@ class Lifetimes:
                 if left > 0
                 else "address: no valid lease"
             )
-        return math.floor(left)
+        # After a change to a shorter lease, grants outlast the lifetimes that its margin covers.
+        return math.floor(min(left, self._exclusive[point[0]]))
 
     def by(self, point: Point) -> float | None:
         """Return the time by which a data point's addresses must expire, or None if unbounded."""

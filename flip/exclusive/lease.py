@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import msgspec
 
 from flip.config import System
-from flip.config.address_settings import KERNEL_DELAY
+from flip.config.kernel_expiry import lateness
 from flip.guard.interface import RESOLUTION
 from flip.wire.messages import ClaimNumber, Datum
 
@@ -60,7 +60,7 @@ class LeaseTerms:
     def of(cls, system: System) -> LeaseTerms:
         """Derive the terms from a system's configuration."""
         if system.provider is not None:
-            return cls(system.voters, system.lease, KERNEL_DELAY / 1000)
+            return cls(system.voters, system.lease, lateness(system.lease))
         return cls(system.voters, system.lease, system.hook_timeout + RESOLUTION)
 
     @property

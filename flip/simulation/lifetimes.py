@@ -2,8 +2,8 @@
 
 The rules follow `check_lifetime` in net/ipv4/devinet.c and `addrconf_verify_rtnl` in
 net/ipv6/addrconf.c, each of which has its own work queue, and they match measurements. An address
-expires up to `EARLY` before its deadline and usually at most `ROUNDING` after it. The delay can
-reach `PAUSE` if another address was added or expired shortly before.
+expires up to `EARLY` before its deadline. A check can be postponed by `ROUNDING`, or by `PAUSE`
+after the previous one, and then to the next step of the timer wheel.
 """
 
 from __future__ import annotations
@@ -13,30 +13,43 @@ import random
 from collections.abc import Callable
 from functools import partial
 
+from flip.config.kernel_expiry import PAUSE, PERIOD, ROUNDING, granularity, scan_delay
 from flip.kernel.interface import Address
 from flip.simulation.clock import Agenda, Clock
 from flip.simulation.distributions import Uniform
 
 EARLY = 0.02  # seconds, ADDRCONF_TIMER_FUZZ_MINUS
-ROUNDING = 0.25  # maximum seconds by which a check is rounded up, ADDRCONF_TIMER_FUZZ
-PAUSE = 1.0  # minimum seconds between scheduled checks, ADDRCONF_TIMER_FUZZ_MAX
 QUEUED = Uniform(0.0, 0.005)  # seconds until the work queue runs
-LATEST = PAUSE + QUEUED.longest  # maximum seconds that an address outlives its lifetime
+
+
+def longest_delay(lifetime: float) -> float:
+    """Return the maximum seconds that an address outlives a lifetime of this length."""
+    return scan_delay(lifetime) + QUEUED.longest
+
+
+LATEST = longest_delay(1)  # for short lifetimes
 
 
 class SimulatedLifetimes:
     """The address lifetimes for one IP version on one machine.
 
     :param end: removes an expired address.
+    :param hz: the kernel's tick rate.
     """
 
     def __init__(
-        self, agenda: Agenda, clock: Clock, rng: random.Random, end: Callable[[Address], object]
+        self,
+        agenda: Agenda,
+        clock: Clock,
+        rng: random.Random,
+        end: Callable[[Address], object],
+        hz: int = 250,
     ) -> None:
         self._agenda = agenda
         self._clock = clock
         self._rng = rng
         self._end = end
+        self._hz = hz
         self._ends: dict[Address, float] = {}  # expiry times on the machine's clock
         self._phase = rng.random()  # offset of the kernel's second boundaries
         self._check_at = math.inf
@@ -76,7 +89,9 @@ class SimulatedLifetimes:
                 del self._ends[address]
                 self._end(address)
         if self._ends and self._check_at == math.inf:
-            self._plan(max(self._rounded(min(self._ends.values())), now + PAUSE))
+            due = max(self._rounded(min(*self._ends.values(), now + PERIOD)), now + PAUSE)
+            step = granularity(due - now, self._hz)
+            self._plan(math.ceil((due - self._phase) / step) * step + self._phase)
         return True
 
     def _rounded(self, end: float) -> float:

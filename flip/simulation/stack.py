@@ -8,6 +8,7 @@ import random
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple, Protocol
 
+from flip.config.kernel_expiry import TICK_RATES
 from flip.errors import AddressError
 from flip.kernel.interface import (
     AddAddress,
@@ -52,7 +53,8 @@ class Stack:
     """The links and addresses in one machine's kernel.
 
     :param interfaces: the names of the network interfaces, all initially up.
-    :param number: distinguishes this machine's MAC addresses from those of other machines.
+    :param number: distinguishes this machine's MAC addresses from those of other machines,
+        and selects its kernel's tick rate.
     :ivar refuses: returns whether a change should fail.
     :ivar muted: the addresses for which the kernel does not answer probes.
     :ivar prolonged: more such addresses, which outlast a run, by descriptor.
@@ -84,8 +86,9 @@ class Stack:
         self._entries: dict[Address, _Entry] = {}
         self._watchers: list[Watcher] = []
         self._own: set[Address] = set()  # see `configure`
+        hz = TICK_RATES[number % len(TICK_RATES)]
         self._lifetimes = {
-            version: SimulatedLifetimes(agenda, clock, rng, self._lapse) for version in (4, 6)
+            version: SimulatedLifetimes(agenda, clock, rng, self._lapse, hz) for version in (4, 6)
         }
         for name in interfaces:
             self.plug_in(name)

@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 
 from flip.addresses.guard import KernelGuard
-from flip.addresses.lifetimes import LATENESS, Lifetimes
+from flip.addresses.lifetimes import Lifetimes
+from flip.config.kernel_expiry import LATENESS
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Deadline
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
@@ -326,6 +327,12 @@ class ExclusiveTests(ProviderCase):
         granted = 500.0 + left + LATENESS
         assert_that(500.0 + way + valid + late <= granted + 1e-9, equal_to(True))
         assert_that(lifetimes.by(A), equal_to(500.0 + left))
+
+    def test_lifetime_is_at_most_the_lease(self) -> None:
+        """Grants from before a change to a shorter lease would need a larger margin."""
+        lifetimes = Lifetimes({one.name: one for one in self.systems}, random.Random(0))
+        lifetimes.arm(A[0], A[1:], 560.0)
+        assert_that(lifetimes.valid(A, 500.0), equal_to(self.systems[0].lease))
 
 
 class SharedTests(ProviderCase):

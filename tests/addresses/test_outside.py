@@ -31,7 +31,7 @@ from tests.configuration import config
 from tests.kernel.fake import ETH0, FakeKernel, on
 from tests.reconciler.bed import Others, StandIn, roster_of
 
-LATENESS = 1.1
+LATENESS = 1.2
 
 
 class LinksTests(SynchronousTestCase):

@@ -21,7 +21,7 @@ from tests.network.namespaces import Host, unavailable
 from tests.required import require
 
 LEASE = 2.0  # seconds, the shortest
-LATE = 1.1  # seconds by which a kernel may be late
+LATE = 1.2  # seconds by which a kernel may be late
 
 
 class AddressTestCase(SynchronousTestCase):

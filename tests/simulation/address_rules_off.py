@@ -139,7 +139,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "AE-late": Rule(
         "An exclusive address expires in time even if the kernel is late.",
-        [(lease, "KERNEL_DELAY", 0)],
+        [(lease, "lateness", lambda lifetime: 0.0)],
         _exclusive,
     ),
     "AE-renew": Rule(

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.config.kernel_expiry import granularity, lateness
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress
 from flip.simulation.clock import Agenda, Clock
@@ -23,10 +24,10 @@ SIX = Address("eth0", "fd00::1", 128)
 class Bench:
     """A stack, its time, and everything that it tells."""
 
-    def __init__(self, seed: int = 1) -> None:
+    def __init__(self, seed: int = 1, number: int = 7) -> None:
         self.agenda = Agenda()
         self.clock = Clock(self.agenda)
-        self.stack = Stack(self.agenda, self.clock, random.Random(seed), ("eth0", "lo"), 7)
+        self.stack = Stack(self.agenda, self.clock, random.Random(seed), ("eth0", "lo"), number)
         self.told: list[tuple[float, str, object]] = []
         self.stack.watch(self)
 
@@ -150,7 +151,7 @@ class LifetimeTests(SynchronousTestCase):
 
     @given(st.integers(0, 200), st.integers(1, 6), st.floats(0, 3))
     def test_alone(self, seed: int, valid: int, when: float) -> None:
-        """A lifetime ends a little early or a quarter of a second late, IPv6's as well."""
+        """A lifetime ends a little early or late by the rounding and one step, also for IPv6."""
         bench = Bench(seed)
         bench.run_for(when)
         bench.put(ONE, valid)
@@ -158,8 +159,9 @@ class LifetimeTests(SynchronousTestCase):
         bench.run_for(10)
         for address in (ONE, SIX):
             (gone,) = bench.gone(address)
-            middle = when + valid + (ROUNDING - EARLY) / 2
-            slack = (ROUNDING + EARLY) / 2 + 2 * QUEUED.longest
+            late = ROUNDING + granularity(valid + ROUNDING, 1000)
+            middle = when + valid + (late - EARLY) / 2
+            slack = (late + EARLY) / 2 + 2 * QUEUED.longest
             # A look, as one is taken when an address is put, is never followed by another at once.
             assert_that(gone, close_to(middle, slack if valid > 1 else slack + LATEST))
 
@@ -192,6 +194,21 @@ class LifetimeTests(SynchronousTestCase):
             last = bench.gone(address)[-1]
             assert_that(end - EARLY - last, less_than(1e-6))
             assert_that(last - end - LATEST - EARLY, less_than(1e-6))
+
+    def test_long_lifetimes_end_within_the_bound(self) -> None:
+        """At some tick rate, each of these also comes within a second of the bound."""
+        for valid in (14, 20, 60, 110, 1000):
+            late = []
+            for seed in range(400):
+                bench = Bench(seed, number=seed)
+                bench.run_for(seed / 7)
+                bench.put(ONE, valid)
+                if valid > 120:  # another address triggers a scan
+                    bench.run_for(valid - 115)
+                    bench.put(TWO)
+                bench.run_for(200)
+                late.append(bench.gone(ONE)[0] - seed / 7 - valid)
+            assert_that(max(late), close_to(lateness(valid) - 0.5, 0.5))
 
     def test_renewed(self) -> None:
         """Put again it has all its time before it; without end it stays."""

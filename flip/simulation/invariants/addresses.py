@@ -10,7 +10,7 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.kernel_leases import holds
 from flip.simulation.invariants.kernel_leases import lease_of as lease_of
 from flip.simulation.invariants.truth import GroundTruth
-from flip.simulation.lifetimes import LATEST
+from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
 from flip.simulation.world import World
@@ -75,7 +75,7 @@ class LeaseExpiry(Invariant):
                     end = max(end, self.truth.restarts.deadline(machine))
                 ending[end].add(point)
             for end in sorted(ending.keys() - {math.inf}):
-                self._await(machine, ending[end], since, end + LATEST + SLACK)
+                self._await(machine, ending[end], since, end + longest_delay(end - since) + SLACK)
 
     def _await(self, machine: Machine, points: set[Point], since: float, due: float) -> None:
         verify = partial(self._verify, machine, points, since, due)

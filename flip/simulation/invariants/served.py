@@ -14,7 +14,7 @@ from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.queues import queueing
 from flip.simulation.invariants.truth import PACE, GroundTruth
-from flip.simulation.lifetimes import LATEST
+from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
 from flip.simulation.world import World
@@ -240,7 +240,7 @@ class Served(Invariant):
         if system.exclusive:
             lease = kept(system.lease)
         elif addressing is not None and addressing.wait_for_lease:
-            lease = addressing.kernel_lease + LATEST
+            lease = addressing.kernel_lease + longest_delay(addressing.kernel_lease)
         # A resource that disappears without notification is detected by the next `verify`.
         detection = system.check_interval if system.verify is not None else 0.0
         return self.truth.settling + lease + detection + queueing(system, side)

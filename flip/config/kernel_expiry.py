@@ -1,0 +1,46 @@
+"""Bounds how long an address can outlive its valid lifetime. Times are in seconds.
+
+Linux removes expired addresses in a scan. Each scan schedules the next one for the earliest expiry,
+and the kernel's timer wheel rounds that up, more coarsely for a longer delay.
+docs/internals/leases.md has the derivation.
+"""
+
+from __future__ import annotations
+
+import math
+
+TICK_RATES = (100, 250, 300, 1000)  # the choices of CONFIG_HZ
+ROUNDING = 0.25  # maximum by which a scan is postponed to a whole second, ADDRCONF_TIMER_FUZZ
+PAUSE = 1.0  # minimum between scheduled scans, ADDRCONF_TIMER_FUZZ_MAX
+PERIOD = 120.0  # maximum between scheduled scans, before rounding, ADDR_CHECK_FREQUENCY
+LATENCY = 0.12  # 0.1 to send the request (`AddAddress.by`), and the rest for the work queue
+SLOTS = 63  # a level of the timer wheel takes delays of fewer than this many of its steps
+COARSER = 8  # ratio between the steps of two adjacent levels
+
+
+def granularity(delay: float, hz: int) -> float:
+    """Return the step to which the timer wheel rounds up a timer that is due in `delay`."""
+    step = 1
+    while delay * hz >= SLOTS * step:
+        step *= COARSER
+    return step / hz
+
+
+def scan_delay(lifetime: float) -> float:
+    """Return how long after the end of a lifetime the scan can be due, at any tick rate.
+
+    The previous scan was either just before the end, or as early as the start of the lifetime.
+    """
+    longest = min(math.floor(lifetime), PERIOD + 1) + ROUNDING + LATENCY
+    return max(
+        max(PAUSE + granularity(PAUSE, hz), ROUNDING + granularity(longest, hz))
+        for hz in TICK_RATES
+    )
+
+
+def lateness(lifetime: float) -> float:
+    """Return how long an address can outlive a lifetime of at most this length, in tenths."""
+    return math.ceil(round((scan_delay(lifetime) + LATENCY) * 10, 6)) / 10
+
+
+LATENESS = lateness(1)  # the least, which holds for short lifetimes
