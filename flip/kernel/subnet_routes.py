@@ -23,7 +23,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
 
-from flip.kernel.interface import Address, Link
+from flip.kernel.interface import Address, Link, is_macvlan
 from flip.kernel.route_messages import (
     DESTINATION,
     EXPIRES,
@@ -206,7 +206,7 @@ class SubnetRoutes:
     ) -> list[Request]:
         """Give a route that a static address made permanent the lifetime of its other owners."""
         until = self._needed_until(subnet, metric, batch)
-        if until == math.inf:
+        if until == math.inf or is_macvlan(link.name):  # a macvlan keeps its route to fe80::/64
             return []
         flags = route_flags(subnet, link.name, metric)
         if flags is None or flags & (ADVERTISED | EXPIRING):  # the next advertisement renews it

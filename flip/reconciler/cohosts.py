@@ -60,9 +60,12 @@ class Cohosts:
         return {id: self._config.config_on(id, system, datum) for id in self.of(system)}
 
     def sharing(self, down: HookCall) -> list[str]:
-        """Return the cohosts whose VIP a call would remove."""
+        """Return the cohosts that add every address which a call would remove."""
         configs = self.configs(down.system, down.datum)
-        own = _place(json.loads(down.config)) if configs else None
+        point = self._config.systems[down.system].special.get(down.datum) if configs else None
+        if not configs or not set(down.members) <= set(point.members if point else (down.datum,)):
+            return []
+        own = _place(json.loads(down.config))
         return [id for id, config in configs.items() if _place(config) == own]
 
 

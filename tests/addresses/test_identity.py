@@ -58,6 +58,17 @@ class CopyTests(ProviderCase):
         assert_that(self.kernel.places("10.0.0.1"), contains_exactly(theirs))
 
 
+class LinkTests(ProviderCase):
+    def test_route_is_restored(self):
+        """With keep_addr_on_down, an IPv6 VIP returns without the route to its subnet."""
+        self.run_call("alive", "fd00::1/64")
+        self.kernel.news()
+        self.repair.link_changed("eth0", ETH0)
+        assert_that(
+            [one.address for one in self.kernel.news()], contains_exactly(on("fd00::1", 64))
+        )
+
+
 class ObserverTests(SynchronousTestCase):
     """The host has fe80::1 on two links."""
 

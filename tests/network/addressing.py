@@ -229,6 +229,9 @@ class Session(LineOnlyReceiver):
     async def do_probe(self, address: list[Any]) -> str | None:
         return await self.kernel.probe(Address(*address))
 
+    async def do_mute(self, entirely: list[list[Any]], requests: list[list[Any]]) -> None:
+        self.kernel.mute(*([Address(*one) for one in some] for some in (entirely, requests)))
+
     async def do_stand_still(self, seconds: float) -> None:
         time.sleep(seconds)
 

@@ -11,6 +11,8 @@ from flip.demo.scenario import IDS
 from tests.network.addresses import FOUR, STEADY, AddressLan
 from tests.network.host import NODE, HostTestCase
 from tests.network.namespaces import unavailable
+from tests.network.test_addresses import LayerTestCase
+from tests.waiting import wait_until
 
 
 class OneHost(AddressLan):
@@ -85,7 +87,21 @@ class TwoLinkTests(HostTestCase):
         self.eventually(on_eth1, ips)
         self.cluster.nodes[NODE].close()
         self.cluster.servers[NODE]["systems"].remove("two")
+        del systems["two"]
         self.start(ips)
         self.eventually(on_eth1, [])
         assert_that(set(ips) - set(self.addresses()), empty())
         assert_that(self.cluster.texts(NODE, "address-removed"), equal_to([]))
+
+
+class MutingTests(LayerTestCase):
+    def test_link_local(self):
+        """Muting an IPv4 link-local address on one link leaves it answering on the other."""
+        self.one.run("ip", "link", "add", "eth1", "up", "type", "veth", "peer", "name", "other")
+        owner, client = self.agent(), self.agent(self.two)
+        here, there = (["eth0", "169.254.0.1", 32], ["eth1", "169.254.0.1", 32])
+        owner.ask("put", [here, there])
+        owner.ask("mute", [there], [there])
+        wait_until(lambda: client.ask("probe", here), "the address answers")
+        owner.ask("mute", [here], [])
+        assert_that(client.ask("probe", here), equal_to(None))
