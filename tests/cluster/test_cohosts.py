@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import product
 
-from hamcrest import assert_that, empty, has_item
+from hamcrest import assert_that, empty, equal_to, has_item
 
 from flip.simulation.host import SimulatedHost
 from tests.cluster.case import ALL_ACTIVE, FLIP1_DOWN, ONE, TWO, ClusterTestCase, system
@@ -56,9 +56,21 @@ class CohostTests(ClusterTestCase):
         (vip,) = world["flip1"].held()
         assert_that([one for one in self.downs(world, "flip") if one == vip], empty())
         world["flip"].running_node.parts.reconciler.failback.drain()
-        world["flip1"].stop()
+        world["flip1"].leave()
         world.run(3)
         assert_that(self.downs(world, "flip"), has_item(vip))
+
+    def test_stop_before_the_peer_is_heard(self):
+        """A node cannot wait then, and releases what its own record names."""
+        world = self.started(system())
+        world.run(1)
+        for id in ("flip", "flip1", "flip2"):
+            world[id].kill()
+        world["flip1"].start()
+        world.run(0.1)
+        world["flip1"].leave()
+        world.run(3)
+        assert_that(self.downs(world, "flip1"), equal_to([TWO]))
 
     def test_own_resources(self):
         """A different interface, or a hook that flip does not know, is cleaned up as anywhere."""

@@ -290,7 +290,7 @@ class IpHooksTests(SynchronousTestCase):
         self.one.run("ip", "link", "set", "eth0", "down")
         down = self.hook(self.one, "up", ADDRESS)
         assert_that(down.returncode, equal_to(1))
-        assert_that(down.stderr, contains_string("ip link set eth0 up"))
+        assert_that(down.stderr, contains_string("ip link set dev eth0 up"))
 
     def test_ipv6_disabled(self) -> None:
         """The kernel says "permission denied", which is no capability that lacks."""
