@@ -251,8 +251,8 @@ class Node(OrderedService):
                 switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
                 remembers={"state hooks": parts.state_hooks}.copy,
             ),
-            Component("impairments", start=reporter.start, stop=reporter.stop, switch=reporter.run),
             Component("restart", switch=self.restart.switch, remembers=about_peers),
+            Component("impairments", start=reporter.start, stop=reporter.stop, switch=reporter.run),
             # Last, so that the first packet carries this node's claims (R4), and so that every
             # other component still runs while the node hands over its resources (R5).
             Component(

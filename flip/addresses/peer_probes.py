@@ -27,7 +27,7 @@ from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import NO_CLAIMS, Change, Roster, State
 from flip.process.memories import Memory
 from flip.wire.claims import Phase, differing
-from flip.wire.messages import PEER_PROBES, ProbeReport, ProbeRequest, Status
+from flip.wire.messages import PEER_PROBES, ProbeReport, ProbeRequest
 
 STEPS = 6  # steps of the sweep from the start of one pass to the next, at least
 REMEMBERED = 100  # findings of each kind that survive a restart; the others are found again
@@ -213,7 +213,6 @@ class PeerProbes:
             and self._roster.state(id) is State.ALIVE
             and (record := self._roster[id].record) is not None
             and record.features & PEER_PROBES
-            and record.status == Status.ACTIVE
         ]
         return able[self._turns[system, interface] % len(able)] if able else None
 

@@ -31,6 +31,7 @@ class DuplicateTests(RosterCase):
             self.managed,
             lambda: self.conflicts,
             lambda code, message, subject: self.alarms.update({subject: message}),
+            expected=lambda ip: ip == IPS[1],
         )
         self.conflicts = ConflictDetector(
             self.clock,
@@ -60,6 +61,14 @@ class DuplicateTests(RosterCase):
     def alarm_after(self, seconds):
         self.clock.pump([0.1] * round(seconds * 10))
         return self.alarms.get("ip") or ""
+
+    def test_peer_probe(self):
+        """A request that this node has asked a peer for causes no conflict probe."""
+        self.hold(*IPS[:2])
+        for ip in IPS[:2]:
+            self.kernel.heard("eth0", ip, False)
+        self.alarm_after(4)
+        assert_that(self.kernel.probed, equal_to([on(IPS[0])]))
 
     def test_announced(self):
         """A host that announces one of many addresses is named; its end is announced."""

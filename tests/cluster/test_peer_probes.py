@@ -25,6 +25,7 @@ from flip.simulation.faults import read, schedule_faults
 from flip.simulation.schedules.generator import generate
 from flip.simulation.schedules.play import play
 from flip.simulation.world import World
+from flip.wire.claims import Phase
 from flip.wire.messages import ProbeReport, ProbeRequest
 from tests.cluster.case import ClusterTestCase, larger
 from tests.samples import sampled
@@ -249,6 +250,7 @@ class EndTests(PeerProbeCase):
             for _ in range(30):
                 assert_that(unanswered(world["n0"]), equal_to({"ip": [VIP]}))
                 world.run(0.5)
+                assert_that(changed or self.alarms("n2"), "a peer has lost the alarm")
         assert_that(self.events(), equal_to(["alarm"]))
         world["n0"].stack.filtered.clear()
         world.run(SWEEP)
@@ -332,8 +334,10 @@ class SilenceTests(PeerProbeCase):
         assert_that(self.verified(), equal_to({VIP, OTHER, SIX}))
 
     def test_not_asked(self):
-        """Replicated VIPs and those on `lo` are never probed."""
-        for description in (described(kind="replicate"), described(interface="lo")):
+        """Replicated VIPs are never probed, nor those that the owner has on `lo`."""
+        routed = described()
+        routed["servers"]["n0"]["system_config"] = {"ip": {"interface": "lo"}}
+        for description in (described(kind="replicate"), routed):
             self.begin(description, prepare=lambda world: give_addresses(world, ("eth0", "lo")))
             self.world.run(35)
             assert_that(self.asked, empty())
@@ -344,6 +348,23 @@ class SilenceTests(PeerProbeCase):
         world["n2"].kill()
         self.stay_silent()
         assert_that(world["n0"].held(), equal_to({VIP, OTHER, SIX}))
+
+    def test_missing_releasing_or_disputed(self):
+        """The owner knows that such a VIP need not answer."""
+        for name in ("missing", "releasing", "disputed"):
+            world = self.begin()
+            parts = world["n0"].running_node.parts
+            world.run(2)
+            if name == "missing":
+                parts.addresses._managed[("ip", VIP)].missing = {Address("eth0", VIP, 32)}
+            elif name == "releasing":
+                claims = {**parts.membership.own.claims["ip"], VIP: Phase.RELEASING}
+                probes = parts.addresses.remembering()["peer probes"]
+                self.patch(probes, "_phase", lambda point, claims=claims: claims[point[1]])
+            else:
+                self.patch(parts.addresses, "_disputed", lambda address: address.ip == VIP)
+            world.run(4)
+            assert_that({VIP, OTHER} & {ip for _, ip, _ in self.asked}, equal_to({OTHER}), name)
 
     def test_older_peer(self):
         """It is sent no message that it does not know."""

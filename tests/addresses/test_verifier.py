@@ -1,0 +1,50 @@
+"""Tests for `flip.addresses.verifier`."""
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.addresses.verifier import OwnAddresses, Verifier
+from flip.kernel.interface import Assigned
+from flip.kernel.rtnetlink import pack
+from flip.wire.messages import ProbeRequest
+from tests.addresses.case import addresses
+from tests.configuration import config
+from tests.kernel.fake import FakeKernel, on
+
+VIP, SIX = "10.0.0.101", "fd00::101"
+
+
+class VerifierTests(SynchronousTestCase):
+    def setUp(self):
+        self.kernel, self.present = FakeKernel(Clock()), {}
+        self.kernel.addresses = lambda: self.present
+        self.system = addresses((VIP, SIX))
+        self.own = OwnAddresses(self.kernel, config(self.system))
+
+    def test_own_addresses(self):
+        """Other clusters' VIPs, anchors and tentative addresses are not the host's own."""
+        self.present |= {
+            on(VIP, 24): Assigned(),
+            on("10.0.0.200", 24): Assigned(marked=True),
+            on("127.141.7.92"): Assigned(),
+            on("fe80::2", 64): Assigned(serving=False),
+            on("10.0.0.3", 24, "eth1"): Assigned(),
+            on("10.0.0.2", 24): Assigned(),
+        }
+        assert_that(self.own.on("eth0"), equal_to([on("10.0.0.2", 24)]))
+
+    def test_no_solicitation_without_source(self):
+        verifier = Verifier(
+            self.kernel,
+            lambda: {"ip": self.system},
+            lambda name, datum: ((datum,), '{"interface": "eth0"}'),
+            self.own.on,
+            lambda peer, report: None,
+        )
+        request = ProbeRequest(0, 0, 1, "ip", 1, (pack(SIX),))
+        verifier.requested("flip1", request)
+        assert_that(self.kernel.resolved, empty())
+        self.present[on("fe80::2", 64)] = Assigned()
+        verifier.requested("flip1", request)
+        assert_that(self.kernel.resolved, equal_to([(on(SIX), "fe80::2")]))
