@@ -43,13 +43,13 @@ class CutoverCase(SynchronousTestCase):
 
 class CutoverTests(CutoverCase):
     def test_pair(self):
-        """IPv6, a route, a rule, a kernel lease, and a script that would stop HAProxy."""
+        """An IPv6 /64, a route, a rule, a kernel lease, and a script that would stop HAProxy."""
         lab = CutoverLab(self)
         script = lab.directory / "stop-haproxy"
         script.write_text(f"#!/bin/sh\n{GUARD}\nkill $(cat {lab.directory}/*haproxy.pid)\n")
         script.chmod(0o755)
         route = ROUTE.format(gateway=lab.client.address)
-        lab.system["data"].append(VIP6)
+        lab.system["data"].append(f"{VIP6}/64")
         lab.system["config"] |= {"kernel_lease": 10000, "routes": [route], "rules": [RULE]}
         lab.system["keepalived_notify"] = [{"name": "web", "notify_stop": [str(script)]}]
         # The client speaks from behind the virtual route, and keeps forgetting the MAC addresses.
@@ -60,7 +60,7 @@ class CutoverTests(CutoverCase):
             lab.client.run("sysctl", *(f"net.{version}.neigh.eth0.{one}" for one in times))
         lab.hosts["a"].run("sysctl", "net.ipv4.conf.all.arp_ignore=1")
         lab.start(
-            f"virtual_ipaddress_excluded {{\n{VIP6}\n}}\nvirtual_routes {{\n{route}\n}}\n"
+            f"virtual_ipaddress_excluded {{\n{VIP6}/64\n}}\nvirtual_routes {{\n{route}\n}}\n"
             f"virtual_rules {{\n{RULE} priority 100\n}}\nnotify_stop {script} root"
         )
         self.there_and_back(lab, (VIP, VIP6))
