@@ -64,7 +64,6 @@ class Routes:
         self._former = [one for config in configs for one in former(config)]
         self._tables: dict[str, int] = {}  # the last number that each name had on this host
         self._macvlans: dict[Spot, str] = {}  # replaces the device, by device and gateway
-        self._vrfs: dict[str, int] = {}  # the table of each device that is in a VRF
         self._owned: set[Entry] = set()
         self._state = RoutingState()
         self._verified: set[Entry] = set()  # kernel entries that were in effect at the last check
@@ -91,7 +90,7 @@ class Routes:
         """Translate the configured entries whose table is known into the kernel's terms."""
         spots: dict[Entry, frozenset[Spot]] = {}
         for one in (*self._configured, *self._former):
-            if (entry := _entry(one, self._tables, self._macvlans, self._vrfs)) is not None:
+            if (entry := _entry(one, self._tables, self._macvlans)) is not None:
                 self._owned.update(variants(entry))
                 if one.spots:
                     spots[entry] = spots[entry] | one.spots if entry in spots else one.spots
@@ -171,7 +170,7 @@ class Routes:
         self._due, self._recheck_at = False, math.inf
         try:
             self._routing = self._routing or self._kernel.routing(self._routing_changed)
-            self._resolve_devices()
+            self._resolve_macvlans()
             failures = self._resolve_tables(self._routing) + await self._reconcile(self._routing)
         except AddressError as error:
             failures = [f"routes and rules ({error.details})"]
@@ -185,17 +184,16 @@ class Routes:
             self._recheck_at = min(self._recheck_at, again)
         self._wait()
 
-    def _resolve_devices(self) -> None:
-        """Move routes to the VRF of their device, and to a macvlan if only it has a source."""
-        vrfs = {name: link.table for name, link in self._kernel.links().items() if link.table}
+    def _resolve_macvlans(self) -> None:
+        """Move routes to a macvlan while its parent has no source address for them."""
         hops = {_hop(one) for one in self._configured}
         found = {
             (dev, via): name
             for dev, via in hops
             if dev and (name := macvlan_to(via, dev, self._kernel))
         }
-        if (found, vrfs) != (self._macvlans, self._vrfs):
-            self._macvlans, self._vrfs = found, vrfs
+        if found != self._macvlans:
+            self._macvlans = found
             self._index()
 
     def _resolve_tables(self, routing: Routing) -> list[str]:
@@ -328,18 +326,13 @@ def _hop(companion: RouteOrRule) -> Spot:
 
 
 def _entry(
-    companion: RouteOrRule,
-    tables: Mapping[str, int],
-    macvlans: Mapping[Spot, str],
-    vrfs: Mapping[str, int],
+    companion: RouteOrRule, tables: Mapping[str, int], macvlans: Mapping[Spot, str]
 ) -> Entry | None:
     """Return the kernel's form of a configured entry, or None if its table name is unknown."""
     words = dict(companion.words)
     words["table"] = tables.get(words["table"], words["table"])
     if isinstance(words["table"], str):
         return None
-    if companion.follows_vrf:
-        words["table"] = vrfs.get(words["dev"], words["table"])
     if _hop(companion) in macvlans:
         words["dev"] = macvlans[_hop(companion)]
     if companion.setting == "routes":

@@ -77,11 +77,6 @@ def newer_syntax(setting: str, text: str) -> str | None:
     return None if selects else "all"
 
 
-def names_table(text: str) -> bool:
-    """Return whether a valid route names its table."""
-    return "table" in _pairs("routes", text)
-
-
 def normal(text: str) -> str | None:
     """Return the canonical spelling of an IP address, or None if the text is not one."""
     try:

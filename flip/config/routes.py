@@ -17,7 +17,7 @@ from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.partial import Section
 from flip.config.per_server import local_path
 from flip.config.points import members_at, written_points
-from flip.config.route_syntax import MAIN, READERS, Words, names_table, newer_syntax, normal
+from flip.config.route_syntax import MAIN, READERS, Words, newer_syntax, normal
 from flip.config.values import Config, RouteOrRule
 
 
@@ -173,8 +173,7 @@ def _companion(
         if not isinstance(interface, str):
             raise ValueError("the interface is missing; add dev NAME")
         words["dev"] = interface
-    places = frozenset((interface, ip) for ip, interface in belongs)
-    return RouteOrRule(setting, words, places, setting == "routes" and not names_table(text))
+    return RouteOrRule(setting, words, frozenset((interface, ip) for ip, interface in belongs))
 
 
 def _ends(rule: Words) -> Iterator[str]:

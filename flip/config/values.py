@@ -160,13 +160,11 @@ class RouteOrRule(NamedTuple):
     :ivar setting: "routes" or "rules".
     :ivar words: its attributes, by `ip route` or `ip rule` keyword.
     :ivar spots: its addresses, as (interface, address) pairs.
-    :ivar follows_vrf: whether it is a route that names no table, and so uses that of its device.
     """
 
     setting: str
     words: Mapping[str, Any]
     spots: frozenset[tuple[str, str]]
-    follows_vrf: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -87,16 +87,6 @@ class MovingTests(RoutesCase):
         assert_that([*self.kernel._observers, *self.host.told], empty())
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_vrf(self) -> None:
-        """A route that names no table is in that of its device's VRF, for as long as it has one."""
-        self.build(companion(SHARED)._replace(follows_vrf=True), companion(OWN, ONE))
-        self.add(ONE)
-        for table in (10, 0):
-            self.kernel.link("eth0", ETH0._replace(table=table))
-            self.clock.advance(0)
-            expected = {OWN, SHARED._replace(table=table or SHARED.table)}
-            assert_that(set(self.host.there), equal_to(expected))
-
     def test_moves(self) -> None:
         """One that names an address is there with it, another one with any."""
         self.build(*ALL)

@@ -56,13 +56,8 @@ class CompanionTests(CompanionCase):
             "onlink": False,
         }
         assert_that(
-            found,
-            equal_to(RouteOrRule("routes", words, frozenset({("eth1", "192.0.2.11")}), True)),
+            found, equal_to(RouteOrRule("routes", words, frozenset({("eth1", "192.0.2.11")})))
         )
-
-    def test_named_table(self) -> None:
-        """A route that names its table, even the main one, does not follow its device's VRF."""
-        assert_that(self.read("routes", "10.9.0.0/16 table main").follows_vrf, equal_to(False))
 
     def test_shared(self) -> None:
         """Without an address of the system it is where any of them is."""

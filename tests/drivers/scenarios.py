@@ -49,7 +49,7 @@ def vips(link: int, host: int) -> list[str]:
 
 def system(link: int) -> dict[str, Any]:
     virtual = {"id": "virtual", "members": [*vips(link, 11), "fe80::11"]}
-    routes = [f"10.99.0.0/16 via 10.77.{link}.2"] if link == VRF else []
+    routes = [f"10.99.0.0/16 via 10.77.{link}.2 table 10"] if link == VRF else []
     return {
         "provider": "address",
         "type": "failover",
