@@ -17,7 +17,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from flip.addresses.conflicts import AFTERWARDS, AT_ONCE
 from flip.addresses.managed import ManagedAddresses
 from flip.addresses.probe_rounds import Question, Round, Vip
-from flip.addresses.resolution import MISSES, Evidence, RoundOutcome, control_for
+from flip.addresses.resolution import MISSES, Evidence, RoundOutcome, control_for, source_for
 from flip.addresses.verifier import OwnAddresses, Verifier, is_probed
 from flip.config import Config, System
 from flip.guard.interface import Point
@@ -229,17 +229,19 @@ class PeerProbes:
 
     def _questions(self) -> Iterator[Question]:
         own, peer_for = cache(self._own_on), cache(self._peer)
-        alike: dict[tuple[str, str, str, int, str | None], dict[Vip, None]] = {}
+        alike: dict[tuple[str, str, str | None, object], dict[Vip, None]] = {}
         for vip in self._next():
             system, kept = vip.point[0], self._managed.by_point.get(vip.point)
             interface = "" if kept is None else kept.assignment.interface
             if (peer := peer_for(system, interface)) is not None and self._should_answer(vip):
                 control = control_for(vip.address.ip, own(interface))
-                key = peer, interface, system, vip.address.version, control
+                # The peer asks for all VIPs of one question from the same source.
+                subnet = vip.address.version, source_for([vip.address.ip], own(interface))
+                key = peer, interface, control, (system, subnet)
                 alike.setdefault(key, {})[vip] = None
                 if sum(map(len, alike.values())) == AT_ONCE:
                     break
-        for (peer, interface, _, _, control), vips in alike.items():
+        for (peer, interface, control, _), vips in alike.items():
             yield Question(peer, interface, tuple(vips), control)
 
     def _ask(self) -> None:

@@ -133,7 +133,7 @@ def _peer_failures(
             text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
             yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
         if dead := sorted(datum for _, datum in host.impairments.defects.unanswered):
-            text = f"{id} holds {few(dead, NAMED)}, but peers get no ARP or neighbour reply for it"
+            text = f"{id} holds {few(dead, NAMED)}, but peers get no ARP or neighbour reply"
             yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
         if host.impairments.failed_program:
             text = f"a hook or notify script has failed on {id}"

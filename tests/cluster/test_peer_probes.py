@@ -151,6 +151,12 @@ class AlarmTests(PeerProbeCase):
         self.alarmed(prepare=prepare)
         assert_that({source for _, ip, source in self.asked if ip == VIP}, equal_to({None}))
 
+    def test_subnets(self):
+        """A VIP outside the hosts' subnet does not deprive the others of a client's source."""
+        self.begin(described([VIP, "10.99.0.1"])).run(4)
+        sources = {ip: source for _, ip, source in self.asked if ip != "192.168.0.1"}
+        assert_that(sources, equal_to({VIP: "192.168.0.2", "10.99.0.1": None}))
+
     def test_source_is_never_a_vip(self):
         """Not even the unmarked address of a hook, which the kernel lists first."""
         description = described()
