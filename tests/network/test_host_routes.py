@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import random
 from ipaddress import ip_interface
 
@@ -15,7 +14,7 @@ from tests.network.namespaces import Lan
 from tests.network.test_addresses import LayerTestCase
 from tests.waiting import wait_until
 
-SEQUENCES = int(os.environ.get("FLIP_TEST_SEQUENCES", "4"))  # for each kind of host
+SEQUENCES = 4  # for each kind of host
 LONG, LEASE = 36000, 600  # seconds: the lifetimes of the host and of VIPs
 ON_LINK, AUTONOMOUS = 0x80, 0x40  # flags of an advertised prefix
 LIFETIME = f"valid_lft {LONG} preferred_lft {LONG}"
