@@ -142,7 +142,7 @@ class Lan:
     """
 
     def __init__(self, count: int, *, alone: bool = True) -> None:
-        self._alone = alone
+        self.alone = alone
         self._open = False
         name = f"flip{os.getpid()}x{next(_counter)}"
         self.switch = f"{name}-lan"
@@ -152,7 +152,7 @@ class Lan:
         ]
 
     def __enter__(self) -> Lan:
-        if self._alone:
+        if self.alone:
             _turn.take()
             self._open = True
         try:
