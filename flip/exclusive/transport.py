@@ -45,7 +45,7 @@ class LeaseTransport:
         if to == self.me:
             self._protocol.answers[type(message)](to, message)
         else:
-            self._protocol.send(to, message)
+            self._protocol.grant(to, message)
 
     def renews(self, to: str) -> bool:
         """Return whether a voter supports `GrantRenewal`."""

@@ -223,7 +223,7 @@ class GossipProtocol(DatagramProtocol):
         message.updates = self._piggyback(peer, max(0, size - self._largest))
         self._write(peer, message)
 
-    grant = send  # the released name
+    grant = send  # for lease messages
 
     def _piggyback(self, peer: str, taken: int = 0) -> tuple[Update, ...]:
         if len(self._roster.others) <= SMALL:

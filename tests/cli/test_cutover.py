@@ -35,7 +35,7 @@ class RefusalTests(CommandCase):
         self.patch(socket, "socket", MemorySocket)
         self.patch(daemons, "runs_here", self.running.__contains__)
         self.patch(daemons.FlipDaemon, "is_running", lambda _: "flip" in self.running)
-        self.patch(preflight, "listed", lambda: SimpleNamespace(addresses=self.addresses))
+        self.patch(preflight, "listed", lambda: SimpleNamespace(addresses=self.addresses, links={}))
         self.patch(preflight.CutoverScope, "_runs_flip", lambda _, id: id in self.nodes)
 
     def check(self, *words):

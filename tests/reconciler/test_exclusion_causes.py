@@ -31,6 +31,7 @@ EXPECTED = {
     "VANISHING": (11, "FAILING", "failing", "resources disappeared repeatedly"),
     "ALIVE_FAILED": (12, "FAILING", "failing", "the alive hook failed repeatedly"),
     "PROGRAM": (13, "UNFIT", "unfit", "a program is missing"),
+    "SETTING": (14, "UNFIT", "unfit", "a host setting keeps its VIPs from answering"),
 }
 
 
