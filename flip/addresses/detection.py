@@ -30,6 +30,7 @@ from flip.reconciler.eligibility import Eligibility
 from flip.wire.eligibility import ExclusionCause
 
 GRACE = 2.0  # seconds for which a subnet may be missing, as while DHCP or networkd reconfigures it
+RECHECK = 2.0  # seconds between route lookups while an interface without carrier shares a subnet
 NOWHERE = "(no interface)"  # Linux allows no such name
 
 _log = Logger()
@@ -142,6 +143,7 @@ class InterfaceDetector:
         self._configured: Mapping[str, System] = {}
         self._check: IDelayedCall | None = None
         self._grace: IDelayedCall | None = None
+        self._recheck: IDelayedCall | None = None
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
@@ -162,7 +164,7 @@ class InterfaceDetector:
 
     def stop(self) -> None:
         """Cancel the timers."""
-        for call in (self._check, self._grace):
+        for call in (self._check, self._grace, self._recheck):
             if call is not None and call.active():
                 call.cancel()
 
@@ -221,7 +223,8 @@ class InterfaceDetector:
         if not self._vips:
             return Subnets()
         kernel = self._kernel
-        return subnets_of(kernel.addresses(), kernel.links(), self._vips, self._relied_on)
+        addresses, links = kernel.addresses(), kernel.links()
+        return subnets_of(addresses, links, self._vips, kernel.outgoing, self._relied_on)
 
     def _update(self, *, patient: bool) -> None:
         """Follow the network; if `patient`, give it `GRACE` to resolve a new problem by itself."""
@@ -232,6 +235,8 @@ class InterfaceDetector:
                 self._grace = self._clock.callLater(GRACE, self._update, patient=False)
             return
         self.stop()
+        if subnets.diverted:
+            self._recheck = self._clock.callLater(RECHECK, self._check_soon)
         if not same:
             self._adopt(subnets)
         if not (same and patient):

@@ -136,12 +136,16 @@ class LocalHost:
 
     def subnets(self, vips: Container[str]) -> Subnets | None:
         from flip.kernel.blocking import listed
+        from flip.kernel.route_lookup import outgoing
+        from flip.kernel.sockets import HostSockets
 
         try:
             table = listed()
         except AddressError:
             return None
-        return subnets_of(table.addresses, table.links, vips)
+        return subnets_of(
+            table.addresses, table.links, vips, lambda ip: outgoing(HostSockets(), ip)
+        )
 
     def address_error(self) -> str | None:
         from flip.kernel import capabilities

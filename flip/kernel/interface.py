@@ -362,6 +362,9 @@ class Kernel(Protocol):
     def misplaced(self) -> Collection[Address]:
         """Return flip's addresses that could be mistaken for the host's own."""
 
+    def outgoing(self, ip: str) -> int | None:
+        """Return the index of the interface through which a destination is routed, or None."""
+
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         """Return why addresses on an interface cannot share this anchor's lifetime, or None."""
 

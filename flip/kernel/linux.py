@@ -40,6 +40,7 @@ from flip.kernel.packets import Packets
 from flip.kernel.plans import misplaced
 from flip.kernel.probe import AdvertisementReader, ArpReader, PendingProbes, question
 from flip.kernel.readers import Reader, TimeSlicer
+from flip.kernel.route_lookup import outgoing
 from flip.kernel.routes import LinuxRouting
 from flip.kernel.routing import Routing
 from flip.kernel.scope import answers_for_host, is_promoting, sysctl
@@ -248,6 +249,10 @@ class LinuxKernel:
     def misplaced(self) -> Collection[Address]:
         """Return flip's addresses that could be mistaken for the host's own."""
         return list(misplaced(self._table))
+
+    def outgoing(self, ip: str) -> int | None:
+        """Return the index of the interface through which a destination is routed, or None."""
+        return outgoing(self._sockets, ip)
 
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         """Return why addresses on an interface cannot share this anchor's lifetime, or None."""

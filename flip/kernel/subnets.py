@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from itertools import islice
 
 from flip.errors import InterfaceUndetected
 from flip.kernel.interface import Address, Assigned, Link, parent_of
 
 VRRP_MACS = (bytes.fromhex("00005e0001"), bytes.fromhex("00005e0002"))  # prefixes; RFC 9568
 
-Attachment = tuple[str, IPv4Network | IPv6Network]  # an interface and one of its subnets
+SEARCHED = 256  # addresses at each end of a subnet, for one that is not this host's
+
+Network = IPv4Network | IPv6Network
+Attachment = tuple[str, Network]  # an interface and one of its subnets
 
 
 def attaches(address: Address, assigned: Assigned, vips: Container[str]) -> bool:
@@ -39,10 +43,12 @@ def subnets_of(
     addresses: Mapping[Address, Assigned],
     links: Mapping[str, Link],
     vips: Container[str],
+    outgoing: Callable[[str], int | None],
     relied_on: Container[str] = (),
 ) -> Subnets:
     """Return a snapshot of a host's subnets.
 
+    :param outgoing: returns the index of the interface through which Linux routes a destination.
     :param relied_on: interfaces that were detected while they were up. Without carrier, they still
         count: Linux keeps routing through them, so replies from a different one would be lost.
     """
@@ -55,7 +61,34 @@ def subnets_of(
         for one in addresses
         if one.ip in vips
     )
-    return Subnets(own, unusable, stuck, present)
+    dead = {one.number: one.name for one in attached if one.enabled and not one.up}
+    diverted = {}
+    for network, ip in _contested(
+        own, dead.values(), {one.ip for one in addresses} if dead else ()
+    ):
+        diverted[network] = dead.get(outgoing(ip) or 0)
+    return Subnets(own, unusable, stuck, present, diverted)
+
+
+def _contested(
+    own: Collection[Address], dead: Collection[str], local: Container[str]
+) -> Iterator[tuple[Network, str]]:
+    """Yield each subnet that a dead interface shares with another, and a neighbour's address."""
+    found = {(one.interface, _network(one)) for one in own} if dead else set()
+    pairs = (
+        (one, other) for name, one in found if name in dead for at, other in found if at != name
+    )
+    shared = {net for pair in pairs if pair[0].overlaps(pair[1]) for net in pair}
+    for network in (one for one in shared if not one.is_link_local):
+        inner = [one for one in shared if one.prefixlen > network.prefixlen]
+        steps = range(1, min(network.num_addresses, SEARCHED))
+        ips = (network[at] for step in steps for at in (step, -1 - step))
+        free = (ip for ip in ips if str(ip) not in local and not any(ip in one for one in inner))
+        yield from ((network, str(ip)) for ip in islice(free, 1))
+
+
+def _network(address: Address) -> Network:
+    return ip_network((address.ip, address.prefix), strict=False)
 
 
 class Subnets:
@@ -65,6 +98,8 @@ class Subnets:
     :param unusable: the interfaces that count only if no other matches.
     :param stuck: the interfaces that take precedence over all others.
     :param vips: the VIPs that are present, each on its configured or detected interface.
+    :ivar diverted: for each subnet that overlaps on an interface without carrier and another, the
+        one without carrier if Linux routes the subnet through it, and otherwise None.
     :ivar shared: the subnets that several usable interfaces have, except link-local ones.
     """
 
@@ -74,13 +109,12 @@ class Subnets:
         unusable: Iterable[str] = (),
         stuck: Iterable[str] = (),
         vips: Iterable[Address] = (),
+        diverted: Mapping[Network, str | None] | None = None,
     ) -> None:
+        self.diverted = diverted or {}
         self.addresses = frozenset(addresses)
         self._unusable, self._stuck = frozenset(unusable), frozenset(stuck)
-        self._networks = {
-            (one.interface, ip_network((one.ip, one.prefix), strict=False))
-            for one in self.addresses
-        }
+        self._networks = {(one.interface, _network(one)) for one in self.addresses}
         counts = Counter(network for name, network in self._networks if name not in self._unusable)
         self.shared = {one for one, count in counts.items() if count > 1 and not one.is_link_local}
         self._in_use: set[Attachment] = {
@@ -121,6 +155,9 @@ class Subnets:
         if not matches:
             raise InterfaceUndetected(f"no interface has a subnet that contains {ip}")
         usable = {one for one in matches if one[0] not in self._unusable}
+        narrowest = max((network for _, network in matches), key=lambda one: one.prefixlen)
+        if usable and (dead := self.diverted.get(narrowest)):
+            return dead  # replies from a different interface would be lost
         best = {one for one in usable if one[0] in self._stuck} or usable or matches
         if len({network for _, network in best}) == 1:
             best = best & self._in_use or best

@@ -189,6 +189,9 @@ class SimulatedKernel:
     def misplaced(self) -> Collection[Address]:
         return ()
 
+    def outgoing(self, ip: str) -> int | None:
+        return None
+
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         return None
 

@@ -176,3 +176,19 @@ class DetectionTests(AddressesCase):
         assert_that(self.reconciler.eligibility.reasons("ip"), equal_to("link down: eth0"))
         self.set_link("eth0", up=False, enabled=False)
         self.assert_serves_on("eth1")
+
+    def test_routed_through_dead_spare(self):
+        """The node is ineligible for as long as Linux prefers a spare without carrier."""
+        self.kernel.outgoing = lambda ip: 3
+        self.set_link("eth1", up=False)
+        self.start(HOST, ELSEWHERE)
+        assert_that(self.reconciler.eligibility.reasons("ip"), equal_to("link down: eth1"))
+        self.kernel.outgoing = lambda ip: ETH0.number
+        self.assert_serves_on("eth0")
+
+    def test_dead_spare_in_wider_subnet(self):
+        """The route to the rest of its subnet does not matter."""
+        self.kernel.outgoing = lambda ip: ETH0.number if ip.startswith("10.0.0.") else 3
+        self.set_link("eth1", up=False)
+        self.start(HOST, ELSEWHERE._replace(prefix=16))
+        self.assert_serves_on("eth0")

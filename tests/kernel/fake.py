@@ -202,6 +202,9 @@ class FakeKernel:
     def misplaced(self) -> Collection[Address]:
         return self.out_of_order
 
+    def outgoing(self, ip: str) -> int | None:
+        return None
+
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         return None
 

@@ -11,6 +11,10 @@ class DetectionTests(HostTestCase):
         names = [one["ifname"] for one in self.ip(f"addr show to {VIP}") if "ifname" in one]
         return names + [one["dev"] for one in self.ip("route show table all 10.9.0.0/16")]
 
+    def ineligible(self):
+        status = self.cluster.status(NODE)
+        return status and status["systems"]["ip"]["ineligible"]
+
     def test_follows_the_subnet(self):
         """The VIP and its route wait for the subnet, move with it, and go when it is gone."""
         system = self.cluster.system
@@ -29,3 +33,17 @@ class DetectionTests(HostTestCase):
         self.eventually(self.places, ["eth2", "eth2"])
         self.ip(f"addr del {OWN} dev eth2")
         self.eventually(self.places, [])
+
+    def test_routed_through_a_dead_spare(self):
+        """A node that starts beside a spare without carrier serves only if Linux avoids that."""
+        for name in ("eth1", "eth2"):  # the older route wins
+            self.ip(f"link add {name} up type veth peer name far-{name}")
+            self.ip(f"addr add {OWN} dev {name}")
+        self.ip("link set far-eth2 up")
+        self.cluster.system.update(data=[VIP], all_unfit="release", config={})
+        self.cluster.write()
+        self.cluster.start(NODE)
+        self.eventually(self.ineligible, "link down: eth1")
+        self.eventually(self.places, [])
+        self.ip("route del 10.88.0.0/24 dev eth1")
+        self.eventually(self.places, ["eth2"])
