@@ -55,8 +55,8 @@ test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted packag
 test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt install systemd-container debootstrap)
 	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
 
-test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 5 minutes)
-	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios
+test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 8 minutes)
+	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios tests.interop.cutover_gateways
 
 test-kernel: $(STAMP)  ## a bond, a VLAN and a VRF, on this kernel or through KERNEL_WRAPPER (root)
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # a virtual machine may be slow

@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 import subprocess
 from collections.abc import Collection, Iterable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from pathlib import Path
 
 from flip.errors import CutoverFailed
 from flip.kernel.interface import Link
@@ -45,6 +46,19 @@ def mute(ips: Collection[str], links: Iterable[Link], cleanup: ExitStack) -> Non
     rules = [f"{match} {{ {', '.join(some)} }} drop" for match, some in by_match.items() if some]
     chains = "".join(_chain(link, f'egress device "{link.name}"', *rules) for link in links)
     _install("flip_cutover_mute", chains, "Stopping several owners at once", cleanup)
+
+
+def may_masquerade() -> bool:
+    """Return False if this host is known to have no masquerading rule."""
+    for name in ("ip_tables_targets", "ip6_tables_targets"):  # of legacy iptables
+        with suppress(OSError):
+            if "MASQUERADE" in Path("/proc/net", name).read_text():
+                return True
+    if shutil.which("nft") is None:
+        return True
+    command = "nft", "--terse", "list", "ruleset"
+    done = subprocess.run(command, capture_output=True, start_new_session=True)
+    return bool(done.returncode) or b"masquerade" in done.stdout.lower()
 
 
 def _chain(link: Link, hook: str, *rules: str) -> str:

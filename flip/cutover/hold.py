@@ -13,10 +13,12 @@ import socket
 import struct
 from collections.abc import Collection, Iterable
 from contextlib import ExitStack
+from typing import NamedTuple
 
 from flip.cutover.firewall import bypass
 from flip.cutover.responder import NeighbourResponder
 from flip.cutover.routes import add_copies, remove_copies
+from flip.cutover.uplinks import LoopbackCopy, only_sources
 from flip.errors import CutoverFailed
 from flip.kernel.blocking import BlockingRequests, listed
 from flip.kernel.interface import Address, Link, RemoveAddress
@@ -47,7 +49,14 @@ OTHER_NAMESPACE = 37  # IFLA_LINK_NETNSID
 PLACEHOLDER = "127.127.255.254"
 
 
-def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourResponder | None:
+class Hold(NamedTuple):
+    """The parts of a hold that need attention while it lasts."""
+
+    responder: NeighbourResponder
+    loopback: LoopbackCopy
+
+
+def hold(addresses: Collection[Address], cleanup: ExitStack) -> Hold | None:
     """Keep addresses, their routes and their virtual MACs working until `cleanup` is closed.
 
     Without addresses, only create the interface, by which scripts recognize a cutover.
@@ -56,11 +65,14 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourRespond
     :raises AddressError: netlink fails.
     """
     kernel = cleanup.enter_context(BlockingRequests(HostSockets()))
-    _add_to_device(kernel, addresses, cleanup)
+    table = listed()
+    sources = only_sources(table, addresses)
+    _add_to_device(kernel, addresses, set(sources), cleanup)
     remove_copies(kernel)
     if not addresses:
         return None
-    table = listed()
+    loopback = LoopbackCopy(kernel, table, sources, cleanup)
+    loopback.renew()
     parents = dict(kernel.listing(all_links(), _macvlan_parent))
     by_number = {link.number: link for link in table.links.values()}
     links = {table.links[address.interface] for address in addresses}
@@ -83,7 +95,7 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> NeighbourRespond
     macvlans = [(link, below[link.name]) for link in links if below[link.name] != link]
     if macvlans:
         bypass(macvlans, cleanup)
-    return responder
+    return Hold(responder, loopback)
 
 
 def remove(addresses: Collection[Address]) -> None:
@@ -99,7 +111,10 @@ def remove(addresses: Collection[Address]) -> None:
 
 
 def _add_to_device(
-    kernel: BlockingRequests, addresses: Iterable[Address], cleanup: ExitStack
+    kernel: BlockingRequests,
+    addresses: Iterable[Address],
+    sources: set[Address],
+    cleanup: ExitStack,
 ) -> None:
     try:
         device = cleanup.enter_context(open("/dev/net/tun", "rb", buffering=0))  # noqa: SIM115
@@ -111,9 +126,10 @@ def _add_to_device(
     number = socket.if_nametoindex(CUTOVER_INTERFACE)
     up = Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, UP, UP))
     _change(kernel, up, f"bring up {CUTOVER_INTERFACE}")
-    for ip in {address.ip for address in addresses}:
+    for ip, source in {one.ip: one in sources for one in addresses}.items():
         copy = Address(CUTOVER_INTERFACE, ip, 8 * len(pack(ip)))
-        _change(kernel, new_address(copy, number, None, None, HOST, marked=False), f"add {copy}")
+        request = new_address(copy, number, None, None, HOST, marked=False, source=source)
+        _change(kernel, request, f"add {copy}")
 
 
 def _keep_ipv4(

@@ -19,12 +19,12 @@ from ipaddress import ip_address
 from tempfile import TemporaryFile
 
 from flip.cutover.daemons import FlipDaemon, ManagedDaemon
-from flip.cutover.firewall import mute
-from flip.cutover.hold import hold, remove
+from flip.cutover.firewall import may_masquerade, mute
+from flip.cutover.hold import Hold, hold, remove
+from flip.cutover.masquerade import keep_masqueraded
 from flip.cutover.peers import REPEAT, CutoverPeers
 from flip.cutover.preflight import CutoverScope
-from flip.cutover.responder import NeighbourResponder
-from flip.errors import CutoverFailed, FlipError, RollbackFailed
+from flip.errors import AddressError, CutoverFailed, FlipError, RollbackFailed
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address
 from flip.log import few
@@ -70,7 +70,7 @@ class Cutover:
         self._first = first
         self._timeout = timeout
         self._say = say
-        self._responder: NeighbourResponder | None = None
+        self._held: Hold | None = None
         self._to_stop = {old}  # the daemons that may be running
         self._offset = 0  # ROLLBACK during a rollback
 
@@ -92,7 +92,7 @@ class Cutover:
                     raise
                 raise CutoverFailed(f"{error.details} {self._old.name} is in charge.") from error
             finally:
-                self._responder = None
+                self._held = None
 
     def _meet(self) -> None:
         """Wait for the command on every other host; nothing has been changed yet."""
@@ -126,7 +126,7 @@ class Cutover:
         self._complete(MET)
         if set(self._scope.present()) != set(self._addresses):
             raise CutoverFailed("The VIPs have moved since this command started. Run it again.")
-        self._responder = hold(self._addresses, cleanup)
+        self._held = hold(self._addresses, cleanup)
         if self._addresses:
             self._say(f"Keeping {few([one.ip for one in self._addresses])} up.")
         self._complete(HELD)
@@ -142,8 +142,8 @@ class Cutover:
             if owner:
                 self._stop(old)
             self._complete(STOPPED)
-        if self._responder is not None:
-            self._responder.announce()  # in case another owner could not be muted
+        if self._held is not None:
+            self._held.responder.announce()  # in case another owner could not be muted
         if owner:
             self._start(new)
             self._await(lambda: None if self._needs_standbys(new) else self._awaited(new))
@@ -185,6 +185,7 @@ class Cutover:
         self._say(f"Stopping {daemon.name}.")
         before = _permanent_ips()
         daemon.is_running()  # identifies flip's process while it still answers
+        self._keep_masqueraded()
         failure = self._run(daemon.stop)
         if failure is not None and daemon.is_running():
             raise CutoverFailed(failure)
@@ -197,6 +198,14 @@ class Cutover:
             raise CutoverFailed(
                 f"{daemon.name} also served {few(sorted(lost))}, which flip's configuration lacks."
             )
+
+    def _keep_masqueraded(self) -> None:
+        if not self._addresses or not may_masquerade():
+            return
+        try:
+            keep_masqueraded([one.ip for one in self._addresses], lambda: self._poll(0))
+        except AddressError as error:
+            self._say(f"{error.details} Masqueraded connections, if there are any, may break.")
 
     def _start(self, daemon: ManagedDaemon) -> None:
         if daemon.is_running():  # the cutover failed before it was stopped
@@ -291,11 +300,12 @@ class Cutover:
 
     def _poll(self, seconds: float) -> None:
         """Wait for a packet at most this long, and serve the peers and the neighbours."""
-        responder = self._responder
-        select.select([self._peers.sock, *(responder.socks if responder else ())], [], [], seconds)
+        held = self._held
+        select.select([self._peers.sock, *(held.responder.socks if held else ())], [], [], seconds)
         self._peers.exchange()
-        if responder is not None:
-            responder.answer()
+        if held is not None:
+            held.responder.answer()
+            held.loopback.renew()
 
 
 def _permanent_ips() -> set[str]:

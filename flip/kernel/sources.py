@@ -59,7 +59,7 @@ class SourceRule:
     def needs_vip(self, number: int, version: int) -> bool:
         """Return whether the VIPs on an interface are the only source that it has."""
         link = self._carrier(number)
-        if self._clock is None or link is None or _leads_nowhere(link):
+        if self._clock is None or link is None or leads_nowhere(link):
             return False
         own = self._own[number, version] or self._own[link.number, version]
         return not own and (link.name, version) not in self._waits
@@ -173,7 +173,7 @@ def is_virtual(news: AddressMessage, claimed: Container[str]) -> bool:
     return news.marked or ":" in news.label or news.ip in claimed or news.ip.startswith("127.")
 
 
-def _leads_nowhere(link: Link) -> bool:
+def leads_nowhere(link: Link) -> bool:
     """Return whether an interface only holds addresses, like `lo` or a dummy: Ethernet, no ARP.
 
     A usable address there would become the source on other interfaces.

@@ -15,6 +15,7 @@ from flip.kernel.scope import answers_elsewhere
 from flip.log import few
 
 CUTOVER_INTERFACE = "flip-cutover"  # has a copy of each VIP while `flip cutover` runs
+CUTOVER_LABEL = "cutover"  # of its copy on `lo`
 LISTED = 3  # addresses named in a message; the rest are counted
 
 
@@ -27,6 +28,8 @@ def is_strange(address: Address, assigned: Assigned, interface: str, label: str 
         return False
     if address.interface == CUTOVER_INTERFACE or is_macvlan(address.interface):
         return False  # flip deletes these interfaces with all their addresses
+    if (address.interface, assigned.label) == ("lo", CUTOVER_LABEL):
+        return False
     if address.interface == interface:
         return True
     if address.version == 6:

@@ -23,7 +23,7 @@ async def echo(reader, writer):
 
 
 async def serve():
-    server = await asyncio.start_server(echo, "0.0.0.0", PORT)
+    server = await asyncio.start_server(echo, None, PORT)
     await server.serve_forever()
 
 

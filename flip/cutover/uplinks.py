@@ -1,0 +1,75 @@
+"""Keeps a VIP the source address of an interface that has no other, such as a gateway's uplink.
+
+Linux then takes a source from a different interface. For IPv4, that is the first global address of
+the host, so the VIP gets a copy on `lo`, which is listed first. The copy expires unless it is
+renewed, because `lo` does not vanish with this process. For IPv6, it is the best of all addresses
+that are not deprecated, so the VIP's copy on the cutover's interface must not be.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable
+from contextlib import ExitStack
+from ipaddress import ip_address
+
+from flip.errors import CutoverFailed
+from flip.kernel.blocking import BlockingRequests
+from flip.kernel.interface import Address, is_macvlan
+from flip.kernel.rtnetlink import delete_address, new_address
+from flip.kernel.sources import leads_nowhere
+from flip.kernel.subnets import VRRP_MACS
+from flip.kernel.table import Table
+from flip.kernel.unmanaged import CUTOVER_LABEL
+
+LIFETIME, RENEWAL = 10, 1.0  # seconds
+LOOPBACK = 1  # its interface index
+
+
+def only_sources(table: Table, addresses: Collection[Address]) -> list[Address]:
+    """Return the VIPs on links without another global address of the same version, in order."""
+
+    def place(address: Address) -> tuple[int, int]:
+        link = table.links[address.interface]
+        virtual = is_macvlan(link.name) or link.mac.startswith(VRRP_MACS)
+        return (virtual and link.lower) or link.number, address.version
+
+    vips, links = set(addresses), table.links
+    usable = [
+        one
+        for one in table.addresses
+        if _is_global(one.ip) and not leads_nowhere(links[one.interface])
+    ]
+    supplied = {place(one) for one in usable if one not in vips}
+    return [one for one in usable if one in vips and place(one) not in supplied]
+
+
+class LoopbackCopy:
+    """The copy on `lo` of the first IPv4 address among `sources`, until `cleanup` is closed."""
+
+    def __init__(
+        self, kernel: BlockingRequests, table: Table, sources: Iterable[Address], cleanup: ExitStack
+    ) -> None:
+        self._kernel, self._due = kernel, 0.0
+        copies = (Address("lo", one.ip, 32) for one in sources if one.version == 4)
+        self._copy = copy = next(copies, None)
+        if copy and copy in table.addresses and table.addresses[copy].label != CUTOVER_LABEL:
+            self._copy = None  # the host's own, as on an LVS real server
+        if self._copy is not None:
+            cleanup.callback(kernel.carry_out, [delete_address(self._copy, LOOPBACK)])
+
+    def renew(self) -> None:
+        """Add the copy, or extend its lifetime if that is due.
+
+        :raises CutoverFailed: the kernel refuses it at first.
+        """
+        if self._copy is not None and time.monotonic() >= self._due:
+            request = new_address(self._copy, LOOPBACK, LIFETIME, CUTOVER_LABEL, marked=False)
+            (result,) = self._kernel.carry_out([request])
+            if result.errno and not self._due:
+                raise CutoverFailed(f"Cannot add {self._copy}: {result}.")
+            self._due = time.monotonic() + RENEWAL
+
+
+def _is_global(ip: str) -> bool:
+    return not (ip_address(ip).is_loopback or ip_address(ip).is_link_local)
