@@ -15,6 +15,7 @@ from flip.kernel.interface import Address
 
 MISSES = 20  # rounds with the outcome `SILENT`, and no answer in between, that raise the alarm
 PATIENCE = 4  # consecutive rounds without an outcome, after which a VIP waits for its next turn
+UNHEARD = b"\0"  # in place of a MAC address: no reply, but the peer may have dropped one
 
 
 class RoundOutcome(enum.Enum):
@@ -29,13 +30,13 @@ class RoundOutcome(enum.Enum):
 def outcome(mac: bytes, own: Collection[bytes], *, controlled: bool) -> RoundOutcome:
     """Return what a round shows.
 
-    :param mac: the responder for the VIP; empty if there was none.
+    :param mac: the responder for the VIP; empty or `UNHEARD` if there was none.
     :param own: the MAC addresses of the VIP's interface and its parent.
     :param controlled: whether the owner's host has received and answered the control request.
     """
     if mac in own:
         return RoundOutcome.ANSWERED
-    if not controlled:
+    if not controlled or mac == UNHEARD:
         return RoundOutcome.UNKNOWN
     return RoundOutcome.FOREIGN if mac else RoundOutcome.SILENT
 
@@ -96,6 +97,11 @@ def _link_local(own: Iterable[Address]) -> str | None:
     """Return a link-local IPv6 address, or else any; routers share short ones such as fe80::1."""
     six = (one.ip for one in own if one.version == 6)
     return max(six, key=lambda ip: (ip.startswith("fe80:"), len(ip)), default=None)
+
+
+def is_on_link(ip: str, own: Iterable[Address]) -> bool:
+    """Return whether an IP is link-local, or in the subnet of one of a link's addresses."""
+    return ip_address(ip).is_link_local or any(_contains(one, ip) for one in own)
 
 
 def _contains(address: Address, ip: str) -> bool:

@@ -8,12 +8,12 @@ from ipaddress import ip_address
 from twisted.internet.defer import Deferred, DeferredList
 
 from flip.addresses.managed import assignment
-from flip.addresses.resolution import source_for
+from flip.addresses.resolution import UNHEARD, is_on_link, source_for
 from flip.addresses.unmanaged import data_of
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.errors import HookFailed
-from flip.kernel.interface import Address, Kernel, can_probe
+from flip.kernel.interface import Address, Kernel, Link, can_probe
 from flip.log import Logger
 from flip.wire.messages import ProbeReport, ProbeRequest
 
@@ -90,8 +90,24 @@ class Verifier:
         )
         results = await DeferredList(list(asked), consumeErrors=True)
         if all(sent for sent, _ in results):  # the conflict probes log why nothing can be sent
-            macs = tuple(bytes.fromhex((mac or "").replace(":", "")) for _, mac in results)
+            macs = tuple(
+                bytes.fromhex(mac.replace(":", "")) if mac else self._silence(ip, link)
+                for (ip, _), (_, mac) in zip(sources, results, strict=True)
+            )
             self._send(owner, ProbeReport(0, 0, request.nonce, link.mac, macs))
+
+    def _silence(self, ip: str, link: Link) -> bytes:
+        """Return what to report for an IP that has not replied.
+
+        A neighbour advertisement comes from the VIP and, unlike ARP, passes this host's firewall.
+        A reverse path filter, which firewalld has by default, drops it if there is no route back.
+        """
+        hears = (
+            ":" not in ip
+            or is_on_link(ip, self._own(link.name))
+            or self._kernel.outgoing(ip) == link.number
+        )
+        return b"" if hears else UNHEARD
 
     def _interface(self, request: ProbeRequest) -> str:
         system = self._systems().get(request.system)

@@ -22,6 +22,7 @@ from flip.membership.quorum import can_vote_down, has_quorum
 from flip.monitoring.status_types import DataStatus
 from flip.reconciler.candidates import Candidates, candidates, replicates
 from flip.reconciler.cluster_view import rank
+from flip.wire import impairments
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause, ailment, penalties, standing
 from flip.wire.impairments import Impairments, Point
@@ -133,7 +134,8 @@ def _peer_failures(
             text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
             yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
         if dead := sorted(datum for _, datum in host.impairments.defects.unanswered):
-            text = f"{id} holds {few(dead, NAMED)}, but peers get no ARP or neighbour reply"
+            more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
+            text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
             yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
         if host.impairments.failed_program:
             text = f"a hook or notify script has failed on {id}"

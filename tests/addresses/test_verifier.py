@@ -1,9 +1,11 @@
 """Tests for `flip.addresses.verifier`."""
 
 from hamcrest import assert_that, empty, equal_to
+from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.addresses.resolution import RoundOutcome, outcome
 from flip.addresses.verifier import OwnAddresses, Verifier
 from flip.kernel.interface import Assigned
 from flip.kernel.rtnetlink import pack
@@ -22,6 +24,15 @@ class VerifierTests(SynchronousTestCase):
         self.system = addresses((VIP, SIX))
         self.own = OwnAddresses(self.kernel, config(self.system))
 
+    def verifier(self, send):
+        return Verifier(
+            self.kernel,
+            lambda: {"ip": self.system},
+            lambda name, datum: ((datum,), '{"interface": "eth0"}'),
+            self.own.on,
+            send,
+        )
+
     def test_own_addresses(self):
         """Other clusters' VIPs, anchors and tentative addresses are not the host's own."""
         self.present |= {
@@ -35,16 +46,29 @@ class VerifierTests(SynchronousTestCase):
         assert_that(self.own.on("eth0"), equal_to([on("10.0.0.2", 24)]))
 
     def test_no_solicitation_without_source(self):
-        verifier = Verifier(
-            self.kernel,
-            lambda: {"ip": self.system},
-            lambda name, datum: ((datum,), '{"interface": "eth0"}'),
-            self.own.on,
-            lambda peer, report: None,
-        )
+        verifier = self.verifier(lambda peer, report: None)
         request = ProbeRequest(0, 0, 1, "ip", 1, (pack(SIX),))
         verifier.requested("flip1", request)
         assert_that(self.kernel.resolved, empty())
         self.present[on("fe80::2", 64)] = Assigned()
         verifier.requested("flip1", request)
         assert_that(self.kernel.resolved, equal_to([(on(SIX), "fe80::2")]))
+
+    def test_silence_counts_only_with_a_route_back(self):
+        """The peer's reverse path filter may have dropped the reply for any other IPv6 VIP."""
+        reports, link = [], self.kernel.links()["eth0"]
+        self.kernel.resolve = lambda address, source: succeed(None)
+        self.kernel.outgoing = {"fd01::1": link.number, "fd02::1": link.number + 1}.get
+        self.present |= {on("fe80::2", 64): Assigned(), on("fd00::2", 64): Assigned()}
+        verifier = self.verifier(lambda peer, report: reports.append(report))
+        for ip, expected in (
+            (SIX, RoundOutcome.SILENT),
+            ("fe80::1", RoundOutcome.SILENT),
+            ("fd01::1", RoundOutcome.SILENT),
+            ("10.9.0.1", RoundOutcome.SILENT),
+            ("fd02::1", RoundOutcome.UNKNOWN),
+            ("fd03::1", RoundOutcome.UNKNOWN),
+        ):
+            verifier.requested("flip1", ProbeRequest(0, 0, 1, "ip", 1, (pack(ip),)))
+            (mac,) = reports.pop().macs
+            assert_that(outcome(mac, {link.mac}, controlled=True), equal_to(expected), ip)

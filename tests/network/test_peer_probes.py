@@ -29,6 +29,7 @@ class FilteredLan(PassiveLan):
         peer = self.hosts[PEER]
         for words in ("eth0 down", "eth0 name lan0", "lan0 up"):
             peer.run("ip", "link", "set", *words.split())
+        peer.run("ip", "addr", "add", f"{peer.address6}/64", "dev", "lan0", "nodad")
         self.servers[PEER]["system_config"] = {"ip": {"interface": "lan0"}}
 
     def findings(self, name: str) -> set[str]:
