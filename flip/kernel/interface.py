@@ -198,6 +198,7 @@ class Link(NamedTuple):
     :ivar vrf: the index of the VRF that it is a member of, or 0.
     :ivar table: the routing table of that VRF, or its own if it is a VRF; otherwise 0.
     :ivar enabled: whether it is administratively up, with or without a carrier.
+    :ivar selective: whether it is a macvlan in source mode, which hears only listed senders.
     """
 
     number: int
@@ -212,6 +213,7 @@ class Link(NamedTuple):
     vrf: int = 0
     table: int = 0
     enabled: bool = True
+    selective: bool = False
 
 
 def link_problem(name: str, link: Link | None) -> str | None:
@@ -370,6 +372,9 @@ class Kernel(Protocol):
 
     def setting_obstacle(self, vips: InterfaceVips) -> str | None:
         """Return the host setting that would keep VIPs from working, or None."""
+
+    def setting_flaw(self, vips: InterfaceVips) -> str | None:
+        """Return the host setting under which VIPs work, but not as configured, or None."""
 
     def watch_settings(self, changed: Callable[[], None]) -> None:
         """Call a function whenever `setting_obstacle` may have changed, until `stop`."""

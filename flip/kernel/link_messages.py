@@ -29,6 +29,7 @@ from flip.kernel.rtnetlink import (
 MTU, MASTER = 4, 10  # IFLA_MTU, IFLA_MASTER
 KIND_DATA, MASTER_DATA = 2, 5  # IFLA_INFO_DATA, IFLA_INFO_SLAVE_DATA
 NEW_SETTINGS, DELETE_SETTINGS, SETTINGS_OF = 80, 81, 1  # RTM_*NETCONF, NETCONFA_IFINDEX
+MODE, SOURCE_MODE = 1, 16  # IFLA_MACVLAN_MODE, MACVLAN_MODE_SOURCE
 VRF_TABLE = 1  # IFLA_VRF_TABLE, and also IFLA_VRF_PORT_TABLE
 
 
@@ -52,6 +53,7 @@ class LinkMessage(NamedTuple):
     mtu: int = 0
     vrf: int = 0
     table: int = 0
+    selective: bool = False
 
 
 def read_link(payload: memoryview) -> LinkMessage | None:
@@ -72,8 +74,10 @@ def read_link(payload: memoryview) -> LinkMessage | None:
     lower = unpack(NUMBER, found[LOWER])[0] if macvlan and LOWER in found else None
     port = text(master) if master and text(master) != "vrf" else None  # a VRF does not take frames
     routing = _number(found, MTU), 0 if port else _number(found, MASTER), _table(kinds)
+    data = attributes(kinds[KIND_DATA]) if macvlan and KIND_DATA in kinds else {}
+    selective = _number(data, MODE) == SOURCE_MODE
     return LinkMessage(
-        number, name, mac, flags, hardware, promotes, broadcast, port, lower, *routing
+        number, name, mac, flags, hardware, promotes, broadcast, port, lower, *routing, selective
     )
 
 

@@ -1,6 +1,7 @@
 """Creates the macvlan of a virtual MAC for its first address, and deletes it after the last.
 
-In between, it keeps the settings that `flip.kernel.host_settings` prescribes.
+In between, it keeps the settings that `flip.kernel.host_settings` prescribes, and deletes one
+that is damaged, so that it is created again with its addresses.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from flip.kernel.interface import (
     RemoveAddress,
     is_macvlan,
 )
+from flip.kernel.macvlan_damage import DamageCheck
 from flip.kernel.macvlan_deletion import MacvlanDeleter
 from flip.kernel.rtnetlink import Request, RequestResult, delete_address
 from flip.kernel.scope import lost_ipv6, sysctl
@@ -55,6 +57,7 @@ class Macvlans:
         self._generating: set[int] = set()  # interfaces that may have got a link-local address
         self._refused: dict[Macvlan, str] = {}  # why the last reconciliation failed
         self._lost_ipv6: dict[Macvlan, list[float]] = {}  # the last two times
+        self._checks: dict[Macvlan, DamageCheck] = {}
 
     def __len__(self) -> int:
         return len(self._configured)
@@ -129,6 +132,7 @@ class Macvlans:
         """Restore the settings of all macvlans and parents; a failure becomes an `obstacle`."""
         read, refused = cache(sysctl), {}
         used = {one.interface for one in self._added}
+        self._checks = {one: check for one, check in self._checks.items() if one.name in used}
         for macvlan, number in list(self._configured.items()):
             link = self._table.links.get(macvlan.name)
             if link is None or link.number != number:
@@ -138,7 +142,8 @@ class Macvlans:
             if link.name not in used:
                 continue  # it is about to be deleted, or a peer on this host has taken it over
             try:
-                await self._adjust(macvlan, link, read)
+                if not await self._delete_damaged(macvlan, link):
+                    await self._adjust(macvlan, link, read)
             except AddressError as error:
                 if error.errno not in (errno.ENODEV, errno.ENETDOWN):  # `prepare` repairs these
                     refused[macvlan] = error.details.rstrip(".")
@@ -154,6 +159,21 @@ class Macvlans:
             await self._require(
                 f"configure {name}", macvlan_requests.set_ipv4(link.number, settings)
             )
+
+    async def _delete_damaged(self, macvlan: Macvlan, link: Link) -> bool:
+        """Delete a macvlan if it is damaged, and return whether it is."""
+        parent = self._table.links.get(macvlan.parent)
+        if macvlan not in self._checks:
+            self._checks[macvlan] = DamageCheck(self._table, self._exchange)
+        vips = [one for one in self._added if one.interface == link.name]
+        try:
+            damage = parent and await self._checks[macvlan].damage(link, parent, vips)
+        except AddressError:  # it has just been deleted, or netlink is busy
+            return False
+        if damage:
+            _log.warn("replacing {name}, because {damage}", name=str(macvlan), damage=damage)
+            await self._send(macvlan_requests.delete(link.number))
+        return bool(damage)
 
     async def _adjust(self, macvlan: Macvlan, link: Link, read: Sysctls) -> None:
         """Apply the difference between the settings that a macvlan has and those that it needs."""

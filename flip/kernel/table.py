@@ -276,4 +276,5 @@ class Table:
         announces = size is not None and len(mac) == len(broadcast) == size and not silent
         up = bool(news.flags & UP and news.flags & RUNNING)
         place = news.port, news.lower, news.mtu, news.vrf, news.table
-        return Link(news.number, name, mac, up, announces, broadcast, *place, bool(news.flags & UP))
+        state = bool(news.flags & UP), news.selective
+        return Link(news.number, name, mac, up, announces, broadcast, *place, *state)

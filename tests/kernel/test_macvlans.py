@@ -9,8 +9,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.kernel import macvlan_requests, macvlans, scope
 from flip.kernel.interface import AddAddress, Address, InterfaceVips, RemoveAddress
 from flip.kernel.link_messages import NEW_SETTINGS, LinkMessage
+from flip.kernel.macvlan_damage import AGAIN, routes_of
 from flip.kernel.macvlan_deletion import DELAY
-from flip.kernel.rtnetlink import RUNNING, UP, RequestResult
+from flip.kernel.rtnetlink import NO_ARP, RUNNING, UP, RequestResult
 from flip.kernel.settings_watch import LONGEST, SHORTEST
 from tests.kernel.scripted import MACS, Bench, Interface, attribute
 from tests.kernel.test_host_settings import MACVLAN, host
@@ -20,6 +21,7 @@ FOUR, SIX = Address(MACVLAN.name, "192.0.2.10", 32), Address(MACVLAN.name, "fd00
 RIGHT = f"4.eth0.arp_ignore=1 4.eth0.arp_announce=2 4.{MACVLAN.name}.rp_filter=0"
 STRICT = f"4.{MACVLAN.name}.rp_filter=1"
 RELAX = macvlan_requests.set_ipv4(NUMBER, {"rp_filter": 0})
+DELETE = macvlan_requests.delete(NUMBER)
 
 
 class MacvlanTests(SynchronousTestCase):
@@ -34,6 +36,8 @@ class MacvlanTests(SynchronousTestCase):
         for module in (macvlans, scope):
             self.patch(module, "sysctl", lambda *name: host(self.settings)(*name))
         self.kernel._macvlans._send = self.record
+        self.routes = {*routes_of(FOUR), *routes_of(SIX)}
+        self.kernel._exchange.listing = self.list_routes
         self.deleted = []
         self.kernel._deleter._delete = self.deleted.append
         self.put(FOUR)
@@ -56,6 +60,14 @@ class MacvlanTests(SynchronousTestCase):
     async def record(self, *batch):
         self.requests += batch
         return [RequestResult(self.result)] * len(batch)
+
+    async def list_routes(self, request, read):
+        return self.routes
+
+    def tamper(self, flags, **fields):
+        news = LinkMessage(NUMBER, MACVLAN.name, MACVLAN.mac, flags, 1, None, lower=2, **fields)
+        self.kernel._table.link_there(news)
+        self.report(NUMBER)
 
     def apply(self, change):
         done = self.kernel.apply([change])
@@ -101,6 +113,38 @@ class MacvlanTests(SynchronousTestCase):
     def test_idle(self):
         self.elapse(10)
         assert_that(self.requests, empty())
+
+    def test_damaged(self):
+        """The macvlan is deleted for any lasting damage, but not for a late carrier."""
+        for flags, fields in (
+            (UP | RUNNING | NO_ARP, {}),
+            (UP, {}),
+            (UP | RUNNING, {"port": "bridge"}),
+            (UP | RUNNING, {"selective": True}),
+        ):
+            self.tamper(flags, **fields)
+            self.elapse(1)
+            assert_that(self.requests, empty())
+            self.elapse(1)
+            assert_that(self.requests, equal_to([DELETE]))
+            self.describe()
+            self.requests.clear()
+            self.elapse(10)
+
+    def test_routes_removed(self):
+        """A replacement that does not help is seldom repeated."""
+        wide = Address(MACVLAN.name, "10.0.0.1", 24)
+        whole = self.routes | set(routes_of(wide))
+        self.routes = whole
+        self.put(wide)
+        for route in ((1, bytes([10, 0, 0, 0]), 24), (2, bytes([10, 0, 0, 1]), 32)):
+            self.routes = whole
+            self.elapse(10)
+            self.requests.clear()
+            self.routes = whole - {route}
+            for seconds, times in ((10, 1), (AGAIN / 2, 1), (AGAIN / 2 + 10, 2)):
+                self.elapse(seconds)
+                assert_that(self.requests, equal_to([DELETE] * times))
 
     def test_reported_change(self):
         """A change of the macvlan, its parent or "all" is corrected at once; others are ignored."""
