@@ -107,6 +107,7 @@ class AlarmCode(enum.StrEnum):
         "Check the owner's firewall and ARP settings, and the switch, or drain the owner",
     )
     ADDRESS_NOT_MUTED = "address-not-muted", CRITICAL, "Restore quorum, or stop this node"
+    HOST_SETTING = "host-setting", WARNING, "Change the sysctl on this host"
     INTERFACE_IS_PORT = "interface-is-port", WARNING, "Set 'interface' to the master device"
     INTERFACE_UNDETECTED = "interface-undetected", WARNING, "Fix the network, or set 'interface'"
     LEASE_NOT_SHARED = "lease-not-shared", WARNING, "Remove the cause, or turn 'shared_lease' off"

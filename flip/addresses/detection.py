@@ -304,11 +304,11 @@ class DetectionReport:
         before, self._problems = self._problems or {}, problems
         for name, problem in problems.items():
             if problem != before.get(name):
-                self._eligibility.add(ExclusionCause.LINK, (name,), message=problem)
+                self._eligibility.add(ExclusionCause.UNDETECTED, (name,), message=problem)
                 self._alarm(AlarmCode.INTERFACE_UNDETECTED, f"{name}: {problem}", name)
         for name in before:
             if name not in problems:
-                self._eligibility.remove(ExclusionCause.LINK, name)
+                self._eligibility.remove(ExclusionCause.UNDETECTED, name)
                 self._alarm(AlarmCode.INTERFACE_UNDETECTED, None, name)
                 self._recovered(name)
 

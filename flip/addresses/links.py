@@ -47,7 +47,7 @@ class LinkMonitor:
         the outage no longer count.
     :param note: records an interface problem for operators, given the event kind and message.
     :param ended: records the end of such a problem, with the same arguments.
-    :param alarm: raises and clears the alarm about a bridge or bond port.
+    :param alarm: raises and clears the alarms about a bridge or bond port, and a host setting.
     """
 
     def __init__(
@@ -78,6 +78,7 @@ class LinkMonitor:
         self._problems: dict[str, tuple[str, float]] = {}  # problem and its start, by interface
         self._vips: dict[str, list[InterfaceVips]] = {}  # by system, computed on first use
         self._obstacles: dict[str, str] = {}  # by system
+        self._flaws: dict[str, str] = {}  # by system
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration."""
@@ -90,6 +91,8 @@ class LinkMonitor:
         self._systems = systems
         for system in self._obstacles.keys() - systems.keys():
             self._update_obstacle(system, None)
+        for system in self._flaws.keys() - systems.keys():
+            self._update_flaw(system, None)
         for name in list(self._ports):
             self._report_port(name)
         for system, name in list(self._causes):
@@ -157,6 +160,14 @@ class LinkMonitor:
                 self._vips[name] = vips_by_interface(system)
             found = map(self._kernel.setting_obstacle, self._vips[name])
             self._update_obstacle(name, next(filter(None, found), None))
+            found = map(self._kernel.setting_flaw, self._vips[name])
+            self._update_flaw(name, next(filter(None, found), None))
+
+    def _update_flaw(self, system: str, flaw: str | None) -> None:
+        if flaw != self._flaws.pop(system, None):
+            self._alarm(AlarmCode.HOST_SETTING, flaw and f"{system}: {flaw}", system)
+        if flaw is not None:
+            self._flaws[system] = flaw
 
     def _update_obstacle(self, system: str, obstacle: str | None) -> None:
         if obstacle == self._obstacles.get(system):

@@ -82,9 +82,21 @@ def obstacle(
     """
     own = (one for one in there if one.interface == link.name)
     found = None
-    if 4 in vips.versions and link.announces:
+    if vips.macvlan is not None and not link.announces:
+        found = _of_silent_parent(vips, own)
+    elif 4 in vips.versions and link.announces:
         found = (_of_arp if vips.macvlan is None else _of_virtual_arp)(read, vips, own)
     return found or (_of_ipv6(read, vips) if 6 in vips.versions else None)
+
+
+def flaw(read: Sysctls, vips: InterfaceVips) -> str | None:
+    """Return the setting under which VIPs answer, but not only from their virtual MAC, or None."""
+    if vips.macvlan is None or 4 not in vips.versions:
+        return None
+    ignore = read(4, "all", "arp_ignore") or 0
+    if _answers_for_all(ignore):
+        return _because("and the host's own answer ARP for each other", "arp_ignore", ignore)
+    return None
 
 
 def _of_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
@@ -102,25 +114,38 @@ def _of_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str |
 
 
 def _of_virtual_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
-    def because(effect: str, name: str, value: int) -> str:
-        return f"a virtual MAC {effect}, because {_sysctl(4, 'all', name)} is {value}"
-
-    def outside_own_subnets() -> bool:
-        return len(_within(vips.of(4), vips.of(4))) < len(vips.of(4))
-
-    ignore = read(4, "all", "arp_ignore") or 0
-    if ignore == NEVER:
-        return because("does not answer ARP", "arp_ignore", ignore)
-    if ignore > OWN_SUBNET:
-        return because("and the host's own would answer for each other", "arp_ignore", ignore)
-    if ignore == OWN_SUBNET and outside_own_subnets():
-        return because("does not answer ARP for a /32", "arp_ignore", ignore)
-    # Linux then answers only on the interface that has the route to the client.
-    if (filters := read(4, "all", "arp_filter")) and (
-        outside_own_subnets() or _within(vips.of(4), own)
-    ):
-        return because("does not answer ARP", "arp_filter", filters)
+    """Judge VIPs on a macvlan. As without one, a /32 outside the link's subnets may be routed."""
+    ignore, filters = read(4, "all", "arp_ignore") or 0, read(4, "all", "arp_filter")
+    if _answers_for_all(_greater(read, vips.interface, "arp_ignore")) and _answers_for_all(ignore):
+        return None  # the parent answers if the macvlan does not; see `flaw`
+    if ignore not in (OWN_SUBNET, NEVER) and not filters:
+        return None
+    addresses = vips.of(4)
+    of_parent, of_macvlan = set(_within(addresses, own)), set(_within(addresses, addresses))
+    if ignore == NEVER and (of_parent or of_macvlan):
+        return _because("does not answer ARP", "arp_ignore", ignore)
+    if ignore == OWN_SUBNET and of_parent - of_macvlan:
+        return _because("does not answer ARP for a /32", "arp_ignore", ignore)
+    if filters and of_parent:  # Linux answers only on the interface that routes to the client
+        return _because("does not answer ARP", "arp_filter", filters)
     return None
+
+
+def _of_silent_parent(vips: InterfaceVips, own: Iterable[Address]) -> str | None:
+    """Judge VIPs on the macvlan of an interface without ARP, through which their replies leave."""
+    routed = (one for one in (*vips.of(4), *vips.of(6)) if not one.ip.startswith("fe80:"))
+    if _within(routed, own):
+        return f"a virtual MAC cannot reply, because {vips.interface} has the flag NOARP"
+    return None
+
+
+def _answers_for_all(ignore: int) -> bool:
+    """Return whether an arp_ignore that flip cannot override answers for other interfaces."""
+    return ignore > OWN_SUBNET and ignore != NEVER
+
+
+def _because(effect: str, name: str, value: int) -> str:
+    return f"a virtual MAC {effect}, because {_sysctl(4, 'all', name)} is {value}"
 
 
 def _of_ipv6(read: Sysctls, vips: InterfaceVips) -> str | None:

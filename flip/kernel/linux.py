@@ -18,7 +18,7 @@ from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
 from flip.kernel.exchange import KernelRequests
 from flip.kernel.frames import ETHERNET, SIZES, reverse_request
-from flip.kernel.host_settings import obstacle
+from flip.kernel.host_settings import flaw, obstacle
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -274,6 +274,10 @@ class LinuxKernel:
         link = self._table.links.get(vips.interface)
         found = link and obstacle(sysctl, vips, link, self._table.addresses)
         return found or (vips.macvlan and self._macvlans.obstacle(vips.macvlan)) or None
+
+    def setting_flaw(self, vips: InterfaceVips) -> str | None:
+        """Return the host setting under which VIPs work, but not as configured, or None."""
+        return flaw(sysctl, vips)
 
     def watch_settings(self, changed: Callable[[], None]) -> None:
         """Call a function after each check of the host's settings."""

@@ -9,7 +9,7 @@ from flip.log import Logger
 from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, spoken
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
-from flip.wire.eligibility import EligibilityState, penalty_changes, standing
+from flip.wire.eligibility import EligibilityState, condition, penalty_changes
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 VOTES_TOLD = 8  # the largest quorum for which every vote and every new peer is logged
@@ -116,7 +116,7 @@ class MembershipLogger:
 
     def _report_eligibility(self, before: Record, after: Record) -> None:
         for system in sorted({*before.ineligible, *after.ineligible}):
-            was, state = standing(before, system), standing(after, system)
+            was, state = condition(before, system), condition(after, system)
             # A health check that passes for the first time is the normal case, and is not logged.
             known = was is not EligibilityState.UNKNOWN or state is not EligibilityState.FIT
             if was is not state and state is not EligibilityState.UNKNOWN and known:

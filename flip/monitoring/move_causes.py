@@ -18,8 +18,8 @@ from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
     ailment,
+    condition,
     penalty_changes,
-    standing,
 )
 from flip.wire.messages import Record, Status
 
@@ -97,7 +97,7 @@ class MoveCauses:
         self._learn_penalties(before, after)
         if before is not None and (before.ineligible or after.ineligible):
             for system in {*before.ineligible, *after.ineligible}:
-                state, was = standing(after, system), standing(before, system)
+                state, was = condition(after, system), condition(before, system)
                 if state is EligibilityState.FIT is not was:
                     self.changed(self._recovery(change, system, was), system)
                 elif state is not was and state in WORDS:
@@ -128,7 +128,7 @@ class MoveCauses:
             return _stopped(member)
         if before is not None and before.boot != after.boot:
             return Cause("restarted", f"{member} restarted")
-        state = standing(after, system)
+        state = condition(after, system)
         if state in WORDS:
             return self._ineligibility(after, system, state)
         # A demotion also ends the deferred failback of peers, which is then the latest change.
@@ -147,7 +147,7 @@ class MoveCauses:
 
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
         """Return the cause `before`, extended if the intended next owner became ineligible."""
-        if standing(change.record, system) not in WORDS:
+        if condition(change.record, system) not in WORDS:
             return before
         cause = self.of_loss(change, system)
         return cause._replace(text=f"{before.text}; then {cause.text}")

@@ -24,7 +24,7 @@ from flip.monitoring.status_types import (
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, penalties, standing
+from flip.wire.eligibility import EligibilityState, check_penalty, condition
 from flip.wire.messages import Record, Status
 
 EVENTS = 20
@@ -167,8 +167,8 @@ def _claims(
     return {
         name: {
             "eligible": record is None or name not in record.ineligible,
-            "standing": standing(record, name).name.lower(),
-            "penalty": penalties(record).get(name, 0),
+            "standing": condition(record, name).name.lower(),
+            "penalty": check_penalty(record, name),
             "held": _held(claims.get(name, {})),
             "claims": {datum: phase.name.lower() for datum, phase in claims.get(name, {}).items()},
         }

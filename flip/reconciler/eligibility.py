@@ -13,13 +13,19 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+from flip.config.checks import PENALTY_ROOM, penalty_size
 from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.membership.roster import Roster
 from flip.membership.service import Membership
 from flip.process.memories import Memory
 from flip.reconciler.hook_queue import PassScheduler
-from flip.wire.eligibility import EligibilityState, ExclusionCause, encode_standings
+from flip.wire.eligibility import (
+    SETTING_PENALTY,
+    EligibilityState,
+    ExclusionCause,
+    encode_standings,
+)
 
 FLAPPING_WINDOW = 600.0  # seconds in which being voted down twice counts as flapping
 LONGEST_PENALTY = 60.0  # seconds
@@ -102,8 +108,11 @@ class Eligibility:
 
     @property
     def standings(self) -> list[EligibilityState]:
-        """The eligibility state for each system in `ineligible`, in the same order."""
-        return [self.standing(system) for system in self.ineligible]
+        """The advertised state for each system in `ineligible`, in the same order."""
+        return [
+            max(one.cause.advertised for one in self.exclusions if one.system == system)
+            for system in self.ineligible
+        ]
 
     def standing(self, system: str) -> EligibilityState:
         """Return the worst eligibility state among a system's causes."""
@@ -113,7 +122,7 @@ class Eligibility:
     def ailment(self, system: str) -> ExclusionCause:
         """Return the cause that peers are given for this node's state in a system."""
         found = (one.cause for one in self.exclusions if one.system == system)
-        return max(found, key=lambda cause: (cause.state, cause), default=ExclusionCause.UNTOLD)
+        return max(found, key=lambda cause: cause.precedence, default=ExclusionCause.UNTOLD)
 
     def penalty(self, system: str) -> int:
         """Return the sum of the penalties that currently demote this node in a system."""
@@ -189,6 +198,12 @@ class Eligibility:
         """Publish the eligibility states and penalties in this node's record."""
         ineligible = self.ineligible
         penalties = {system: self.penalty(system) for system, _ in self._penalties}
+        room = PENALTY_ROOM - sum(map(penalty_size, penalties))
+        for system in (one for one in ineligible if self.has(ExclusionCause.SETTING, one)):
+            room -= penalty_size(system)
+            if room >= 0:  # otherwise the node ties with drained ones
+                times = 1 + self.has(ExclusionCause.DRAINED, system)
+                penalties[system] = self.penalty(system) + times * SETTING_PENALTY
         standings = encode_standings(self.standings, map(self.ailment, ineligible), penalties)
         self._membership.amend(ineligible=ineligible, standings=standings)
 

@@ -12,6 +12,8 @@ import msgspec
 from flip.wire.messages import Record
 
 NO_PENALTIES: Mapping[str, int] = MappingProxyType({})
+# Exceeds the penalties of all checks. It counts once for a host setting, and twice if also drained.
+SETTING_PENALTY = 30_000
 
 _penalties = msgspec.msgpack.Decoder(dict[str, Annotated[int, msgspec.Meta(ge=0)]])
 
@@ -36,7 +38,7 @@ _State = EligibilityState
 class ExclusionCause(enum.IntEnum):
     """Why a member is not eligible for a system. The values are part of the wire format.
 
-    Of several causes, a member advertises the one with the worst state, then the highest value.
+    Of several causes, a member advertises the one with the highest `precedence`.
 
     :ivar state: the eligibility state that the cause imposes.
     :ivar reason: the `reason` of the move events that it leads to.
@@ -79,6 +81,22 @@ class ExclusionCause(enum.IntEnum):
     ALIVE_FAILED = 12, _State.FAILING, "failing", "the alive hook failed repeatedly"
     PROGRAM = 13, _State.UNFIT, "unfit", "a program is missing"
     SETTING = 14, _State.UNFIT, "unfit", "a host setting keeps its VIPs from answering"
+    UNDETECTED = 15, _State.UNFIT, "link", "the interface of a VIP cannot be detected"
+
+    @property
+    def advertised(self) -> EligibilityState:
+        """The state that placement uses.
+
+        A host setting seldom affects all VIPs and clients, and is often the same on all nodes. Such
+        a node must still take over from one that has failed, and must not count for `all_unfit`.
+        Nodes of every version treat a drained node so; `SETTING_PENALTY` puts it behind those.
+        """
+        return _State.DRAINED if self is ExclusionCause.SETTING else self.state
+
+    @property
+    def precedence(self) -> tuple[EligibilityState, bool, int]:
+        """The sort key among several causes; UNDETECTED must not hide that VIPs are dead."""
+        return self.state, self is not ExclusionCause.UNDETECTED, self.value
 
 
 def standing(record: Record | None, system: str) -> EligibilityState:
@@ -107,8 +125,19 @@ def ailment(record: Record, system: str) -> ExclusionCause:
     return ExclusionCause(value) if value < len(ExclusionCause) else ExclusionCause.UNTOLD
 
 
+def condition(record: Record | None, system: str) -> EligibilityState:
+    """Return the state that operators are shown; see `ExclusionCause.advertised`."""
+    hindered = record is not None and ailment(record, system) is ExclusionCause.SETTING
+    return ExclusionCause.SETTING.state if hindered else standing(record, system)
+
+
+def check_penalty(record: Record | None, system: str) -> int:
+    """Return the sum of the penalties of a member's failing checks."""
+    return penalties(record).get(system, 0) % SETTING_PENALTY
+
+
 def penalties(record: Record | None) -> Mapping[str, int]:
-    """Return the sum of the penalties of a member's failing checks, for each system with any."""
+    """Return the penalty that ranks a member within its state, for each system with any."""
     encoded = b"" if record is None else record.standings[2 * len(record.ineligible) :]
     try:
         return _penalties.decode(encoded) if encoded else NO_PENALTIES
@@ -117,11 +146,12 @@ def penalties(record: Record | None) -> Mapping[str, int]:
 
 
 def penalty_changes(before: Record | None, after: Record) -> Iterator[tuple[str, int, int]]:
-    """Yield each system whose penalty differs between two records, with the old and new value."""
-    old, new = penalties(before), penalties(after)
-    for system in sorted({*old, *new}):
-        if old.get(system, 0) != new.get(system, 0):
-            yield system, old.get(system, 0), new.get(system, 0)
+    """Yield each system whose `check_penalty` has changed, with the old and new value."""
+    was, now = penalties(before), penalties(after)
+    for system in sorted({*was, *now}):
+        old, new = (one.get(system, 0) % SETTING_PENALTY for one in (was, now))
+        if old != new:
+            yield system, old, new
 
 
 def encode_standings(

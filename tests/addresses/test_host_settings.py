@@ -31,6 +31,17 @@ class EligibilityTests(AddressesCase):
         self.change(None)
         assert_that(self.reasons(), none())
 
+    def test_flaw(self):
+        """A setting under which VIPs answer raises an alarm, and moves nothing."""
+        self.build()
+        alarms, held = [], self.kernel.ips()
+        self.addresses.remembering()["links"]._alarm = lambda *alarm: alarms.append(alarm)
+        for self.kernel.flaw in (WHY, WHY, None):
+            self.change(None)
+            assert_that((self.reasons(), self.kernel.ips()), equal_to((None, held)))
+        expected = [("host-setting", f"ip: {WHY}", "ip"), ("host-setting", None, "ip")]
+        assert_that(alarms, equal_to(expected))
+
     def test_restart(self):
         """The next run is ineligible even before it has looked at the settings."""
         self.kernel.silent = True

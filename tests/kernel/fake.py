@@ -109,6 +109,7 @@ class FakeKernel:
         self._observers: list[AddressObserver] = []
         self._probes: list[IDelayedCall] = []
         self.routes = FakeRoutes()
+        self.flaw: str | None = None
         self.obstacle: Callable[[InterfaceVips], str | None] = lambda vips: None
         self.out_of_order: list[Address] = []
 
@@ -210,6 +211,9 @@ class FakeKernel:
 
     def setting_obstacle(self, vips: InterfaceVips) -> str | None:
         return self.obstacle(vips)
+
+    def setting_flaw(self, vips: InterfaceVips) -> str | None:
+        return self.flaw
 
     def watch_settings(self, changed: Callable[[], None]) -> None:
         self.settings_changed = changed

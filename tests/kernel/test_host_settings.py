@@ -4,7 +4,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_entries, none
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.adapters import macvlans as released
-from flip.kernel.host_settings import MEDIA, for_macvlan, for_parent, obstacle
+from flip.kernel.host_settings import MEDIA, flaw, for_macvlan, for_parent, obstacle
 from flip.kernel.interface import Address, InterfaceVips, Macvlan
 from tests.kernel.fake import ETH0
 
@@ -43,10 +43,9 @@ class ObstacleTests(SynchronousTestCase):
             ("6.eth0.disable_ipv6=1", [ON_LINK, SIX], None, "ipv6.conf.eth0.disable_ipv6"),
             ("6.eth0.disable_ipv6=", [SIX], MACVLAN, "eth0 has no IPv6"),
             ("4.all.arp_ignore=8", [WIDE], MACVLAN, "all.arp_ignore is 8"),
-            ("4.all.arp_ignore=3", [WIDE], MACVLAN, "all.arp_ignore is 3"),
             ("4.all.arp_ignore=2", [ON_LINK, APART], MACVLAN, "all.arp_ignore is 2"),
             ("4.all.arp_filter=1", [WIDE], MACVLAN, "all.arp_filter is 1"),
-            ("4.all.arp_filter=1", [ROUTED], MACVLAN, "all.arp_filter is 1"),
+            ("4.all.arp_filter=1", [ROUTED, ON_LINK], MACVLAN, "all.arp_filter is 1"),
             ("6.default.disable_ipv6=1", [SIX], MACVLAN, "default.disable_ipv6"),
             ("6.eth0.disable_ipv6=1", [SIX], MACVLAN, "eth0.disable_ipv6"),
             ("6.all.forwarding=1 6.eth0.forwarding=1", [GATEWAY], MACVLAN, "default.forwarding"),
@@ -64,13 +63,32 @@ class ObstacleTests(SynchronousTestCase):
             ("6.all.disable_ipv6=1 6.default.disable_ipv6=1", [SIX], None),
             ("4.eth0.arp_ignore=8 4.default.arp_ignore=8 4.eth0.arp_filter=1", [ON_LINK], MACVLAN),
             ("4.all.arp_ignore=2", [ON_LINK, WIDE], MACVLAN),
-            ("4.all.arp_filter=1", [APART], MACVLAN),
+            ("4.all.arp_filter=1", [APART, ROUTED], MACVLAN),
+            ("4.all.arp_ignore=2", [ROUTED], MACVLAN),
+            ("4.all.arp_ignore=8", [ROUTED], MACVLAN),
+            ("4.all.arp_ignore=3 4.all.arp_filter=1", [WIDE], MACVLAN),
             ("6.eth0.disable_ipv6=1", [SIX, WIDE6, GATEWAY], MACVLAN),
             (router, [SIX], MACVLAN),
             (f"{router} 6.default.forwarding=1", [GATEWAY], MACVLAN),
             ("6.eth0.forwarding=1", [GATEWAY], MACVLAN),
         ):
             assert_that(found(settings, vips, macvlan), none(), settings)
+
+    def test_flaw(self):
+        """The host's own MAC address answers too, which clients can live with."""
+        for ignore, macvlan, expected in (
+            (3, MACVLAN, contains_string("all.arp_ignore is 3")),
+            (3, None, none()),
+            (2, MACVLAN, none()),
+            (8, MACVLAN, none()),
+        ):
+            vips = InterfaceVips("eth0", macvlan, addresses(WIDE))
+            assert_that(flaw(host(f"4.all.arp_ignore={ignore}"), vips), expected)
+
+    def test_parent_without_arp(self):
+        link = ETH0._replace(announces=False)
+        assert_that(found("", [ON_LINK], MACVLAN, link), contains_string("NOARP"))
+        assert_that(found("", [APART, ROUTED, GATEWAY], MACVLAN, link), none())
 
     def test_link_without_arp(self):
         """That covers `lo`, dummies and tunnels."""

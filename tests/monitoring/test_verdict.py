@@ -7,7 +7,7 @@ from flip.config.build import Layout
 from flip.monitoring.verdict import ServerView, Transitions, verdict
 from flip.simulation.host import validated
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
+from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.impairments import Impairments
 from flip.wire.messages import Record, Status
 from tests.cluster.case import larger
@@ -20,7 +20,10 @@ WITNESS = {"ping": ["10.0.0.254"]}
 def judge(*views, transitions=Transitions(), system=None, **settings):  # noqa: B008
     """Return the data status and the risk codes of a cluster with one data point on n0."""
     description = larger(len(views), 1, **settings)
-    description["cluster"]["system"]["ip"] |= system or {}
+    described = description["cluster"]["system"]["ip"]
+    described |= system or {}
+    if "provider" in described:
+        del described["alive"], described["down"]
     config = validated(description)
     hosts = {f"n{number}": view for number, view in enumerate(views)}
     found = verdict(config, Layout(config.servers, config.systems), hosts, {"ip": transitions})
@@ -29,6 +32,11 @@ def judge(*views, transitions=Transitions(), system=None, **settings):  # noqa: 
 
 def cut_from(*peers, **fields):
     return ServerView(impairments=Impairments(indirect=frozenset(peers)), **fields)
+
+
+def excluded(id, cause):
+    state = bytes([cause.advertised, cause])
+    return Record(id, 1, 1, Status.ACTIVE, 1, 1, b"", ineligible=("ip",), standings=state)
 
 
 class VerdictTests(SynchronousTestCase):
@@ -46,6 +54,18 @@ class VerdictTests(SynchronousTestCase):
         record = Record("n1", 1, 1, Status.ACTIVE, 1, 1, b"", ineligible=("ip",), standings=state)
         risks = judge(OWNER, ServerView(record=record), witness=WITNESS)[1]
         assert_that(risks, equal_to(["no-standby"]))
+
+    def test_standby_with_a_host_setting(self):
+        standby = ServerView(record=excluded("n1", ExclusionCause.SETTING))
+        assert_that(judge(OWNER, standby, witness=WITNESS)[1], equal_to(["no-standby"]))
+
+    def test_excluded_owner(self):
+        """A VIP whose interface is no longer detected stays there, and answers."""
+        system = {"provider": "address", "data": ["10.0.0.9"], "config": {"interface": "eth0"}}
+        for name, dead in (("UNDETECTED", []), ("LINK", ["10.0.0.9"]), ("SETTING", ["10.0.0.9"])):
+            claims = {"ip": {"10.0.0.9": Phase.HELD}}
+            owner = ServerView(record=excluded("n0", ExclusionCause[name]), claims=claims)
+            assert_that(judge(owner, system=system)[0]["unserved"], equal_to(dead), name)
 
     def test_confirmed_member_casts_no_vote(self):
         """The survivor would have quorum, but could not vote the owner down."""

@@ -28,16 +28,24 @@ def obstacles(case):
     if not case["virtual_mac"]:
         return found
     # Linux answers ARP only on the interface that routes to the client, which is the parent.
-    if case.get("all.arp_filter") == 1:
+    if case.get("all.arp_filter") == 1 and not flaws(case):
         found["four"] = "all.arp_filter"
-    # With 2, the client is outside a /32. With 3, the parent answers too, with the wrong MAC.
-    ignore = case.get("all.arp_ignore")
-    if ignore == 3 or (ignore == 2 and case.get("prefix") is False):
+    if case.get("all.arp_ignore") == 2 and case.get("prefix") is False:  # the client is outside
         found["four"] = "all.arp_ignore"
     # The host is a router, but a new macvlan would tell its clients that it is not.
     if [case.get(f"{scope}.forwarding") for scope in SCOPES] == [1, 0, 1]:
         found["local"] = ".forwarding"
     return found
+
+
+def flaws(case):
+    """Return, by system, the setting under which its VIP answers from the host's own MAC too."""
+    both = case["virtual_mac"] and case.get("all.arp_ignore") == 3
+    return {"four": "all.arp_ignore"} if both else {}
+
+
+def _troubles(case):
+    return len(obstacles(case)) + len(flaws(case))
 
 
 def pairs(case):
@@ -59,7 +67,7 @@ def covering(virtual_mac):
     """Return cases that cover all pairs, each in a case without an obstacle if there is one."""
     cases, left = [], all_pairs()
     starts = [{"virtual_mac": virtual_mac, **dict(pair)} for pair in sorted(left)]
-    for start in sorted(starts, key=lambda start: len(obstacles(start))):
+    for start in sorted(starts, key=_troubles):
         if pairs(start) & left:
             cases.append(_completed(start, left))
             left -= pairs(cases[-1])
@@ -71,5 +79,5 @@ def _completed(case, left):
     for name, values in FACTORS.items():
         if name not in case:
             options = [case | {name: value} for value in values]
-            case = min(options, key=lambda one: (len(obstacles(one)), -len(pairs(one) & left)))
+            case = min(options, key=lambda one: (_troubles(one), -len(pairs(one) & left)))
     return case

@@ -68,7 +68,7 @@ class SettingsTests(LayerTestCase):
         return not self.two.run("ping", "-c1", "-W0.3", *options, ip, check=False).returncode
 
     def test_rule(self) -> None:
-        """There is an obstacle exactly if ARP gives wrong answers in spite of flip's settings."""
+        """There is an obstacle exactly if ARP gives no answer in spite of flip's settings."""
         own = self.one.mac()
         for mac, prefix, ignore, filters in product((None, MAC), (32, 24), (0, 2, 3, 4, 8), (0, 1)):
             address = [NAME if mac else "eth0", VIPS[0], prefix]
@@ -77,11 +77,14 @@ class SettingsTests(LayerTestCase):
             obstacle = self.owner.ask("obstacle", [address], "eth0", mac)
             self.put(address) if mac else self.owner.ask("put", [address])
             right = [mac or own, own]
-            if obstacle is None:
+            if mac and ignore in (3, 4):  # the host's own MAC address answers too
+                assert_that(obstacle, none())
+                wait_until(lambda: all(self.answers(VIPS[0], self.one.address)), "ARP answers")
+            elif obstacle is None:
                 case = f"{address} answers with arp_ignore {ignore} and arp_filter {filters}"
                 wait_until(lambda: self.answers(VIPS[0], self.one.address) == right, case)  # noqa: B023
             else:
-                assert self.answers(VIPS[0], self.one.address) != right, obstacle
+                assert self.answers(VIPS[0]) == [""], obstacle
             self.owner.ask("remove", [address])
 
     def test_restored(self) -> None:

@@ -2,10 +2,9 @@
 
 from itertools import product
 
-from hamcrest import assert_that, contains_string, empty, equal_to
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 
 from flip.demo.scenario import IDS
-from flip.kernel.interface import Macvlan
 from tests.network import matrix
 from tests.network.test_provider import AddressTestCase
 from tests.network.test_virtual_mac import FIRST, SECOND, VirtualMacLan
@@ -27,10 +26,6 @@ class SettingsLan(VirtualMacLan):
         super().__init__()
         self.lan.alone = False  # no hook has to finish in time
         self.case = case
-        self.blocked = [
-            Macvlan("eth0", bytes.fromhex(SYSTEMS[name][2].replace(":", ""))).name
-            for name in matrix.obstacles(case)
-        ]
         self.data = frozenset(ip for ip, _, _ in SYSTEMS.values())
         self.systems = self.configuration["cluster"]["system"] = {
             name: {
@@ -66,8 +61,7 @@ class SettingsLan(VirtualMacLan):
         """Return a host's addresses and routes, with their lifetimes."""
         script = "ip -o addr; ip -4 route show table all; ip -6 route show table all"
         lines = self.hosts[id].run("sh", "-ec", script).stdout.splitlines()
-        # If no node is eligible for a system, its VIP stays where it is.
-        return {line for line in lines if not any(name in line for name in self.blocked)}
+        return set(lines)
 
     def await_intact(self, id):
         """Wait until a host's addresses and routes are those from before the start."""
@@ -83,9 +77,10 @@ class SettingsLan(VirtualMacLan):
         return self.client.run("sh", "-c", script, check=False).returncode == 0
 
     def await_reached(self, ip, mac):
-        """Wait until an address answers, and resolves to this MAC address."""
+        """Wait until an address answers, and resolves to this MAC address if the case allows."""
+        any_mac = ":" not in ip and matrix.flaws(self.case)
         self.wait(
-            lambda: self.reaches(ip) and self.client.neighbour(ip) == mac,
+            lambda: self.reaches(ip) and (any_mac or self.client.neighbour(ip) == mac),
             2,
             lambda: f"{ip} answers from {mac}; the client has {self.client.neighbour(ip)}",
         )
@@ -137,6 +132,13 @@ class MatrixTests(AddressTestCase):
         cluster.await_answers(SECOND, working)
         for id, (name, setting) in product((FIRST, SECOND), obstacles.items()):
             assert_that(cluster.status(id)["systems"][name]["ineligible"], contains_string(setting))
+        for id, (name, setting) in product(
+            (FIRST, SECOND), (obstacles | matrix.flaws(case)).items()
+        ):
+            texts = [
+                one["text"] for one in cluster.status(id)["troubles"] if one["subject"] == name
+            ]
+            assert_that(texts, has_item(contains_string(setting)))
         cluster.await_critical(set(obstacles))
 
         cluster.order(FIRST, "undrain")

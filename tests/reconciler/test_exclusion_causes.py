@@ -1,6 +1,7 @@
 """Each cause of ineligibility, from the excluded node to the move event on a peer."""
 
 import re
+from itertools import combinations
 from pathlib import Path
 
 from hamcrest import assert_that, empty, equal_to
@@ -8,10 +9,19 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.monitoring.move_causes import MoveCauses
+from flip.reconciler.candidates import Candidates, candidates
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
 from flip.web.metrics import MOVE_REASONS
-from flip.wire.eligibility import EligibilityState, ExclusionCause, ailment, standing
+from flip.wire.eligibility import (
+    EligibilityState,
+    ExclusionCause,
+    ailment,
+    check_penalty,
+    condition,
+    penalties,
+    standing,
+)
 from tests.configuration import config, system
 from tests.reconciler.bed import StandIn
 
@@ -32,6 +42,7 @@ EXPECTED = {
     "ALIVE_FAILED": (12, "FAILING", "failing", "the alive hook failed repeatedly"),
     "PROGRAM": (13, "UNFIT", "unfit", "a program is missing"),
     "SETTING": (14, "UNFIT", "unfit", "a host setting keeps its VIPs from answering"),
+    "UNDETECTED": (15, "UNFIT", "link", "the interface of a VIP cannot be detected"),
 }
 
 
@@ -53,7 +64,7 @@ class CauseTests(SynchronousTestCase):
         assert_that({cause.name for cause in ExclusionCause}, equal_to(set(EXPECTED)))
         for name, (value, state, reason, message) in EXPECTED.items():
             change = self.exclude(ExclusionCause[name])
-            published = ailment(change.record, "ip"), standing(change.record, "ip").name
+            published = ailment(change.record, "ip"), condition(change.record, "ip").name
             assert_that(published, equal_to((value, state)), name)
             assert_that(self.eligibility.reasons("ip")[: len(message)], equal_to(message))
             if state != "UNKNOWN":  # nothing moves until the first result
@@ -65,13 +76,38 @@ class CauseTests(SynchronousTestCase):
         for first in ExclusionCause:
             for second in ExclusionCause:
                 record = self.exclude(first, second).record
-                worst = max(first.state, second.state)
+                worst = max(first.advertised, second.advertised), max(first.state, second.state)
                 found = standing(record, "ip"), ailment(record, "ip").state
-                assert_that(found, equal_to((worst, worst)))
+                assert_that(found, equal_to(worst))
         for cause in ExclusionCause:
             if cause.state is EligibilityState.FAILING:
                 record = self.exclude(cause, ExclusionCause.RESTARTING).record
                 assert_that(ailment(record, "ip"), equal_to(cause))
+
+    def test_undetected_hides_no_dead_link(self):
+        record = self.exclude(ExclusionCause.LINK, ExclusionCause.UNDETECTED).record
+        assert_that(ailment(record, "ip"), equal_to(ExclusionCause.LINK))
+
+    def test_rank_of_a_host_setting(self):
+        """It is behind healthy nodes and ahead of failed ones, and a drain still moves its VIPs."""
+
+        def chosen(**nodes):
+            records = {
+                id: self.exclude(*(ExclusionCause[one] for one in causes.split())).record
+                for id, causes in nodes.items()
+            }
+            assert_that({check_penalty(one, "ip") for one in records.values()}, equal_to({0}))
+            return candidates(
+                {id: standing(one, "ip") for id, one in records.items()},
+                "release",
+                {id: penalties(one).get("ip", 0) for id, one in records.items()},
+            )
+
+        for last in ("LINK", "CHECK", "SETTING LINK", "SETTING RESTARTING", "ALIVE_FAILED"):
+            order = "RETURNED", "DRAINED", "SETTING", "SETTING DRAINED", last
+            for better, worse in combinations(order, 2):
+                assert_that(chosen(a=worse, b=better), equal_to(Candidates(frozenset("b"))), worse)
+        assert_that(chosen(a="SETTING", b="SETTING"), equal_to(Candidates(frozenset("ab"))))
 
     def test_subjects_are_independent(self):
         """One link's recovery leaves the exclusion by a different link, whatever the messages."""
