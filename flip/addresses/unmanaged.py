@@ -62,6 +62,7 @@ class UnmanagedAddressCheck:
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the caller must call `look` afterwards."""
         self._data = listings(systems.values())
+        self._kernel.expect_vips(self._data.keys())
         self._suspected = {one for one in self._suspected if one.ip in self._data}
 
     def look(self) -> None:

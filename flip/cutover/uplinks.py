@@ -17,10 +17,9 @@ from flip.errors import CutoverFailed
 from flip.kernel.blocking import BlockingRequests
 from flip.kernel.interface import Address, is_macvlan
 from flip.kernel.rtnetlink import delete_address, new_address
-from flip.kernel.sources import leads_nowhere
+from flip.kernel.sources import CUTOVER_LABEL, leads_nowhere
 from flip.kernel.subnets import VRRP_MACS
 from flip.kernel.table import Table
-from flip.kernel.unmanaged import CUTOVER_LABEL
 
 LIFETIME, RENEWAL = 10, 1.0  # seconds
 LOOPBACK = 1  # its interface index
@@ -42,6 +41,22 @@ def only_sources(table: Table, addresses: Collection[Address]) -> list[Address]:
     ]
     supplied = {place(one) for one in usable if one not in vips}
     return [one for one in usable if one in vips and place(one) not in supplied]
+
+
+def yielding(table: Table, addresses: Collection[Address]) -> list[str]:
+    """Return the VIPs that are sources under keepalived, but not under flip.
+
+    See the shared addresses of `flip.kernel.sources`. The hold treats them as keepalived does.
+    """
+    sources = table.order.sources
+    sources.expect({one.ip for one in addresses})
+    return [
+        one.ip
+        for one in only_sources(table, addresses)
+        if one.prefix == ip_address(one.ip).max_prefixlen
+        and not table.addresses[one].marked
+        and sources.has_shared(table.links[one.interface], one.version)
+    ]
 
 
 class LoopbackCopy:

@@ -361,6 +361,9 @@ class Kernel(Protocol):
         :param changed: must schedule an `AddAddress` for each `misplaced` address.
         """
 
+    def expect_vips(self, ips: Collection[str]) -> None:
+        """Name the configured VIPs, so that they are not taken for the host's own addresses."""
+
     def misplaced(self) -> Collection[Address]:
         """Return flip's addresses that could be mistaken for the host's own."""
 

@@ -246,6 +246,10 @@ class LinuxKernel:
         self._table.order.sources.supervise(self._reactor)
         self._table.order_changed = changed
 
+    def expect_vips(self, ips: Collection[str]) -> None:
+        """Name the configured VIPs, so that they are not taken for the host's own addresses."""
+        self._table.order.expect(ips)
+
     def misplaced(self) -> Collection[Address]:
         """Return flip's addresses that could be mistaken for the host's own."""
         return list(misplaced(self._table))

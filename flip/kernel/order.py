@@ -10,12 +10,12 @@ Scope and position only change when an address is deleted and added again.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from itertools import count
 from typing import NamedTuple
 
 from flip.kernel.rtnetlink import HOST, SECONDARY, UNIVERSE, AddressMessage
-from flip.kernel.sources import SourceRule, is_virtual
+from flip.kernel.sources import SourceRule
 
 
 class _Position(NamedTuple):
@@ -45,6 +45,16 @@ class AddressOrder:
         """Treat a /32 as flip's, even if it has neither mark nor label."""
         self.sources.claim(number, ip)
         self._claimed.add(ip)
+        self._reclassify(number, ip)
+
+    def expect(self, ips: Collection[str]) -> None:
+        """Never take these IPs for the host's own /32 addresses, even before they are claimed."""
+        self.sources.expect(ips)
+        for number, own in list(self._own.items()):
+            for ip in [ip for ip, _ in own if ip in ips]:
+                self._reclassify(number, ip)
+
+    def _reclassify(self, number: int, ip: str) -> None:
         serial = self._own[number].pop((ip, 32), None)
         if serial is not None:
             self._virtual[number][ip] = _Position(UNIVERSE, serial)
@@ -69,7 +79,8 @@ class AddressOrder:
         own, virtual = self._own[news.number], self._virtual[news.number]
         if (news.ip, news.prefix) in own or (news.prefix == 32 and news.ip in virtual):
             return False
-        if news.prefix == 32 and (is_virtual(news, self._claimed) or news.scope != UNIVERSE):
+        foreign = ":" in news.label or news.scope != UNIVERSE  # perhaps another cluster's VIP
+        if news.prefix == 32 and (foreign or self.sources.is_vip(news)):
             virtual[news.ip] = _Position(news.scope, next(self._serials))
             return news.scope != self.scope(news.number, hideable=True)
         if news.scope == UNIVERSE:

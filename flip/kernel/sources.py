@@ -1,27 +1,31 @@
 """Decides when a VIP without a prefix length must be the source of this host's packets.
 
 That is so on an interface that has no address of its own, such as the uplink of a NAT gateway:
-Linux would otherwise send from the address of a different interface, and get no answer. An
-interface that has lost its address, as in a network restart, gets `PATIENCE` to regain one first,
-because a connection from a VIP breaks at the next failover. Each IP version is judged separately.
+Linux would otherwise send from the address of a different interface, and get no answer. An address
+on `lo` or a dummy is *shared*: it is there to be the source on unnumbered links, and so counts for
+all interfaces of its VRF. An interface that has lost its address, as in a network restart, gets
+`PATIENCE` to regain one first, because a connection from a VIP breaks at the next failover. Each IP
+version is judged separately.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, NamedTuple
 
 from flip.kernel.frames import BROADCAST
-from flip.kernel.interface import Link, is_macvlan
-from flip.kernel.rtnetlink import UNIVERSE, AddressMessage
+from flip.kernel.interface import Link, is_macvlan, room_for_label
+from flip.kernel.rtnetlink import TWIN_LIFE, UNIVERSE, AddressMessage
 
 if TYPE_CHECKING:  # the hooks must not import Twisted
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 PATIENCE = 60.0  # seconds while the link is up; DHCP clients try for about as long
+CUTOVER_LABEL = "cutover"  # of the copy of a VIP that `flip cutover` puts on `lo`
 DEPRECATED = 0x20  # IFA_F_DEPRECATED
 UNKNOWN = ""  # stands for an address that was lost before this process started
+EVERY_INTERFACE = ""  # in place of a name, in the wait for a shared address
 
 
 class _Wait(NamedTuple):
@@ -41,11 +45,14 @@ class SourceRule:
         self._links: dict[int, Link] = {}
         # By interface index and IP version.
         self._own: defaultdict[tuple[int, int], set[tuple[str, int]]] = defaultdict(set)
+        self._shared: dict[tuple[int, int], set[str]] = {}  # a part of `_own`
+        self._numbered: set[tuple[int, int]] = set()  # those that have ever had an address
         # By interface name, because a network restart may create the interface again.
         self._waits: dict[tuple[str, int], _Wait] = {}
         # Whether each single address is usable as a source, by interface index and IP.
         self._usable: defaultdict[int, dict[str, bool]] = defaultdict(dict)
         self._claimed: set[str] = set()
+        self._configured: Collection[str] = ()
 
     def supervise(self, clock: IReactorTime) -> None:
         """Let VIPs become sources; only a daemon can undo that when the host gets an address."""
@@ -61,8 +68,29 @@ class SourceRule:
         link = self._carrier(number)
         if self._clock is None or link is None or leads_nowhere(link):
             return False
-        own = self._own[number, version] or self._own[link.number, version]
-        return not own and (link.name, version) not in self._waits
+        if self._own[number, version] or self._own[link.number, version]:
+            return False
+        awaited = (link.name, version) in self._waits or (EVERY_INTERFACE, version) in self._waits
+        return not awaited and not self.has_shared(link, version)
+
+    def has_shared(self, link: Link, version: int) -> bool:
+        """Return whether an interface can use an address of the host on `lo` or a dummy."""
+        holders = (self._links[number] for number, kind in self._shared if kind == version)
+        return any(holder.table == link.table for holder in holders)
+
+    def is_vip(self, news: AddressMessage) -> bool:
+        """Return whether an address is known to be a VIP, an anchor or the cutover's copy."""
+        interface, _, label = news.label.partition(":")
+        labels = CUTOVER_LABEL, "flip"[: room_for_label(interface)]
+        known = news.ip in self._claimed or news.ip in self._configured
+        return known or news.marked or bool(label and label in labels) or news.ip.startswith("127.")
+
+    def expect(self, ips: Collection[str]) -> None:
+        """Never take these IPs for the host's own single or shared addresses."""
+        self._configured = ips
+        for (number, _), own in list(self._own.items()):
+            for ip in {ip for ip, _ in own if ip in ips}:
+                self._reclassify(number, ip)
 
     def prefers(self, number: int, ip: str) -> bool:
         """Return whether an IPv6 /128 must not be deprecated; a link-local one always is."""
@@ -77,37 +105,43 @@ class SourceRule:
 
     def claim(self, number: int, ip: str) -> None:
         """Treat a single address as flip's, even if it has neither mark nor label."""
-        if ip not in self._claimed and self._usable[number].get(ip) is False:
+        hidden = ip not in self._claimed and self._usable[number].get(ip) is False
+        if hidden and not self._has_had_address(number, _version(ip)):
             self._wait(number, UNKNOWN, _version(ip))  # the previous run may have been waiting
         self._claimed.add(ip)
-        self.disown(number, ip)
-        own, single = self._own[number, _version(ip)], (ip, 128 if ":" in ip else 32)
-        if single in own:
-            own.remove(single)
-            self._changed()
+        self._reclassify(number, ip)
 
     def disown(self, number: int, ip: str) -> None:
         """Do not wait for a lost address, because it was a VIP."""
         link = self._carrier(number) if self._waits else None
-        if link is not None and (wait := self._waits.get(key := (link.name, _version(ip)))):
-            wait.lost.discard(ip)
-            if not wait.lost:
-                self._end_wait(key)
-                self._changed()
+        for name in (link.name, EVERY_INTERFACE) if link else ():
+            if wait := self._waits.get(key := (name, _version(ip))):
+                wait.lost.discard(ip)
+                if not wait.lost:
+                    self._end_wait(key)
+                    self._changed()
 
     def add(self, news: AddressMessage) -> None:
         """Record an address that the kernel reports."""
         version = _version(news.ip)
         if news.anchor or (version == 6 and news.scope != UNIVERSE):
             return
+        fleeting = news.valid is not None and news.valid <= TWIN_LIFE
+        if version == 6 and news.prefix < 128 and news.flags & DEPRECATED and fleeting:
+            return  # a `stand_in`
         usable, virtual = news.scope == UNIVERSE, False
         if news.prefix == (32 if version == 4 else 128):
             usable = usable and not (version == 6 and news.flags & DEPRECATED)
             self._usable[news.number][news.ip] = usable
-            virtual = is_virtual(news, self._claimed)
-        own = self._own[news.number, version]
+            virtual = self.is_vip(news)
+        own = self._own[key := (news.number, version)]
         if usable and not virtual and (news.ip, news.prefix) not in own:
             own.add((news.ip, news.prefix))
+            self._numbered.add(key)
+            link = self._links.get(news.number)
+            local = news.ip.startswith("169.254.")
+            if link and leads_nowhere(link) and not (local or self.is_vip(news)):
+                self._shared.setdefault(key, set()).add(news.ip)
             self._changed()
         elif virtual and version == 6 and usable != self.needs_vip(news.number, 6):
             self._changed()  # Linux reports a new IPv6 address late
@@ -119,7 +153,7 @@ class SourceRule:
         own = self._own[number, _version(ip)]
         if (ip, prefix) in own:
             own.remove((ip, prefix))
-            self._wait(number, ip, _version(ip))
+            self._lost(number, ip)
             self._changed()
 
     def link_there(self, link: Link) -> None:
@@ -132,10 +166,37 @@ class SourceRule:
         """Forget an interface."""
         for version in (4, 6):
             for ip, _ in self._own.pop((number, version), ()):
-                self._wait(number, ip, version)
+                self._lost(number, ip)
         self._usable.pop(number, None)
         if link := self._links.pop(number, None):
             self._restart_waits(link.name)
+
+    def _has_had_address(self, number: int, version: int) -> bool:
+        """Return whether this process has seen an address that explains a hidden VIP."""
+        link = self._carrier(number)
+        if link is None or self.has_shared(link, version):
+            return True
+        return not self._numbered.isdisjoint({(number, version), (link.number, version)})
+
+    def _reclassify(self, number: int, ip: str) -> None:
+        """Stop taking a VIP for an address of the host."""
+        self.disown(number, ip)
+        own, single = self._own[number, _version(ip)], (ip, 128 if ":" in ip else 32)
+        if self._unshare(number, ip) or single in own:
+            own.discard(single)
+            self._changed()
+
+    def _unshare(self, number: int, ip: str) -> bool:
+        """Forget a shared address; return whether it was one."""
+        shared = self._shared.pop(key := (number, _version(ip)), set())
+        if rest := shared - {ip}:
+            self._shared[key] = rest
+        return ip in shared
+
+    def _lost(self, number: int, ip: str) -> None:
+        self._wait(number, ip, _version(ip))
+        if self._unshare(number, ip):
+            self._start_wait((EVERY_INTERFACE, _version(ip)), {ip})
 
     def _carrier(self, number: int) -> Link | None:
         """Return an interface, or the parent of a virtual MAC's, which has the host's address."""
@@ -166,11 +227,6 @@ class SourceRule:
         if not any(link.name == key[0] and not link.up for link in self._links.values()):
             del self._waits[key]
             self._changed()
-
-
-def is_virtual(news: AddressMessage, claimed: Container[str]) -> bool:
-    """Return whether a single address is a VIP or an anchor, and so not the host's own."""
-    return news.marked or ":" in news.label or news.ip in claimed or news.ip.startswith("127.")
 
 
 def leads_nowhere(link: Link) -> bool:

@@ -12,10 +12,10 @@ from collections.abc import Container, Sequence
 from flip.advice import command
 from flip.kernel.interface import Address, Assigned, is_macvlan
 from flip.kernel.scope import answers_elsewhere
+from flip.kernel.sources import CUTOVER_LABEL
 from flip.log import few
 
 CUTOVER_INTERFACE = "flip-cutover"  # has a copy of each VIP while `flip cutover` runs
-CUTOVER_LABEL = "cutover"  # of its copy on `lo`
 LISTED = 3  # addresses named in a message; the rest are counted
 
 

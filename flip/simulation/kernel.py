@@ -186,6 +186,9 @@ class SimulatedKernel:
     def supervise_order(self, changed: Callable[[], None]) -> None:
         """Do nothing, because simulated interfaces carry none of the host's own addresses."""
 
+    def expect_vips(self, ips: Collection[str]) -> None:
+        """Do nothing, like `supervise_order`."""
+
     def misplaced(self) -> Collection[Address]:
         return ()
 

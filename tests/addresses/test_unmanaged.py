@@ -55,6 +55,9 @@ class StrangersTests(SynchronousTestCase):
         self.kernel.take(on("10.0.0.1", 24))
         assert_that(self.told(), none())
 
+    def test_kernel_learns_the_vips(self) -> None:
+        assert_that(self.kernel.expected_vips, equal_to({"10.0.0.1", "10.0.0.2", "fd00::1"}))
+
     def test_identical(self) -> None:
         """An address that flip would adopt is not said to be left in place."""
         self.kernel.add(on("10.0.0.1"))

@@ -200,6 +200,9 @@ class FakeKernel:
     def supervise_order(self, changed: Callable[[], None]) -> None:
         self.order_changed = changed
 
+    def expect_vips(self, ips: Collection[str]) -> None:
+        self.expected_vips = set(ips)
+
     def misplaced(self) -> Collection[Address]:
         return self.out_of_order
 

@@ -13,6 +13,8 @@ from tests.kernel.scripted import NO_ARP, RUNNING, UP, Entry, Interface
 from tests.kernel.test_changes import ADDRESS, ADDRESS6, PLACE, PLACE6, ChangesTestCase
 
 OWN = [(2, pack("10.0.0.200"), 24), (2, pack("fd00::200"), 64)]
+SHARED = [(7, pack("10.9.0.1"), 32), (7, pack("fd09::1"), 128)]
+DUMMY = Interface("dummy0", flags=UP | RUNNING | NO_ARP)
 VIPS = [ADDRESS, ADDRESS6]
 
 
@@ -99,6 +101,85 @@ class SourceTests(ChangesTestCase):
         self.apply(*map(RemoveAddress, others))
         self.acquire()
         self.assert_sources([True, True])
+
+    def share(self):
+        self.host.set_link(7, DUMMY)
+        for place in SHARED:
+            self.host.put(place)
+
+    def assert_hidden(self, expected, after=0):
+        self.bench.turn()
+        self.bench.reactor.advance(after)
+        self.apply(*map(AddAddress, self.kernel.misplaced()))
+        there = self.host.addresses
+        hidden = [there[PLACE].scope == HOST, there[PLACE6].preferred == 0]
+        assert_that(hidden, equal_to([expected, expected]))
+
+    def test_unnumbered_link(self):
+        """The host's address on a dummy stays the source, also through a network restart."""
+        self.share()
+        self.acquire()
+        self.assert_hidden(True, after=PATIENCE)
+        for place in SHARED:
+            self.host.remove(place)
+        self.assert_hidden(True, after=PATIENCE - 1)
+        self.assert_hidden(False, after=1)
+        self.share()
+        self.assert_hidden(True)
+
+    def test_vips_on_a_dummy_are_not_shared(self):
+        self.share()
+        self.acquire()
+        self.kernel.expect_vips({"10.9.0.1", "fd09::1"})
+        self.assert_hidden(False)
+
+    def test_what_is_shared(self):
+        dummy = ETH0._replace(number=7, name="lo", announces=False)
+        own = AddressMessage(7, "10.9.0.1", 32, 0, None, "lo", False, UNIVERSE)
+        for link, news, expected in (
+            (dummy, own, True),
+            (dummy, own._replace(label="lo:0"), True),
+            (dummy, own._replace(label="lo:cutover"), False),
+            (dummy, own._replace(label="lo:flip"), False),
+            (dummy, own._replace(prefix=24, marked=True), False),
+            (dummy, own._replace(ip="169.254.20.10"), False),
+            (dummy, own._replace(scope=HOST), False),
+            (dummy._replace(table=10), own, False),
+            (dummy._replace(announces=True), own, False),
+        ):
+            rule = SourceRule(lambda: None)
+            rule.link_there(link)
+            rule.add(news)
+            assert_that(rule.has_shared(ETH0, 4), equal_to(expected), str((link, news)))
+
+    def test_alias(self):
+        """A label does not make the host's /32 a VIP."""
+        rule = SourceRule(lambda: None)
+        rule.supervise(self.bench.reactor)
+        rule.link_there(ETH0)
+        rule.add(AddressMessage(ETH0.number, "10.0.0.200", 32, 0, None, "eth0:0", False))
+        assert_that(rule.needs_vip(ETH0.number, 4), equal_to(False))
+
+    def test_restart_beside_a_vip_with_a_prefix(self):
+        """That VIP explains the deprecation, so nothing is awaited once it is released."""
+        self.host.put(PLACE6, Entry(preferred=0))
+        self.host.put((2, pack("fd00::7"), 64))
+        self.acquire()
+        self.apply(RemoveAddress(Address("eth0", "fd00::7", 64)))
+        self.assert_sources([True, True])
+
+    def test_adoption_keeps_the_order(self):
+        """The first address is the source, which NAT and the neighbours' filters depend on."""
+        ips = [f"10.0.0.{number}" for number in (10, 11, 12)]
+        places = [(2, pack(ip), 32) for ip in ips]
+        for place in places:
+            self.host.put(place)
+        self.bench.turn()
+        self.kernel.expect_vips(ips)
+        for ip in ips:
+            self.apply(AddAddress(Address("eth0", ip, 32)))
+        assert_that(list(self.host.addresses), equal_to(places))
+        assert_that(self.kernel.misplaced(), empty())
 
     def test_unmarked_leftover(self):
         for place in (PLACE, PLACE6):
