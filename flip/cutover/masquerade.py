@@ -9,15 +9,28 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Callable, Collection
-from itertools import cycle
+import time
+from collections.abc import Callable, Collection, Hashable
+from functools import partial
+from typing import NamedTuple
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
-from flip.kernel.rtnetlink import ACK, CREATE, DUMP, Message, Request, attribute, attributes, pack
+from flip.kernel.rtnetlink import (
+    ACK,
+    CREATE,
+    DUMP,
+    Message,
+    Request,
+    RequestResult,
+    attribute,
+    attributes,
+    pack,
+)
 from flip.kernel.sockets import HostSockets
 
-ATTENTION = 200  # entries between two calls of `attend`
+ATTENTION = 0.005  # seconds between two calls of `attend`
+SPARE_ZONE = b"\xf1\x1b"  # a conntrack zone that no packet is expected to be in
 NETFILTER = 12  # NETLINK_NETFILTER
 NEW, GET, DELETE = 0x100, 0x101, 0x102  # IPCTNL_MSG_CT_*
 EXCLUSIVE, NESTED = 0x200, 0x8000  # NLM_F_EXCL, NLA_F_NESTED
@@ -27,7 +40,7 @@ ORIGINAL, REPLY, STATUS, PROTOCOL_INFO, HELPER, SOURCE_NAT, TIMEOUT, MARK = rang
 ID, MASTER, ZONE, LABELS = 12, 14, 18, 22
 TRANSLATED_SOURCE, TRANSLATED_DESTINATION, OFFLOADED = 1 << 4, 1 << 5, 1 << 14
 # The attributes of a tuple; those of the destination are higher by one.
-ADDRESSES, PORTS, TUPLE_ZONE, SOURCE_PORT = 1, 2, 3, 2
+ADDRESSES, PORTS, TUPLE_ZONE, PROTOCOL, SOURCE_PORT = 1, 2, 3, 1, 2
 SOURCE_IP = {socket.AF_INET.value: 1, socket.AF_INET6.value: 3}
 ECHO_ID = {socket.AF_INET.value: 4, socket.AF_INET6.value: 7}
 # The attributes of a translation: its lowest address, and its range of ports.
@@ -41,39 +54,97 @@ class _NetfilterSockets(HostSockets):
         return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETFILTER)
 
 
-def keep_masqueraded(ips: Collection[str], attend: Callable[[], None]) -> None:
+class _Replacement(NamedTuple):
+    """The requests that replace an entry.
+
+    :ivar kind: equal for entries that the kernel accepts or refuses alike.
+    :ivar rehearsal: the requests that add and delete a copy in `SPARE_ZONE`.
+    """
+
+    requests: list[Request]
+    kind: Hashable
+    rehearsal: list[Request]
+
+
+def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: float) -> None:
     """Make the connections that are masqueraded to these addresses outlast their deletion.
 
-    :param attend: called frequently, because a large table takes seconds.
-    :raises AddressError: netlink fails, or the kernel refuses an entry.
-    """
-    packed, due = {pack(ip) for ip in ips}, cycle([True] + [False] * ATTENTION)
+    An entry is deleted only after the kernel has accepted a copy of one of its kind, because it may
+    be that of an `snat` rule, which needs no help.
 
-    def read(message: Message) -> list[Request] | None:
-        if next(due):
+    :param attend: called frequently, because a large table takes seconds.
+    :param seconds: the time limit.
+    :raises AddressError: some entries were not replaced.
+    """
+    packed, due, deadline = {pack(ip) for ip in ips}, 0.0, time.monotonic() + seconds
+    rehearsed: dict[Hashable, RequestResult] = {}
+
+    def pace() -> None:
+        nonlocal due
+        if (now := time.monotonic()) >= deadline:
+            raise AddressError(
+                f"Cannot replace all conntrack entries within {seconds:g} s.", errno.ETIME
+            )
+        if now >= due:
             attend()
-        return _replacement(packed, message)
+            due = time.monotonic() + ATTENTION
+
+    def read_key(message: Message) -> bytes | None:
+        pace()
+        entry = attributes(message.payload[HEADER:])
+        return _key(message, entry) if _is_replaceable(packed, message, entry) else None
 
     with BlockingRequests(_NetfilterSockets()) as kernel:
-        for requests in kernel.listing(Request(GET, DUMP, bytes(HEADER)), read):
-            if next(due):
-                attend()
-            _, added = kernel.carry_out(requests)
-            if added.errno not in (0, errno.EEXIST):  # a packet may have been faster
-                raise AddressError(f"Cannot replace a conntrack entry: {added}.", added.errno)
+        for key in kernel.listing(Request(GET, DUMP, bytes(HEADER)), read_key):
+            pace()
+            for one in _current(kernel, packed, key):
+                if one.kind not in rehearsed:
+                    rehearsed[one.kind] = kernel.carry_out(one.rehearsal)[0]
+                if not rehearsed[one.kind].errno:
+                    _, added = kernel.carry_out(one.requests)
+                    if added.errno != errno.EEXIST:  # a packet may have been faster
+                        _check(added)
+    for result in rehearsed.values():
+        _check(result)
 
 
-def _replacement(ips: Collection[bytes], message: Message) -> list[Request] | None:
-    """Return the requests that replace an entry, if netlink can reproduce it."""
-    family, entry = message.payload[0], attributes(message.payload[HEADER:])
+def _check(result: RequestResult) -> None:
+    if result.errno:
+        raise AddressError(f"Cannot replace a conntrack entry: {result}.", result.errno)
+
+
+def _current(kernel: BlockingRequests, ips: Collection[bytes], key: bytes) -> list[_Replacement]:
+    """Read an entry again, because its connection may have progressed or ended since the dump."""
+    try:
+        return kernel.listing(Request(GET, ACK, key), partial(_replacement, ips))
+    except AddressError as error:
+        if error.errno != errno.ENOENT:
+            raise
+        return []
+
+
+def _is_replaceable(ips: Collection[bytes], message: Message, entry: dict[int, memoryview]) -> bool:
+    """Return whether an entry is translated to one of the IPs, and netlink can reproduce it."""
     status = int.from_bytes(entry[STATUS], "big")
     if status & (TRANSLATED_SOURCE | TRANSLATED_DESTINATION | OFFLOADED) != TRANSLATED_SOURCE:
+        return False
+    ends = attributes(attributes(entry[REPLY])[ADDRESSES])
+    translated = bytes(ends[SOURCE_IP[message.payload[0]] + 1])
+    return translated in ips and HELPER not in entry and MASTER not in entry
+
+
+def _key(message: Message, entry: dict[int, memoryview]) -> bytes:
+    original = attribute(ORIGINAL | NESTED, bytes(entry[ORIGINAL]))
+    return bytes(message.payload[:HEADER]) + original + _copy(entry, ZONE)
+
+
+def _replacement(ips: Collection[bytes], message: Message) -> _Replacement | None:
+    family, entry = message.payload[0], attributes(message.payload[HEADER:])
+    if not _is_replaceable(ips, message, entry):
         return None
     original, reply = attributes(entry[ORIGINAL]), attributes(entry[REPLY])
     ends, ports = attributes(reply[ADDRESSES]), attributes(reply[PORTS])
     source = SOURCE_IP[family]
-    if bytes(ends[source + 1]) not in ips or HELPER in entry or MASTER in entry:
-        return None
     # Linux expects the reply as it would be without the translation, and applies that itself.
     nat = attribute(NAT_IP[family], bytes(ends[source + 1]))
     ends[source + 1] = attributes(original[ADDRESSES])[source]
@@ -81,15 +152,19 @@ def _replacement(ips: Collection[bytes], message: Message) -> list[Request] | No
         if here in ports:
             nat += attribute(NAT_PORTS | NESTED, attribute(LOWEST_PORT, bytes(ports[here])))
             ports[here] = attributes(original[PORTS])[there]
-    untranslated = _nest(ADDRESSES, ends) + _nest(PORTS, ports) + _copy(reply, TUPLE_ZONE)
-    key = bytes(message.payload[:HEADER]) + _nest(ORIGINAL, original, ADDRESSES, PORTS)
-    key += _copy(entry, ZONE)
-    rest = attribute(REPLY | NESTED, untranslated) + attribute(SOURCE_NAT | NESTED, nat)
+    untranslated = _nest(ADDRESSES, ends) + _nest(PORTS, ports)
+    rest = attribute(SOURCE_NAT | NESTED, nat)
     rest += _copy(entry, STATUS, TIMEOUT, MARK, LABELS) + _protocol_state(entry)
-    return [
-        Request(DELETE, ACK, key + _copy(entry, ID)),
-        Request(NEW, ACK | CREATE | EXCLUSIVE, key + rest),
-    ]
+    key, new = _key(message, entry), partial(Request, NEW, ACK | CREATE | EXCLUSIVE)
+    back = attribute(REPLY | NESTED, untranslated + _copy(reply, TUPLE_ZONE))
+    original.pop(TUPLE_ZONE, None)
+    spare = bytes(message.payload[:HEADER]) + _nest(ORIGINAL, original, ADDRESSES, PORTS)
+    spare += attribute(ZONE, SPARE_ZONE)
+    return _Replacement(
+        [Request(DELETE, ACK, key + _copy(entry, ID)), new(key + back + rest)],
+        (family, bytes(ports[PROTOCOL]), bytes(entry[STATUS]), *entry),
+        [new(spare + attribute(REPLY | NESTED, untranslated) + rest), Request(DELETE, ACK, spare)],
+    )
 
 
 def _protocol_state(entry: dict[int, memoryview]) -> bytes:

@@ -24,6 +24,7 @@ from flip.cutover.hold import Hold, hold, remove
 from flip.cutover.masquerade import keep_masqueraded
 from flip.cutover.peers import REPEAT, CutoverPeers
 from flip.cutover.preflight import CutoverScope
+from flip.cutover.uplinks import yielding
 from flip.errors import AddressError, CutoverFailed, FlipError, RollbackFailed
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address
@@ -97,6 +98,12 @@ class Cutover:
     def _meet(self) -> None:
         """Wait for the command on every other host; nothing has been changed yet."""
         peers, deadline = self._peers, time.monotonic() + MEETING
+        if isinstance(self._new, FlipDaemon) and (ips := yielding(listed(), self._addresses)):
+            self._say(
+                f"Under flip, the host's address on lo or a dummy replaces {few(ips)} as the source"
+                " of packets, also for masquerading. To keep the source, interrupt this command and"
+                " give the VIP a prefix length."
+            )
         if peers.ips:
             self._say(
                 f"Waiting for the same command on {few(list(peers.ips))} (UDP port {peers.port})."
@@ -202,8 +209,13 @@ class Cutover:
     def _keep_masqueraded(self) -> None:
         if not self._addresses or not may_masquerade():
             return
+
+        def attend() -> None:
+            self._poll(0)
+            self._check_aborted()
+
         try:
-            keep_masqueraded([one.ip for one in self._addresses], lambda: self._poll(0))
+            keep_masqueraded([one.ip for one in self._addresses], attend, self._timeout)
         except AddressError as error:
             self._say(f"{error.details} Masqueraded connections, if there are any, may break.")
 

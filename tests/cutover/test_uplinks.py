@@ -1,0 +1,83 @@
+"""Which VIPs stay source addresses during a cutover."""
+
+from contextlib import ExitStack
+
+from hamcrest import assert_that, empty, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.cutover.uplinks import LoopbackCopy, only_sources, yielding
+from flip.errors import CutoverFailed
+from flip.kernel.blocking import table_of
+from flip.kernel.interface import Address
+from flip.kernel.link_messages import LinkMessage
+from flip.kernel.rtnetlink import (
+    DELETE_ADDRESS,
+    LOOPBACK,
+    NEW_ADDRESS,
+    AddressMessage,
+    RequestResult,
+)
+
+MAC = b"\2\0\0\0\0\1"
+LINKS = [
+    LinkMessage(1, "lo", bytes(6), LOOPBACK, 772, None),
+    LinkMessage(2, "eth0", MAC, 0, 1, None),
+    LinkMessage(3, "eth1", MAC, 0, 1, None),
+    LinkMessage(4, "vrrp.1", b"\0\0\x5e\0\1\1", 0, 1, None, lower=2),
+]
+OWN, SHARED = Address("eth0", "10.0.0.1", 24), Address("lo", "10.9.0.1", 32)
+VIP, VIP6 = Address("eth1", "198.51.100.10", 32), Address("eth1", "2001:db8::10", 128)
+
+
+def host(*addresses):
+    numbers = {link.name: link.number for link in LINKS}
+    news = (AddressMessage(numbers[on], *rest, 0, None, on, False) for on, *rest in addresses)
+    return table_of(LINKS, news)
+
+
+class Kernel:
+    def __init__(self, errno=0):
+        self.errno, self.kinds = errno, []
+
+    def carry_out(self, requests):
+        self.kinds += [one.kind for one in requests]
+        return [RequestResult(self.errno)]
+
+
+class UplinkTests(SynchronousTestCase):
+    def test_only_sources(self):
+        inside = [Address(name, "10.0.0.10", 32) for name in ("eth0", "vrrp.1", "lo")]
+        vips = [*inside, VIP, VIP6]
+        table = host(OWN, Address("eth1", "fe80::1", 64), *vips)
+        assert_that(only_sources(table, vips), equal_to([VIP, VIP6]))
+
+    def test_each_version_separately(self):
+        table = host(Address("eth1", "2001:db8::1", 64), VIP, VIP6)
+        assert_that(only_sources(table, [VIP, VIP6]), equal_to([VIP]))
+
+    def test_shared_address(self):
+        """keepalived makes the VIP the source regardless, so the change under flip is reported."""
+        table = host(SHARED, VIP, VIP6)
+        assert_that(only_sources(table, [VIP, VIP6]), equal_to([VIP, VIP6]))
+        assert_that(yielding(table, [VIP, VIP6]), equal_to([VIP.ip]))
+
+    def test_nothing_yields(self):
+        wide = VIP._replace(prefix=24)
+        assert_that(yielding(host(SHARED, wide), [wide]), empty())
+        assert_that(yielding(host(SHARED, VIP), [SHARED, VIP]), empty())
+
+    def test_copy(self):
+        with ExitStack() as cleanup:
+            LoopbackCopy(kernel := Kernel(), host(VIP), [VIP6, VIP], cleanup).renew()
+        assert_that(kernel.kinds, equal_to([NEW_ADDRESS, DELETE_ADDRESS]))
+
+    def test_copy_of_the_host(self):
+        """An LVS real server's own address on `lo` is neither given a lifetime nor deleted."""
+        table = host(VIP, VIP._replace(interface="lo"))
+        with ExitStack() as cleanup:
+            LoopbackCopy(kernel := Kernel(), table, [VIP], cleanup).renew()
+        assert_that(kernel.kinds, empty())
+
+    def test_refused_copy(self):
+        copy = LoopbackCopy(Kernel(errno=1), host(VIP), [VIP], ExitStack())
+        self.assertRaises(CutoverFailed, copy.renew)
