@@ -93,6 +93,7 @@ def _warnings(config: Config) -> list[Problem]:
     else:
         warnings += _unmanaged_addresses(config)
         warnings += _host_obstacles(config)
+        warnings += _exposed_routes(config)
         warnings += (one.problem for one in unknown_sources(config, is_local))
     warnings += _not_permitted(config)
     warnings += _ip_up_problems(config)
@@ -210,6 +211,19 @@ def _host_obstacles(config: Config) -> list[Problem]:
         ).problem
         for one in rejections(host, config, config, systems)
     ]
+
+
+def _exposed_routes(config: Config) -> list[Problem]:
+    """Return a warning for each interface that would lose its routes when a lease expires."""
+    from flip.addresses.exposed_routes import exposed_routes
+    from flip.errors import AddressError
+
+    systems = [config.systems[name] for name in config.me.systems]
+    try:
+        found = list(exposed_routes(systems)) if any(one.provider for one in systems) else []
+    except AddressError:
+        return []  # the node reports this error when it starts
+    return [ValidationIssue(("cluster", "system", name), text).problem for name, text in found]
 
 
 def _not_permitted(config: Config) -> list[Problem]:

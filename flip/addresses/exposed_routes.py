@@ -1,0 +1,58 @@
+"""Finds the host's routes that Linux would delete when a kernel lease expires.
+
+flip is not there to add them again, as `flip.kernel.device_routes` does after a release. It cannot
+keep them with a placeholder address either: one of scope "host" is listed first and so takes the
+firewall's redirects, and a global one becomes the source.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from functools import partial
+from ipaddress import ip_address
+
+from flip.addresses.lifetimes import ANCHORS
+from flip.addresses.unmanaged import data_of, place_of
+from flip.config import System
+from flip.kernel.blocking import BlockingRequests, listed
+from flip.kernel.device_routes import read_route, routes_through
+from flip.kernel.sockets import HostSockets
+from flip.kernel.table import Table
+
+
+def exposed_routes(systems: Collection[System]) -> Iterator[tuple[str, str]]:
+    """Yield the name of each system whose lease endangers routes of this host, and a warning.
+
+    :raises AddressError: netlink fails.
+    """
+    table = listed()
+    for name, interface in leased_only(systems, table):
+        number = table.links[interface].number
+        with BlockingRequests(HostSockets()) as kernel:
+            routes = kernel.listing(routes_through(number), partial(read_route, number))
+        if routes:
+            message = (
+                f"{interface} has no IPv4 address except VIPs. If their kernel lease expires, Linux"
+                f" deletes the host's routes through {interface}, and this node later serves"
+                ' without them. Move the routes to "routes", or give the interface an address'
+            )
+            yield name, message
+
+
+def leased_only(systems: Collection[System], table: Table) -> list[tuple[str, str]]:
+    """Return each system and interface with a leased IPv4 VIP, but no IPv4 address of the host."""
+    vips, leased = set(), set()
+    for system in systems:
+        expires = system.addressing and (system.exclusive or system.addressing.kernel_lease)
+        for ip, named in data_of(system):
+            vips.add(ip)
+            place = place_of(named) if expires and ":" not in ip else None
+            if place and not system.points[named[1]].config.get("virtual_mac"):
+                leased.add((system.name, place.address.interface))
+    numbered = {
+        one.interface
+        for one, assigned in table.addresses.items()
+        if one.version == 4
+        and not (one.ip in vips or assigned.marked or ip_address(one.ip) in ANCHORS)
+    }
+    return sorted(one for one in leased if one[1] in table.links.keys() - numbered)
