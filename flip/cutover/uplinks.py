@@ -53,7 +53,7 @@ def yielding(table: Table, addresses: Collection[Address]) -> list[str]:
     return [
         one.ip
         for one in only_sources(table, addresses)
-        if one.prefix == ip_address(one.ip).max_prefixlen
+        if (one.version, one.prefix) == (4, 32)  # keepalived deprecates a /128 too
         and not table.addresses[one].marked
         and sources.has_shared(table.links[one.interface], one.version)
     ]

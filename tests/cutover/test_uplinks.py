@@ -57,7 +57,7 @@ class UplinkTests(SynchronousTestCase):
 
     def test_shared_address(self):
         """keepalived makes the VIP the source regardless, so the change under flip is reported."""
-        table = host(SHARED, VIP, VIP6)
+        table = host(SHARED, Address("lo", "fd09::1", 128), VIP, VIP6)
         assert_that(only_sources(table, [VIP, VIP6]), equal_to([VIP, VIP6]))
         assert_that(yielding(table, [VIP, VIP6]), equal_to([VIP.ip]))
 
